@@ -69,7 +69,7 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
     debian.run("apt-get update -q && apt-get install -qy ./pointsman.deb");
     let sound = debian.run("pointsman check");
     assert!(sound.contains("is valid"), "{sound}");
-    assert!(debian.run("pointsman --version").contains("0.1.0"));
+    assert!(debian.run("pointsman --version").contains(env!("CARGO_PKG_VERSION")));
     for path in [
         "/usr/share/man/man1/pointsman-region-drain.1.gz",
         "/usr/share/bash-completion/completions/pointsman",

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::serve::Listener;
 use axum::{Json, Router};
+use futures_util::future::BoxFuture;
 use pointsman_agent::{Order, Worker};
 use pointsman_base::SecretRef;
 use pointsman_workflow::Op;
@@ -38,12 +39,12 @@ struct Shared {
 }
 
 /// Serves an agent for as long as the process runs; over TLS if there is a certificate.
-pub async fn serve_agent(
+pub fn serve_agent(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
     worker: Arc<Worker>,
     token: SecretRef,
-) {
+) -> BoxFuture<'static, ()> {
     let router = Router::new()
         .route("/healthz", get(async || "ok\n"))
         .route("/v1/calls", post(call))
@@ -51,8 +52,8 @@ pub async fn serve_agent(
         .with_state(Shared { worker, token });
     let limits = Limits { age_max: AGE_MAX, ..Limits::of(CONNECTIONS_MAX) };
     match tls {
-        None => limit::serve(listener, limits, |_| router.clone()).await,
-        Some(tls) => limit::serve(Secured::new(listener, tls), limits, |_| router.clone()).await,
+        None => Box::pin(limit::serve(listener, limits, move |_| router.clone())),
+        Some(tls) => Box::pin(limit::serve(Secured::new(listener, tls), limits, move |_| router.clone())),
     }
 }
 

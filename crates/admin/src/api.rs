@@ -9,6 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use futures_util::future::BoxFuture;
 use pointsman_base::Prefix;
 use pointsman_control::{self as control, Handle, telemetry};
 use pointsman_io::Clock;
@@ -47,9 +48,11 @@ const INDEX: &str = "pointsman\n\
     POST /v1/workflows/NAME/run            starts a workflow, with its token\n";
 
 /// Serves the read-only API until the daemon ends.
-pub async fn serve(listener: TcpListener, handle: Handle, metrics: Metrics) {
+///
+/// The future is boxed, so that the server is compiled in this crate and not again in the caller's.
+pub fn serve(listener: TcpListener, handle: Handle, metrics: Metrics) -> BoxFuture<'static, ()> {
     let router = routes(handle, metrics);
-    limit::serve(listener, Limits::of(CONNECTIONS_MAX), |_| router.clone()).await;
+    Box::pin(limit::serve(listener, Limits::of(CONNECTIONS_MAX), move |_| router.clone()))
 }
 
 /// Routes of everything that can be read, and of incoming reports.

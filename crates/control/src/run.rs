@@ -20,7 +20,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
-use self::upgrade::PendingUpgrade;
 pub(super) use self::upgrade::no_upgrade;
 
 use super::calls::Calls;
@@ -28,6 +27,7 @@ use super::catch_up::CatchUp;
 use super::fences::Fences;
 use super::handle::{ControlMessage, Handle, MESSAGES_MAX, TraceEvent};
 use super::notices::Notices;
+use super::pending_upgrade::Waiting;
 use super::signatures::Signatures;
 use super::telemetry::Durations;
 use super::unmeasured::Unmeasured;
@@ -145,6 +145,18 @@ type Reply = oneshot::Sender<Result<String, String>>;
 struct Inputs {
     reports: mpsc::Receiver<Report>,
     stored: mpsc::UnboundedReceiver<store::Event>,
+}
+
+/// An upgrade that was requested and has not begun to hand over.
+struct PendingUpgrade {
+    reply: Reply,
+    /// How long it may wait for running stages.
+    wait: Duration,
+    waiting: Waiting,
+    /// `None` while the successor is preparing.
+    successor: Option<Successor>,
+    /// Whether the wait was logged.
+    has_waited: bool,
 }
 
 struct Control {

@@ -14,7 +14,6 @@ use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 use super::admit::Initiator;
 use super::daemon::{Daemon, OrderResult};
 use super::keys::StateKey;
-use super::next_steps;
 use super::order::Off;
 use super::text::describe_shares;
 use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
@@ -56,15 +55,6 @@ impl Daemon {
 
     /// Carries out an order at this site, wherever it was given.
     pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
-        let next = next_steps::describe(&order.what);
-        let result = self.apply_order(order, now)?;
-        if let (OrderResult::Later(receipt), Some(next)) = (&result, next) {
-            self.next_steps.insert(*receipt, next);
-        }
-        Ok(result)
-    }
-
-    fn apply_order(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
         let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { message: words, ticket };
         match order.what.clone() {

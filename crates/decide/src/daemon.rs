@@ -56,7 +56,6 @@ use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial};
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
-use super::next_steps;
 use super::notices::Notices;
 use super::order::Off;
 use super::oversight::Oversight;
@@ -179,8 +178,6 @@ pub struct Daemon {
     pub(super) moved: Moved,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
-    /// For orders that wait for a write: what their reply says about the next steps.
-    pub(super) next_steps: BTreeMap<Receipt, String>,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
     /// Executions that have ended and were not returned by an aftermath yet.
@@ -266,7 +263,6 @@ impl Daemon {
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
-            next_steps: BTreeMap::new(),
             was_failing: false,
             stopping: false,
             settled: Vec::new(),
@@ -382,7 +378,8 @@ impl Daemon {
         match self.engine.stored(first, now.mono) {
             Ok(done) => {
                 for done in done {
-                    let reply = next_steps::reply(done.execution, self.next_steps.remove(&done.receipt));
+                    // Scripts and callers of webhooks parse this reply.
+                    let reply = done.execution.map_or_else(|| "done".to_owned(), |id| id.to_string());
                     if !self.triggers.settle(done.receipt, Ok(())) {
                         self.replies.push((done.receipt, Ok(reply)));
                     }
@@ -403,7 +400,6 @@ impl Daemon {
     }
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
-        self.next_steps.remove(&receipt);
         if !self.triggers.settle(receipt, Err(refusal)) {
             self.replies.push((receipt, Err(refusal.to_string())));
         }

@@ -31,7 +31,6 @@ mod guard;
 mod journal;
 mod keys;
 mod leave;
-mod next_steps;
 mod notices;
 mod objection;
 mod order;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_base::{Mono, Now, Timestamp, rounded_span};
 
 /// Zero point of this process's monotonic readings. There is one for all, so that readings taken by different
 /// parts of the program can be compared.
@@ -107,6 +107,15 @@ impl Deadline {
     pub async fn sleep(self, span: Duration) -> Result<(), Late> {
         self.bound(tokio::time::sleep(span)).await
     }
+}
+
+/// A duration for people: whole milliseconds, or microseconds below one millisecond.
+pub fn show(span: Duration) -> String {
+    rounded_span(if span < Duration::from_millis(1) {
+        Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
+    } else {
+        Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    })
 }
 
 #[cfg(test)]

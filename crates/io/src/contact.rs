@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, legible_lines, rounded_span, show_span};
+use pointsman_base::{Mono, legible_lines, show_span};
 use pointsman_config::HostPort;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
@@ -18,7 +18,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{Class, Clock, Deadline, Failure, Net, Trust, causes, failure, not_after};
+use super::{Class, Clock, Deadline, Failure, Net, Trust, causes, failure, not_after, show};
 
 /// Times at which a contact completed each phase, counted from its start.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -337,15 +337,6 @@ fn describe_session(session: &ClientConnection) -> String {
     let end = session.peer_certificates().and_then(|chain| not_after(chain.first()?));
     let certificate = end.map(|end| format!("certificate until {end}"));
     [version, suite, protocol, certificate].into_iter().flatten().collect::<Vec<_>>().join(", ")
-}
-
-/// A duration for people: whole milliseconds, or microseconds below one millisecond.
-pub fn show(span: Duration) -> String {
-    rounded_span(if span < Duration::from_millis(1) {
-        Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
-    } else {
-        Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
-    })
 }
 
 #[cfg(test)]

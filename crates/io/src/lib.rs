@@ -44,8 +44,8 @@ pub mod wire;
 
 pub use certificate::{Certificate, Identity, PemFiles, Unusable, is_open_to_everybody};
 pub use cleanups::Cleanups;
-pub use clock::{Clock, Deadline, Late};
-pub use contact::{Addresses, Close, Contact, Note, Phases, show};
+pub use clock::{Clock, Deadline, Late, show};
+pub use contact::{Addresses, Close, Contact, Note, Phases};
 pub use failure::{Class, Failure};
 pub(crate) use meter::{Meter, Metered};
 pub use net::Net;

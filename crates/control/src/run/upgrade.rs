@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tokio::time::interval;
 
-use super::{Control, End, Ended, LOG_TARGET, Options, REPORTS_MAX, Reply, Service, TICK};
+use super::{Control, End, Ended, LOG_TARGET, Options, PendingUpgrade, REPORTS_MAX, Reply, Service, TICK};
 use crate::handle::ControlMessage;
 use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
 
@@ -30,18 +30,6 @@ const PREPARE_WAIT: Duration = Duration::from_secs(120);
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(30);
 /// Time for the answer to the upgrade order to leave before this process ends.
 const REPLY_WAIT: Duration = Duration::from_millis(100);
-
-/// An upgrade that was requested and has not begun to hand over.
-pub(super) struct PendingUpgrade {
-    reply: Reply,
-    /// How long it may wait for running stages.
-    wait: Duration,
-    waiting: Waiting,
-    /// `None` while the successor is preparing.
-    successor: Option<Successor>,
-    /// Whether the wait was logged.
-    has_waited: bool,
-}
 
 impl PendingUpgrade {
     pub(super) fn note_reload(&mut self) {

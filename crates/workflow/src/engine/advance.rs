@@ -14,9 +14,6 @@ use crate::obligation::Obligation;
 use crate::record::{Order, Owes, Record, Stamp, Subject};
 use crate::{ExecutionId, Jitter, Op, RetryPolicy, Token};
 
-/// The maximum number of records in a batch: large enough to share one sync among many records, and small enough that
-/// the first record is not delayed for long.
-pub(super) const BATCH_MAX: usize = 1024;
 /// How long to wait before a failed store is tried again.
 const STORE_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: u32::MAX,

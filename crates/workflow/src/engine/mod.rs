@@ -28,7 +28,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use pointsman_base::{Mono, Timestamp};
 use terms::clipped;
 
-use self::advance::BATCH_MAX;
 use super::call::ObligationId;
 use super::cause::{By, Cause, OrderVerb};
 use super::execution::Execution;
@@ -40,12 +39,14 @@ use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
 
 pub use databases::Holder;
 pub use terms::{
-    Claimed, Done, EngineAction, Entry, Gate, Implausible, Mark, OutcomeReceipt, Receipt, Refusal,
+    Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, Implausible, Mark, OutcomeReceipt, Receipt,
+    Refusal,
 };
 pub use waits::{DialStep, WaitId};
 
-/// The maximum number of open executions.
-pub const EXECUTIONS_MAX: usize = 20_000;
+/// The maximum number of records in a batch: large enough to share one sync among many records, and small enough that
+/// the first record is not delayed for long.
+const BATCH_MAX: usize = 1024;
 /// The number of finished executions that the engine and the store keep.
 pub const SETTLED_MAX: usize = 10_000;
 

@@ -5,11 +5,13 @@ use std::fmt;
 use pointsman_base::Timestamp;
 use pointsman_config::Mode;
 
-use super::EXECUTIONS_MAX;
 use crate::call::ObligationId;
 use crate::cause::{By, Cause};
 use crate::record::{Record, Started, Thread};
 use crate::{Call, ExecutionId, Outcome};
+
+/// The maximum number of open executions.
+pub const EXECUTIONS_MAX: usize = 20_000;
 
 /// The maximum length in bytes of an agent's text, which is stored in the journal.
 const TEXT_BYTES_MAX: usize = 4096;

@@ -26,7 +26,6 @@ use pointsman_config::{Config, WorkflowUse};
 
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};
-use self::policy::Limits;
 use self::shape::Agent;
 use self::spec::Reader;
 use super::ends::other;
@@ -117,6 +116,15 @@ impl Workflow {
             }
         }
     }
+}
+
+/// The limits that a stage sets itself.
+#[derive(Clone)]
+struct Limits {
+    timeout: Option<Placed<pointsman_config::Span>>,
+    attempt_timeout: Option<Placed<pointsman_config::Span>>,
+    retry: Option<Placed<shape::Retry>>,
+    on_failure: Option<OnFailure>,
 }
 
 struct Parser<'a> {

@@ -6,8 +6,8 @@ use pointsman_base::show_span;
 use pointsman_config::Span;
 use pointsman_config::read::Placed;
 
-use super::Parser;
 use super::shape::{self, Agent};
+use super::{Limits, Parser};
 use crate::{Form, OnFailure, Op, RetryPolicy, Spec, StagePolicy, Until};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -18,15 +18,6 @@ const ATTEMPTS_MAX: u32 = 100;
 const MULTIPLIER_MAX: f64 = 100.0;
 /// A stage that only waits gets this much more time than the wait takes.
 const WAIT_MARGIN: Duration = Duration::from_secs(60);
-
-/// The limits that a stage sets itself.
-#[derive(Clone)]
-pub(super) struct Limits {
-    pub timeout: Option<Placed<Span>>,
-    pub attempt_timeout: Option<Placed<Span>>,
-    pub retry: Option<Placed<shape::Retry>>,
-    pub on_failure: Option<OnFailure>,
-}
 
 impl Parser<'_> {
     pub(super) fn policy(

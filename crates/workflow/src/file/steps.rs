@@ -12,7 +12,7 @@ use pointsman_base::Health;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::Node;
 
-use super::policy::Limits;
+use super::Limits;
 use super::shape::{self, Agent};
 use super::spec::Reader;
 use super::{Draft, Form, Parser, Written};

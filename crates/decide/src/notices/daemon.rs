@@ -1,0 +1,330 @@
+//! Works out which messages the channels must get, and writes their text.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::{Now, Token, is_span_unit, stable_hash};
+use pointsman_config::Channel;
+use pointsman_workflow::{
+    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, NotifyOp, Op, OrderVerb, Outcome,
+    Receiver, State, spans,
+};
+
+use super::{
+    ANNOUNCED, Announcement, CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, STATE, SentNotice, TRACE,
+};
+use crate::Daemon;
+
+impl Daemon {
+    /// Like [`super::Notices::notify`], but the message is stored until every channel has it, so that the next process or the
+    /// next leader site sends it if this one does not.
+    pub(crate) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
+        if !self.setup.config.channels.is_empty() {
+            self.notices.notify(incident, state, message, settled);
+            self.notices.announced.insert(incident.to_owned());
+            let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
+            self.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+        }
+    }
+
+    /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
+    /// after a flip, or had a question that was sent. The trace collector gets every execution.
+    pub(crate) fn note_ends(&mut self, ended: &[ExecutionView]) {
+        self.notices.stale = true;
+        let config = &self.setup.config;
+        let channels: BTreeSet<String> = config.channels.keys().cloned().collect();
+        let others =
+            config.channels.iter().filter(|(_, channel)| !matches!(channel, Channel::Pagerduty { .. }));
+        let without_incidents: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
+        let (traced, anybody) = (config.traces.is_some(), config.traces.is_some() || !channels.is_empty());
+        for view in ended.iter().filter(|_| anybody) {
+            let id = &view.id.0;
+            let asked =
+                self.notices.pending.iter().any(|((execution, ..), it)| execution == id && it.under_way);
+            // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
+            let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
+            let moved = view.moves.iter().any(|moved| moved.done.is_some());
+            let concerns_people = view.state == State::Failed
+                || (moved && !notified && matches!(view.cause, Cause::Flip { .. }))
+                || asked
+                || self.notices.delivered.contains_key(id);
+            let resolves = notified && without_incidents != channels;
+            if concerns_people || resolves || traced {
+                let told = self.notices.delivered.entry(id.clone()).or_default();
+                // A question that timed out may have arrived, so its incident must be resolved too.
+                let attempted =
+                    self.notices.pending.iter().filter(|((of, ..), it)| of == id && it.attempts > 0);
+                for ((_, subject, _), _) in attempted {
+                    told.entry(subject.clone()).or_default();
+                }
+                if !concerns_people {
+                    told.insert(
+                        OVER.to_owned(),
+                        if resolves { &without_incidents } else { &channels }.clone(),
+                    );
+                }
+                let told = told.clone();
+                self.remember(format!("{KEY}{id}"), Some(&told));
+            }
+        }
+    }
+
+    /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
+    pub(crate) fn take_notices(&mut self, now: Now) -> Vec<Call> {
+        if self.stopping || self.outbox.is_held() {
+            return Vec::new();
+        }
+        if std::mem::take(&mut self.notices.stale) {
+            self.gather_notices(now);
+        }
+        let epoch = self.epoch;
+        let config = &self.setup.config;
+        let due = self.notices.pending.iter_mut().filter(|(_, it)| !it.under_way && it.until <= now.mono);
+        let calls = due.filter_map(|((execution, about, channel), pending)| {
+            let to = match about.as_str() {
+                TRACE => Receiver::Traces { traces: Collector::from(config.traces.as_ref()?) },
+                _ => Receiver::from(config.channels.get(channel)?),
+            };
+            (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
+            let (incident, resolves) =
+                incidents(about, pending.settled, self.notices.delivered.get(execution));
+            Some(Call {
+                execution: ExecutionId(execution.clone()),
+                stage: about.clone(),
+                attempt: pending.attempts,
+                act: Act::Apply,
+                token: Token { epoch, index: 0 },
+                op: Op::Notify(NotifyOp {
+                    channel: channel.clone(),
+                    to,
+                    message: pending.text.clone(),
+                    settled: pending.settled,
+                    incident,
+                    resolves,
+                }),
+                timeout: CALL_TIMEOUT,
+                began: None,
+                approved: false,
+                asked: String::new(),
+                hazards: None,
+            })
+        });
+        calls.collect()
+    }
+
+    /// Records whether a channel has accepted a message.
+    pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
+        let Op::Notify(op) = &call.op else { return };
+        let (execution, about) = (&call.execution.0, &call.stage);
+        let which = (execution.clone(), about.clone(), op.channel.clone());
+        let Some(pending) = self.notices.pending.get_mut(&which) else { return };
+        let taken = matches!(outcome, Outcome::Applied { .. });
+        let said = (execution.clone(), about.clone());
+        let is_said = self.notices.messages.contains_key(&said);
+        let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
+        if !taken && !given_up {
+            pending.under_way = false;
+            pending.until = now.mono + RETRY.wait(pending.attempts, &mut self.rng);
+            return;
+        }
+        self.notices.pending.remove(&which);
+        let told = self.notices.delivered.entry(execution.clone()).or_default();
+        told.entry(about.clone()).or_default().insert(op.channel.clone());
+        let channels = &self.setup.config.channels;
+        let key = format!("{KEY}{execution}");
+        if is_said {
+            if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
+                self.notices.messages.remove(&said);
+                self.notices.delivered.remove(execution);
+                if self.notices.announced.remove(execution) {
+                    self.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
+                }
+            }
+            return;
+        }
+        let traced = self.setup.config.traces.is_none() || told.contains_key(TRACE);
+        match traced
+            && told.get(OVER).is_some_and(|told| channels.keys().all(|channel| told.contains(channel)))
+        {
+            // No more messages about this execution will follow.
+            true => {
+                self.notices.delivered.remove(execution);
+                self.remember(&key, None::<&()>);
+            }
+            false => {
+                let told = told.clone();
+                self.remember(&key, Some(&told));
+            }
+        }
+    }
+
+    /// Computes every message that a channel must still get.
+    fn gather_notices(&mut self, now: Now) {
+        let channels: Vec<String> = self.setup.config.channels.keys().cloned().collect();
+        let collector = self.setup.config.traces.is_some();
+        let mut traces: Vec<(String, String)> = Vec::new();
+        let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
+        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
+        let leads = self.decides();
+        let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
+        self.add_headlines(&mut waiting);
+        for view in &waiting {
+            let ask = |decision: &Decision| {
+                (view.id.0.clone(), subject(decision), (question(view, decision), false))
+            };
+            wanted.extend(view.decisions.iter().map(ask));
+        }
+        let said = &self.notices.messages;
+        let own = said.iter().filter(|((of, _), _)| leads || !self.notices.announced.contains(of));
+        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
+        let told: Vec<String> =
+            self.notices.delivered.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+        let disarmed = self.disarmed().filter(|_| leads);
+        if let Some(why) = &disarmed {
+            let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
+            wanted.push((STATE.to_owned(), about, (why.clone(), false)));
+        }
+        for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
+            match self.execution(&execution, now).filter(|_| collector || !channels.is_empty()) {
+                Some(view) if view.ended.is_some() => {
+                    if collector {
+                        let site = &self.setup.config.site.name;
+                        traces.push((execution.clone(), spans(&view, site).to_string()));
+                    }
+                    let settled = view.state != State::Failed;
+                    wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
+                }
+                Some(_) => {}
+                None => {
+                    self.notices.delivered.remove(&execution);
+                    self.outbox.remove(format!("{KEY}{execution}"));
+                }
+            }
+        }
+        let stands: BTreeSet<(&str, &str)> = wanted
+            .iter()
+            .map(|(of, about, _)| (of.as_str(), about.as_str()))
+            .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
+            .collect();
+        self.notices.pending.retain(|(execution, about, channel), _| {
+            stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
+        });
+        for (execution, spans) in &traces {
+            self.notices.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
+        }
+        for (execution, about, (text, settled)) in &wanted {
+            for channel in &channels {
+                self.notices.want(execution, about, channel, (text, *settled), now.mono);
+            }
+        }
+    }
+}
+
+/// The incident that a message opens at a pager, and those that it resolves. Each question and the failure of an
+/// execution get an incident of their own, because an earlier one may have been acknowledged.
+fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option<String>, Vec<String>) {
+    let is_urgent = subject.contains(QUESTION) || (subject == OVER && !settled);
+    let questions = sent.into_iter().flat_map(BTreeMap::keys).filter(|sent| sent.contains(QUESTION));
+    (is_urgent.then(|| subject.to_owned()), questions.filter(|_| subject == OVER).cloned().collect())
+}
+
+/// Identifies a question by its hazards, or else by its text without numbers.
+///
+/// A question with a larger amount is a new one, because the earlier approval does not cover it.
+fn subject(decision: &Decision) -> String {
+    let stage = decision.stage.as_deref().unwrap_or("whole");
+    let hazards = decision.hazards.iter().map(|hazard| serde_json::json!(hazard).to_string());
+    let identity = match hazards.collect::<BTreeSet<_>>() {
+        hazards if hazards.is_empty() => numberless(&decision.what),
+        // A question that can no longer be approved needs another answer.
+        hazards => {
+            format!("{} {}", String::from_iter(hazards), decision.choices.contains(&OrderVerb::Approve))
+        }
+    };
+    format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
+}
+
+/// The text with every word that contains a digit replaced by `#`.
+fn numberless(text: &str) -> String {
+    let numberless = text.split_whitespace().filter(|word| !is_span_unit(word)).map(|word| {
+        match word.contains(|c: char| c.is_ascii_digit()) {
+            true => "#",
+            false => word,
+        }
+    });
+    numberless.collect::<Vec<_>>().join(" ")
+}
+
+fn question(view: &ExecutionView, decision: &Decision) -> String {
+    let about = decision.stage.as_deref().unwrap_or("the execution");
+    let mut text = format!(
+        "{} (from {} to {}) waits for an operator: {about} is {}",
+        view.id, view.deactivate, view.activate, decision.what
+    );
+    // Each command has a line of its own, so that it can be copied.
+    for line in std::iter::once(&view.headline).chain(&decision.commands).filter(|line| !line.is_empty()) {
+        text.push('\n');
+        text.push_str(line);
+    }
+    text
+}
+
+fn end(view: &ExecutionView) -> String {
+    let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let headline = if view.headline.is_empty() { String::new() } else { format!("\n{}", view.headline) };
+    format!(
+        "{} (from {} to {}) has ended, {}{why}{headline}",
+        view.id,
+        view.deactivate,
+        view.activate,
+        view.state.describe()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_and_failures_open_incidents_of_their_own() {
+        let question = format!("promote{QUESTION}1");
+        let sent =
+            SentNotice::from([(question.clone(), BTreeSet::new()), (TRACE.to_owned(), BTreeSet::new())]);
+        let next = format!("promote{QUESTION}2");
+        assert_eq!(incidents(&next, false, Some(&sent)), (Some(next), vec![]));
+        assert_eq!(incidents(OVER, false, Some(&sent)), (Some(OVER.to_owned()), vec![question.clone()]));
+        assert_eq!(incidents(OVER, true, Some(&sent)), (None, vec![question]));
+        // An alert is raised and resolved under one key.
+        assert_eq!(incidents("raised", false, None), (None, vec![]));
+    }
+
+    #[test]
+    fn a_question_is_the_same_with_other_numbers_in_it() {
+        let about = |what: &str| {
+            subject(&Decision {
+                stage: Some("promote".to_owned()),
+                what: what.to_owned(),
+                choices: Vec::new(),
+                commands: Vec::new(),
+                hazards: Vec::new(),
+            })
+        };
+        let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
+        assert_eq!(asked, about("asking: 1m4s ago fra was 0 bytes ahead. Promote?"));
+        assert_eq!(about("no answer after 950 ms: ask"), about("no answer after 1.2 s: ask"));
+        assert_ne!(asked, about("asking: 23s ago ams was 57480 bytes ahead. Promote?"));
+    }
+
+    #[test]
+    fn a_question_with_hazards_is_identified_by_them() {
+        use pointsman_workflow::Hazard;
+        let about = |what: &str, hazards: &[Hazard]| {
+            let (what, hazards) = (what.to_owned(), hazards.to_vec());
+            subject(&Decision { stage: None, what, choices: Vec::new(), commands: Vec::new(), hazards })
+        };
+        let loss = |amount| Hazard::Loss { at_least: Some(amount) };
+        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(1)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(2)]));
+        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(1), Hazard::WriterAlive]));
+    }
+}
