@@ -21,4 +21,4 @@ expect: |
   4m10ms     call     veto (approval), attempt 1
   4m1s10ms   outcome  veto: asks: Does anybody object?
   5m         order    decline move veto
-  5m5ms      reply    move-14-a325: declined. The execution waits until you approve or skip the stage, or cancel; follow it with `pointsman workflow show move-14-a325`
+  5m5ms      reply    move-14-a325

@@ -19,13 +19,13 @@ expect: |
   1m16s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
   1m16s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? 2 persons must approve
   2m         order    approve move
-  2m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
+  2m5ms      reply    move-14-xth3
   2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
   11m15s15ms tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is failed: timed out after 10m: nobody has decided
   12m        order    retry move ask
-  12m5ms     reply    move-14-xth3: the stage is tried again; follow it with `pointsman workflow show move-14-xth3`
+  12m5ms     reply    move-14-xth3
   12m10ms    call     ask (approval), attempt 2
   12m1s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
   13m        order    decline move ask
-  13m5ms     reply    move-14-xth3: declined. The execution waits until you approve or skip the stage, or cancel; follow it with `pointsman workflow show move-14-xth3`
+  13m5ms     reply    move-14-xth3
   13m5ms     tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is declined: declined by alice: scenario

@@ -21,7 +21,7 @@ expect: |
   1m16s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
   1m16s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? 2 persons must approve
   2m         order    approve move
-  2m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
+  2m5ms      reply    move-14-xth3
   2m5ms      tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? Approved by alice; 1 more must approve
   2m10s      order    approve move
   2m10s      refused  alice has approved `ask` already: somebody else has to
@@ -32,7 +32,7 @@ expect: |
   2m30s      answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   2m40s      trigger  move ran: the workflow has already run for this health change of eu-west
   3m         order    approve move
-  3m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
+  3m5ms      reply    move-14-xth3
   3m10ms     call     ask (approval), attempt 2, approved
   3m1s10ms   outcome  ask: applied, it was approved
   3m1s20ms   call     promote (database), attempt 1

@@ -23,7 +23,7 @@ expect: |
   1m22s      world    us-east/reach/tcp finds silent: no answer within 2s
   1m45s      blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
   2m         order    approve move-ledger tell --even-if-unfit
-  2m5ms      reply    move-ledger-11-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-ledger-11-xth3`
+  2m5ms      reply    move-ledger-11-xth3
   3m         order    run move-ledger eu-west
   3m         refused  no possible target region is healthy
   4m         world    ap-south/reach/tcp finds pass

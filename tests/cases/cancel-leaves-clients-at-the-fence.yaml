@@ -14,7 +14,7 @@ expect: |
   10s5ms     reply    move-6-xth3
   10s10ms    call     promote (database), attempt 1
   10s500ms   order    cancel move
-  10s505ms   reply    move-6-xth3: cancelled. The execution ends once its running stages have finished; follow it with `pointsman workflow show move-6-xth3`
+  10s505ms   reply    move-6-xth3
   11s        world    db is fws
   11s10ms    outcome  promote: applied, done
   11s20ms    over     move cancelled

@@ -7,7 +7,7 @@ until: 10m
 expect: |
   0s         answers  table 1: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   2m         order    drill move eu-west 10 5m
-  2m5ms      reply    move-drill-5-xth3: the drill has started. The tested region gets 10 % of the clients until 1970-01-01T00:07:00Z; follow it with `pointsman workflow show move-drill-5-xth3`
+  2m5ms      reply    move-drill-5-xth3
   2m10ms     answers  table 2: cart = eu-west 90 + us-east 10 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage); checkout = eu-west 90 + us-east 10 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage)
   2m20ms     call     watch (wait), attempt 1
   3m         world    us-east/reach/tcp finds fail: connection refused

@@ -10,14 +10,14 @@ expect: |
   1m         order    drill ledger eu-west 1 5m
   1m         refused  `ledger` has `switched_by: workflow`, so us-east may need the workflow's other stages to serve it: run the drill with `--whole`
   2m         order    drill move eu-west 1 5m
-  2m5ms      reply    move-drill-5-xth3: the drill has started. The tested region gets 1 % of the clients until 1970-01-01T00:07:00Z; follow it with `pointsman workflow show move-drill-5-xth3`
+  2m5ms      reply    move-drill-5-xth3
   2m10ms     answers  table 2: cart = eu-west 99 + us-east 1 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage); checkout = eu-west 99 + us-east 1 for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage)
   2m20ms     call     watch (wait), attempt 1
   2m1s20ms   outcome  watch: applied, done
   2m1s30ms   over     move-drill succeeded
   2m1s30ms   answers  table 3: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover)
   3m         order    drill move eu-west 1 5m
-  3m5ms      reply    move-drill-17-a325: the drill has started. The tested region gets 1 % of the clients until 1970-01-01T00:08:00Z; follow it with `pointsman workflow show move-drill-17-a325`
+  3m5ms      reply    move-drill-17-a325
   3m10ms     answers  table 4: cart = eu-west 99 + us-east 1 for 10s (dialled by move-drill-17-a325/send until 1970-01-01T00:08:00Z: a workflow's stage); checkout = eu-west 99 + us-east 1 for 10s (dialled by move-drill-17-a325/send until 1970-01-01T00:08:00Z: a workflow's stage)
   3m20ms     call     watch (wait), attempt 1
   3m1s20ms   outcome  watch: applied, done

@@ -7,7 +7,7 @@ until: 3m
 expect: |
   0s         answers  table 1: catalogue = fra 70 + ams 30 for 10s (policy weighted); cart = fra for 10s (not dialled yet: the policy's first choice); checkout = fra for 10s (not dialled yet: the policy's first choice); ledger = fra for 10s (not dialled yet: the policy's first choice)
   30s        order    drill catalogue-away fra 1 5m
-  30s5ms     reply    catalogue-away-drill-11-xth3: the drill has started. The tested region gets 1 % of the clients until 1970-01-01T00:05:30Z; follow it with `pointsman workflow show catalogue-away-drill-11-xth3`
+  30s5ms     reply    catalogue-away-drill-11-xth3
   30s10ms    answers  table 2: catalogue = fra 69 + ams 31 for 10s (dialled by catalogue-away-drill-11-xth3/send until 1970-01-01T00:05:30Z: a workflow's stage)
   30s20ms    call     watch (wait), attempt 1
   31s20ms    outcome  watch: applied, done

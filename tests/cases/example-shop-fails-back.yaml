@@ -14,7 +14,7 @@ expect: |
   31s20ms    call     agreed (approval), attempt 1
   32s20ms    outcome  agreed: asks: Move the shop from fra back to ams?
   40s        order    approve shop-failback agreed
-  40s5ms     reply    shop-failback-11-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show shop-failback-11-xth3`
+  40s5ms     reply    shop-failback-11-xth3
   40s10ms    call     agreed (approval), attempt 2, approved
   41s10ms    outcome  agreed: applied, it was approved
   41s20ms    call     hold-payments (http), attempt 1

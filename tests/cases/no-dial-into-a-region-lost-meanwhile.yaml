@@ -22,7 +22,7 @@ expect: |
   2m         world    us-east/reach/tcp finds fail: connection refused
   2m5s       flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: connection refused
   4m         order    cancel move
-  4m5ms      reply    move-5-xth3: cancelled. The execution ends once its running stages have finished; follow it with `pointsman workflow show move-5-xth3`
+  4m5ms      reply    move-5-xth3
   4m10ms     over     move cancelled
   4m10ms     answers  table 4: cart = eu-west for 10s (not dialled yet: the policy's first choice)
   5m         order    run move eu-west us-east --even-if-unfit

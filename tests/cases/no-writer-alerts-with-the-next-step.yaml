@@ -33,7 +33,7 @@ expect: |
   1m16s10ms  outcome  promote: asks: may it be done?
   1m16s15ms  tell     on-call: move-15-xth3 (from fra to ams) waits for an operator: promote is asking: may it be done?
   1m20s      order    pointsman workflow approve move-15-xth3 promote --even-if-unfit --reason no_writer
-  1m20s5ms   reply    move-15-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-15-xth3`
+  1m20s5ms   reply    move-15-xth3
   1m20s10ms  call     promote (database), attempt 2, approved
   1m21s      world    db is xws
   1m21s10ms  outcome  promote: applied, done

@@ -19,7 +19,7 @@ expect: |
   1m21s10ms  outcome  prescale: applied, done
   1m21s10ms  outcome  promote-database: asks: may it be done?
   3m         order    approve petstore-failover promote-database
-  3m5ms      reply    petstore-failover-16-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show petstore-failover-16-xth3`
+  3m5ms      reply    petstore-failover-16-xth3
   3m10ms     call     promote-database (database), attempt 2, approved
   3m1s10ms   outcome  promote-database: applied, done
   3m1s20ms   call     demote-database (database), attempt 1

@@ -38,7 +38,7 @@ expect: |
                       to do it anyway:
                         pointsman workflow skip move-12-xth3 promote --even-if-standby --reason scenario
   1m         order    approve move promote
-  1m5ms      reply    move-12-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-12-xth3`
+  1m5ms      reply    move-12-xth3
   1m10ms     call     promote (database), attempt 2, approved
   1m1s       world    ledger-db is fw
   1m1s10ms   outcome  promote: applied, done

@@ -78,7 +78,7 @@ expect: |
                       to do it anyway:
                         pointsman workflow approve petstore-failover-30-xth3 promote-database --even-if-unfit --reason scenario
   3m10s      order    approve petstore-failover promote-database --even-if-unfit
-  3m10s5ms   reply    petstore-failover-30-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show petstore-failover-30-xth3`
+  3m10s5ms   reply    petstore-failover-30-xth3
   3m10s10ms  call     promote-database (database), attempt 2, approved
   3m11s10ms  outcome  promote-database: applied, done
   3m11s20ms  call     demote-database (database), attempt 1

@@ -30,11 +30,11 @@ expect: |
   3m         answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   3m10s      trigger  move ran: the workflow has already run for this health change of eu-west
   5m         order    retry move promote
-  5m5ms      reply    move-14-xth3: the stage is tried again; follow it with `pointsman workflow show move-14-xth3`
+  5m5ms      reply    move-14-xth3
   5m10ms     call     promote (database), attempt 2
   5m1s10ms   outcome  promote: asks: may it be done?
   6m         order    approve move
-  6m5ms      reply    move-14-xth3: approved. The stage continues once it has all required approvals; follow it with `pointsman workflow show move-14-xth3`
+  6m5ms      reply    move-14-xth3
   6m10ms     call     promote (database), attempt 3, approved
   6m1s       world    ledger-db is -w
   6m1s10ms   outcome  promote: applied, done

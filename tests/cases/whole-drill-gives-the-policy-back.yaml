@@ -18,7 +18,7 @@ expect: |
   45s        answers  table 3: cart = eu-west for 10s (policy failover)
   1m         order    drill move eu-west whole 5m
   1m5ms      answers  table 4: cart = eu-west for 5s (policy failover); checkout = eu-west for 5s (policy failover)
-  1m5ms      reply    move-9-xth3: the drill has started. The workflow runs now, and moves back to eu-west at 1970-01-01T00:06:00Z; follow it with `pointsman workflow show move-9-xth3`
+  1m5ms      reply    move-9-xth3
   1m10ms     call     prepare (exec), attempt 1
   1m1s10ms   outcome  prepare: applied, done
   1m1s20ms   answers  table 5: cart = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage)
@@ -34,7 +34,7 @@ expect: |
   6m1s30ms   over     move succeeded
   6m1s30ms   answers  table 10: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover)
   7m         order    drill move eu-west 1 5m
-  7m5ms      reply    move-drill-30-vfbe: the drill has started. The tested region gets 1 % of the clients until 1970-01-01T00:12:00Z; follow it with `pointsman workflow show move-drill-30-vfbe`
+  7m5ms      reply    move-drill-30-vfbe
   7m10ms     answers  table 11: cart = eu-west 99 + us-east 1 for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage); checkout = eu-west 99 + us-east 1 for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage)
   7m20ms     call     watch (wait), attempt 1
   8m         order    drain us-east 1h

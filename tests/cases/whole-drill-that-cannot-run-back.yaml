@@ -9,7 +9,7 @@ expect: |
   0s         answers  table 1: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   1m         order    drill ledger eu-west whole 5m
   1m5ms      answers  table 2: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m5ms      reply    ledger-5-xth3: the drill has started. The workflow runs now, and moves back to eu-west at 1970-01-01T00:06:00Z; follow it with `pointsman workflow show ledger-5-xth3`
+  1m5ms      reply    ledger-5-xth3
   1m10ms     answers  table 3: ledger = us-east for 5s (dialled by ledger-5-xth3/dial: a workflow's stage)
   1m15ms     answers  table 4: ledger = us-east for 10s (dialled by ledger-5-xth3/dial: a workflow's stage)
   1m20ms     over     ledger succeeded

@@ -12,7 +12,7 @@ expect: |
   30s        refused  `ledger-api` moves with its database, which a drill leaves where it is: clients in us-east could not write
   1m         order    drill move eu-west whole 30m
   1m5ms      answers  table 2: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m5ms      reply    move-8-xth3: the drill has started. The workflow runs now, and moves back to eu-west at 1970-01-01T00:31:00Z; follow it with `pointsman workflow show move-8-xth3`
+  1m5ms      reply    move-8-xth3
   1m10ms     call     promote (database), attempt 1
   1m1s10ms   outcome  promote: applied, done
   1m1s20ms   answers  table 3: ledger-api = us-east for 5s (dialled by move-8-xth3/dial: a workflow's stage)

@@ -685,7 +685,7 @@ async fn exec_dies_as_a_group_at_the_deadline() {
         file.display()
     );
     let outcome = apply(Op::Exec(exec(&script))).await;
-    is_unknown(&outcome, "was killed after 2s: its time was up; stdout: at work");
+    is_unknown(&outcome, "timed out after 2 s and was killed; stdout: at work");
     let pids = std::fs::read_to_string(&file).unwrap();
     assert_eq!(pids.lines().count(), 2);
     until("both to be gone", Duration::from_secs(5), || pids.lines().all(gone));

@@ -173,6 +173,8 @@ fn keeps(old: &Value, new: &Value, at: &str, lost: &mut Vec<String>) {
                 match new.get(key) {
                     Some(new) => keeps(value, new, &format!("{at}/{key}"), lost),
                     None if value.is_null() => {}
+                    // Every release omits the time of the next attempt while an attempt is running.
+                    None if key == "next" && at.contains("obligations") => {}
                     None => lost.push(format!("{at}/{key} is gone")),
                 }
             }

@@ -47,7 +47,7 @@ impl Ended {
     /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the program's time limit.
     pub fn describe(&self, after: Duration) -> String {
         let mut words = match self.status.map(|status| (status.code(), status.signal())) {
-            None => format!("`{}` was killed after {}: its time was up", self.name, show(after)),
+            None => format!("`{}` timed out after {} and was killed", self.name, show(after)),
             Some((Some(code), _)) => format!("`{}` exited with {code}", self.name),
             Some((None, Some(signal))) => format!("`{}` was killed by signal {signal}", self.name),
             Some((None, None)) => format!("`{}` ended", self.name),

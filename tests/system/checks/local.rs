@@ -199,7 +199,7 @@ async fn programs_are_bounded_and_leave_nothing_behind() {
     let scratch = Scratch::new("exec");
     let file = scratch.path().join("child");
     let script = format!("sleep 60 & echo $! > {}; sleep 60", file.display());
-    fails(see(exec(&script, ExitCodes::Plain)).await, "had not ended within 700ms and was killed");
+    fails(see(exec(&script, ExitCodes::Plain)).await, "had not ended within 700 ms and was killed");
     let child: u32 = std::fs::read_to_string(&file).unwrap().trim().parse().unwrap();
     // Dead means gone, or a zombie that its adoptive parent has not reaped yet.
     until("the child to be killed", Duration::from_secs(5), || {

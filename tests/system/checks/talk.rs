@@ -32,7 +32,7 @@ async fn matches_the_expected_text_from_a_real_server() {
     passes(run(CheckKind::Tcp(check)).await, "heard a match of ");
     fails(
         run(talk(nginx.plain, "GET /none HTTP/1.0\r\n\r\n", "200 OK")).await,
-        "no `200 OK` before the connection was closed: it said `HTTP/1.1 404",
+        "no `200 OK` before the connection was closed: received `HTTP/1.1 404",
     );
 }
 
@@ -68,7 +68,7 @@ async fn reports_the_unexpected_text_that_it_received() {
     let wrong = says(b"-ERR max number of clients reached\r\n").await;
     fails(
         run(talk(wrong.port(), "PING\r\n", "+PONG")).await,
-        "no `+PONG` before the connection was closed: it said `-ERR max number of clients reached`",
+        "no `+PONG` before the connection was closed: received `-ERR max number of clients reached`",
     );
     let mute = says(b"").await;
     fails(
