@@ -303,7 +303,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             Some(rest) if rest.starts_with('/') => format!("{name}{rest}"),
             _ => detection.check.clone(),
         };
-        let note = format!("{refused} if it refuses; slowest check: {check}");
+        let note = format!("{refused} if connections are refused; slowest check: {check}");
         line(&format!("a broken {region} is known within"), rounded_up_span(detection.within), &note);
     }
     match (guarantee.switched_by, guarantee.hold) {
@@ -336,9 +336,9 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         ),
     }
     match guarantee.dwell_min {
-        Some(dwell) => line("a region that was out stays out at least", rounded_span(dwell), ""),
+        Some(dwell) => line("a failed region stays out for at least", rounded_span(dwell), ""),
         None => line(
-            "a region that was out stays out",
+            "a failed region stays out",
             "held".to_owned(),
             "until an operator or a workflow releases it",
         ),

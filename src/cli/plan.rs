@@ -199,7 +199,10 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
         let rows = rows(&rollback, undos, plan);
         text.push_str(&format!("If a failed stage causes a rollback, in this order:\n\n{rows}\n"));
     }
-    text.push_str(&format!("{time} After {} it waits for an operator.\n", show_span(plan.timeout)));
+    text.push_str(&format!(
+        "{time} If the workflow takes longer than {}, it waits for an operator.\n",
+        show_span(plan.timeout)
+    ));
     text
 }
 

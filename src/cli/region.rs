@@ -71,7 +71,7 @@ fn follow(common: &Common, region: &str, execution: &str) -> Done {
             _ => {
                 let why = view.why.unwrap_or_default();
                 return Err(Exit::No(format!(
-                    "{region} is not drained: {execution} is not done: {why}\n{}",
+                    "{region} is not drained: {execution} has not succeeded: {why}\n{}",
                     order::paste(
                         common,
                         &format!("`pointsman workflow show {execution}` shows what it waits for")

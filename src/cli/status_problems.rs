@@ -76,14 +76,14 @@ fn alerts(status: &Status) -> String {
         let what =
             reload.zone.as_ref().map_or("the configuration".to_owned(), |zone| format!("the zone {zone}"));
         let since = ago(reload.since, status.at);
-        let why = format!("{what} on disk was not applied {since} ago: {}", reload.why);
+        let why = format!("{what} on disk was not applied (reload failed {since} ago): {}", reload.why);
         out.push_str(&line(&why, Paint::Bad));
     }
     if let Some(why) = &status.disarmed {
         out.push_str(&line(why, Paint::Bad));
     }
     if !status.automation.enabled {
-        let why = format!("automation is held: {}", status.automation.because.join("; "));
+        let why = format!("workflows cannot run: {}", status.automation.because.join("; "));
         out.push_str(&line(&why, Paint::Warn));
     }
     for alert in &status.database_alerts {

@@ -398,7 +398,9 @@ fn only_candidate(common: &Common, word: OrderVerb) -> Result<ExecutionId, Exit>
     let meant: Vec<_> = executions.iter().filter(|view| !view.state.is_over()).filter(takes).collect();
     match meant.as_slice() {
         [one] => Ok(one.id.clone()),
-        [] => Err(Exit::No(format!("no execution waits for that: there is nothing to {word}"))),
+        [] => Err(Exit::No(format!(
+            "there is nothing to {word}: `pointsman workflow list` shows the state of each execution"
+        ))),
         several => {
             let ids = several.iter().map(|view| format!("\n  {}", view.id));
             Err(Exit::No(format!(

@@ -133,7 +133,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "the two members come back",
             "client    storefront.gtm.example.com is 192.0.2.10 (eu-west)",
             "client    petstore.gtm.example.com is 192.0.2.20 (eu-west)",
-            "So there never were two writers at once.",
+            "There were never two writers at once.",
             "The database was promoted twice.",
             "Capacity was added once in us-east.",
             "The failover took ",

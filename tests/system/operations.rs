@@ -774,7 +774,7 @@ fn the_committed_configuration_is_valid_and_check_prints_its_guarantees() {
         "a broken eu-west is known within",
         "answers may be cached (TTL) for at most",
         "the last client has left within",
-        "a region that was out stays out at least",
+        "a failed region stays out for at least",
         "then its workflow waits                              10 s",
         "without eu-west: 100 of 200 (50 %)",
         "an operator is asked before another is promoted",

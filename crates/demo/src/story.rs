@@ -253,11 +253,11 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outag
         seen.queries - seen.unanswered
     ));
     timeline.say("After every answer it tried to write to both nodes of the database.");
-    timeline.say(&format!("  taken     {}", turns.join(", then ")));
+    timeline.say(&format!("  accepted  {}", turns.join(", then ")));
     timeline.say(&format!("  refused   {}", seen.refused));
     timeline.say(match one_writer {
-        true => "So there never were two writers at once.",
-        false => "So the writer did NOT change exactly twice.",
+        true => "There were never two writers at once.",
+        false => "The writer did NOT change exactly twice.",
     });
     if let Some(held) = held {
         timeline.say(&format!("Of the {taken} writes that were taken, eu-west has {held} in the end."));
