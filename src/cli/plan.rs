@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{RegionId, rounded_span, show_span};
+use pointsman_base::{RegionId, no_such, rounded_span, show_span};
 use pointsman_config::Config;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
@@ -37,7 +37,7 @@ pub(super) fn run(
     let mut uses = known.iter().zip(&config.workflows);
     let (workflow, use_) = uses.find(|(known, _)| known.name == workflow).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|known| known.name.as_str()).collect();
-        Exit::Missing(format!("there is no workflow `{workflow}`; there are {}", names.join(", ")))
+        Exit::Missing(no_such("workflow", workflow, &names))
     })?;
     let workflow = &workflow.with(parameters, use_, config).map_err(Exit::No)?;
     let plan = plan(config, workflow, from, to).map_err(Exit::No)?;

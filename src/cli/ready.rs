@@ -1,6 +1,6 @@
 //! `workflow ready`: shows whether workflows could be carried out now, and what to do if not.
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Timestamp, no_such};
 use pointsman_config::Mode;
 use pointsman_decide::view::Status;
 use pointsman_workflow::{Readiness, script};
@@ -31,7 +31,7 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
         && !known.clone().any(|known| known == name)
     {
         let known: Vec<_> = known.collect();
-        return Err(Exit::Missing(format!("there is no workflow `{name}`; there are {}", known.join(", "))));
+        return Err(Exit::Missing(no_such("workflow", name, &known)));
     }
     let wanted = |of: &Readiness| workflow.is_none_or(|name| name == of.workflow);
     let ready: Vec<Readiness> = status.readiness.into_iter().filter(wanted).collect();

@@ -38,6 +38,14 @@ pub fn listed<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
+/// The error for a name that does not exist, with the names that do. `kind`: what is named, such as "workflow".
+pub fn no_such<T: AsRef<str>>(kind: &str, name: &str, existing: &[T]) -> String {
+    match existing {
+        [] => format!("there is no {kind} `{name}`; none is configured"),
+        _ => format!("there is no {kind} `{name}`; there are {}", listed(existing)),
+    }
+}
+
 /// The text on one line, with control characters, line breaks and direction marks written out as escapes, and
 /// without its middle if it is too long for a message.
 pub fn legible(text: &str) -> Cow<'_, str> {
@@ -126,5 +134,11 @@ mod tests {
         }
         assert_eq!(legible_lines("one\ntwo\r\x1b[1m"), "one\ntwo\\r\\x1b[1m");
         assert!(matches!(legible("fine"), Cow::Borrowed("fine")));
+    }
+
+    #[test]
+    fn an_unknown_name_is_reported_with_the_known_ones() {
+        assert_eq!(no_such("region", "x", &["eu", "us"]), "there is no region `x`; there are eu, us");
+        assert_eq!(no_such::<&str>("workflow", "x", &[]), "there is no workflow `x`; none is configured");
     }
 }

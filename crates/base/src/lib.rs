@@ -24,7 +24,7 @@ pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};
 pub use health::Health;
 pub use id::{CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, RegionId, ServiceId};
-pub use legible::{legible, legible_lines, listed, push_escaped, shortened};
+pub use legible::{legible, legible_lines, listed, no_such, push_escaped, shortened};
 pub use names::nearest;
 pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Expiry, Now, ServiceId, Timestamp, Token, legible_lines, listed, show_span};
+use pointsman_base::{Expiry, Now, ServiceId, Timestamp, Token, legible_lines, listed, no_such, show_span};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Dial, Override, OverrideKind};
 use pointsman_update::Sender;
@@ -315,7 +315,7 @@ impl Daemon {
         let mut uses = setup.workflows.iter().zip(&setup.config.workflows);
         let (workflow, use_) = uses.find(|(workflow, _)| workflow.name == name).ok_or_else(|| {
             let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
-            format!("there is no workflow `{name}`; there are {}", listed(&names))
+            no_such("workflow", name, &names)
         })?;
         let wish = Wish {
             activate: activate.map(|name| self.view().region(name)).transpose()?,

@@ -3,7 +3,7 @@
 //! Code that takes a [`StateView`] can change nothing and cannot see triggers, notifications or the journal's queue. An
 //! inquiry about an order therefore finds the same objections as the order itself.
 
-use pointsman_base::{RegionId, listed};
+use pointsman_base::{RegionId, no_such};
 use pointsman_config::Mode;
 use pointsman_region::RegionState;
 use pointsman_workflow::{By, Engine, Gate};
@@ -88,7 +88,7 @@ impl<'a> StateView<'a> {
         let regions = &self.setup.config.regions;
         regions.id(name).ok_or_else(|| {
             let names: Vec<_> = regions.names().collect();
-            format!("there is no region `{name}`; there are {}", listed(&names))
+            no_such("region", name, &names)
         })
     }
 }
