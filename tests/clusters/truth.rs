@@ -70,7 +70,10 @@ pub fn compare_scene<S: System>(
     let options = scene.system.options(scene.scratch.path());
     let (system, keys) = options.trim_start_matches("  store:\n").trim_start().split_once(":\n").unwrap();
     let members: Vec<_> = (0..3).flat_map(|host| scene.system.members(&scene.net, host)).collect();
-    compare(&scene.net, system, &keys.replace("across:\nMEMBERS\n", ""), &members, faults, writes_at);
+    // The scenes shorten `time_to_truth` below the members' own timeouts, which the bound does not allow for.
+    let is_kept = |line: &&str| !["across:", "MEMBERS", "time_to_truth"].iter().any(|key| line.contains(key));
+    let keys = keys.lines().filter(is_kept).collect::<Vec<_>>().join("\n");
+    compare(&scene.net, system, &keys, &members, faults, writes_at);
 }
 
 /// Applies each fault in turn. `keys`: the cluster's configuration without its members, one key on each line.

@@ -92,6 +92,7 @@ impl<'t> Variant<'t> {
     }
 
     /// All sets, ordered by type.
+    #[inline]
     pub fn sets(&self) -> impl Iterator<Item = (SetId, Set<'t>)> + use<'t> {
         let records = self.records;
         self.entries.iter().map(move |entry| read_entry(entry, records))
@@ -155,6 +156,7 @@ impl Answers {
     }
 
     /// Every set that may be drawn, each once.
+    #[inline]
     pub fn sets(&self) -> impl Iterator<Item = (SetId, Set<'_>)> {
         self.all().sets()
     }

@@ -68,6 +68,7 @@ impl<'t> Set<'t> {
     }
 
     /// Records whose owner is the question and whose data holds no pointers.
+    #[inline]
     pub fn plain(rtype: RecordType, count: u16, records: &'t [u8]) -> Self {
         Self::new(rtype, count, records, &[], 0)
     }
@@ -111,6 +112,7 @@ impl<'t> Set<'t> {
 
     /// The offset of each target's name within the records. Types that have targets are those with
     /// [`RecordType::target_at`].
+    #[inline]
     pub fn targets(&self) -> impl Iterator<Item = usize> + use<'t> {
         let target_at = self.rtype.target_at();
         self.data_spans().map_while(move |(at, _)| Some(at + target_at?))
@@ -148,6 +150,7 @@ impl<'t> Set<'t> {
 
     /// Whether the target at this offset means the owner itself: `.` in a service binding that is not in alias mode
     /// (RFC 9460 §2.5.2).
+    #[inline]
     pub fn is_own_target(&self, at: usize) -> bool {
         let record =
             at.checked_sub(2).and_then(|at| self.records.get(at..)).and_then(|rest| rest.first_chunk());
@@ -156,12 +159,14 @@ impl<'t> Set<'t> {
     }
 
     /// The TTL of the records, in network byte order.
+    #[inline]
     pub fn ttl(&self) -> [u8; 4] {
         let four = self.records.get(TTL_AT..).and_then(|rest| rest.first_chunk());
         four.copied().unwrap_or_default()
     }
 
     /// The data of the first record, in which names may be compressed.
+    #[inline]
     pub fn first_data(&self) -> &'t [u8] {
         let len = self.records.get(FRAME - 2..).and_then(|rest| rest.first_chunk());
         let len = len.map_or(0, |len| usize::from(u16::from_be_bytes(*len)));
@@ -169,11 +174,13 @@ impl<'t> Set<'t> {
     }
 
     /// The offset of each record.
+    #[inline]
     pub fn starts(&self) -> impl Iterator<Item = usize> + use<'t> {
         self.data_spans().map(|(at, _)| at - FRAME)
     }
 
     /// The offset and length of each record's data.
+    #[inline]
     pub fn data_spans(&self) -> impl Iterator<Item = (usize, usize)> + use<'t> {
         let records = self.records;
         let mut at = 0;

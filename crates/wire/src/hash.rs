@@ -31,11 +31,13 @@ pub fn hash_name(name: &[u8]) -> u64 {
     fold(state, MIX_B)
 }
 
+#[inline]
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     product as u64 ^ (product >> 64) as u64
 }
 
+#[inline]
 fn word(octets: &[u8], at: usize) -> u64 {
     let eight = octets.get(at..).and_then(|rest| rest.first_chunk());
     eight.map_or(0, |eight| u64::from_le_bytes(*eight))

@@ -20,21 +20,25 @@ const FILL_TENTHS: usize = 7;
 
 impl NameIndex {
     /// Creates an index that has room for this many names without growing.
+    #[inline]
     pub fn with_capacity(names: usize) -> Self {
         Self { slots: vec![Slot::default(); slots_for(names)], len: 0 }
     }
 
     /// Number of names.
+    #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether there are no names.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Memory that the index takes, in octets.
+    #[inline]
     pub fn octets(&self) -> usize {
         self.slots.len() * size_of::<Slot>()
     }
@@ -62,6 +66,7 @@ impl NameIndex {
     /// `hash_of` is called for the hash of each name that moves.
     ///
     /// The number must be below `u32::MAX`.
+    #[inline]
     pub fn insert(&mut self, hash: u64, value: u32, hash_of: impl Fn(u32) -> u64) {
         debug_assert!(value < u32::MAX);
         if slots_for(self.len + 1) > self.slots.len() {

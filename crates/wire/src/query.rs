@@ -186,6 +186,7 @@ impl<'a> Edns<'a> {
     }
 
     /// All data of an OPT record, as far as we understand it.
+    #[inline]
     fn read(record: &Record<'a>) -> Self {
         let options =
             if record.edns_version() == 0 { Options::read(record.data) } else { Ok(Options::default()) };

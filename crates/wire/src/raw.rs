@@ -133,11 +133,13 @@ pub fn name_len(octets: &[u8]) -> Option<usize> {
 }
 
 /// Number of labels in a name, without the root.
+#[inline]
 pub fn label_count(name: &[u8]) -> usize {
     suffixes(name).count() - 1
 }
 
 /// The name, the name without its first label, and so on down to the root.
+#[inline]
 pub fn suffixes(name: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     std::iter::successors((!name.is_empty()).then_some(name), |name| parent(name))
 }
@@ -152,12 +154,14 @@ pub fn parent(name: &[u8]) -> Option<&[u8]> {
 }
 
 /// Whether a name is `ancestor` or lies below it.
+#[inline]
 pub fn is_at_or_under(name: &[u8], ancestor: &[u8]) -> bool {
     // A match of the octets alone could begin in the middle of a label.
     name.ends_with(ancestor) && suffixes(name).any(|suffix| suffix.len() == ancestor.len())
 }
 
 /// Whether the first label is `*` (RFC 4592 §2.1.1).
+#[inline]
 pub fn is_wildcard(name: &[u8]) -> bool {
     name.starts_with(b"\x01*")
 }

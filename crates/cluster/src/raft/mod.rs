@@ -269,8 +269,8 @@ fn committing(
     // back.
     let is_complete =
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
-    // A system that has shrunk its list of voters on its own is not small by design.
-    let has_shrunk = evidence.margin < 1 && answered.len() > evidence.voters;
+    // A system that has taken the vote from some members is not small by design.
+    let has_shrunk = evidence.margin < 1 && case.group.members.len() > evidence.voters;
     match is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
         true => (Standing::Quorum, who),
         false => absent.standing_with_margin(!has_shrunk && is_intact(case, evidence), who),

@@ -47,8 +47,7 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
         // The last writer is not seen, or members that are cut off keep naming one.
         false if writer && silent > 0 && !may_have_hidden_quorum => &[NoQuorum, Unknown],
         // A complete group of two can spare no voter, and never could.
-        true if up == all && world.learners.iter().all(|learner| *learner == Voter::Up) => &[Quorum],
-        true if up == all && up == majority => &[Quorum, Degraded],
+        true if up == all && world.learners.is_empty() => &[Quorum],
         true if up > majority => &[Quorum],
         true if up == majority => &[Degraded],
         // The quorum is there, but too little of it is seen: a proof counts only for a moment.

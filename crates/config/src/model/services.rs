@@ -115,6 +115,7 @@ impl Records {
     }
 
     /// All sets, the lowest type first.
+    #[inline]
     pub fn sets(&self) -> impl ExactSizeIterator<Item = (RecordType, &[Box<[u8]>])> + Clone {
         self.0.iter().map(|(rtype, rdatas)| (*rtype, rdatas.as_slice()))
     }
