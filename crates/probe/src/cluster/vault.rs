@@ -119,7 +119,13 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     };
     let words = errors.join("; ");
-    let nobody = ["active cluster node not found", "no active Vault instance found"];
+    // The last two come from a node that has lost its Raft majority and still reports itself as active.
+    let nobody = [
+        "active cluster node not found",
+        "no active Vault instance found",
+        "node is not the leader",
+        "leadership lost",
+    ];
     match nobody.iter().any(|text| words.contains(text)) {
         true => LinearizableResult::NoQuorum(format!("{} says: {words}", api.place())),
         false => LinearizableResult::Unmeasured(api.complaint(answer, &words).description),
@@ -276,6 +282,7 @@ mod tests {
         assert_eq!(result(204, ""), LinearizableResult::Passed);
         for (status, body) in [
             (500, r#"{"errors":["local node not active but active cluster node not found"]}"#),
+            (500, r#"{"errors":["1 error occurred:\n\t* failed to write: node is not the leader\n\n"]}"#),
             (503, r#"{"errors":["no active Vault instance found"]}"#),
         ] {
             assert!(matches!(result(status, body), LinearizableResult::NoQuorum(_)), "{body}");
