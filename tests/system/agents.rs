@@ -727,7 +727,7 @@ async fn exec_observes() {
     is_applied(&observe(with("exit 0")).await, "exited with 0");
     is_not_applied(&observe(with("exit 1")).await, Retry::Backoff, "exited with 1");
     is_unknown(&observe(with("exit 75")).await, "exited with 75");
-    is_unknown(&observe(with("sleep 60")).await, "time was up");
+    is_unknown(&observe(with("sleep 60")).await, "timed out");
     is_unknown(&observe(Op::Exec(exec("exit 0"))).await, "has no `observe` command");
     let missing = ExecOp { observe: Some(vec!["/no/such".to_owned()]), ..exec("") };
     is_unknown(&observe(Op::Exec(missing)).await, "cannot run");

@@ -14,7 +14,7 @@ use super::{
     replicas, sentinel, shards,
 };
 
-/// Judges a group by the results of one round. The evidence omits the report of each voter: see [`Memory::told`].
+/// Judges a group by the results of one round. The evidence omits the report of each voter: see [`Memory::member_reports`].
 pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memory, now: Mono) -> Judgement {
     let Memory { past, family, parts_lost_since, duplicates } = memory;
     let unified = horizons::unified(round);

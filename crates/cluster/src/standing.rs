@@ -107,7 +107,7 @@ pub struct Evidence {
     /// Parts that take writes, and would not after one more loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts_critical: Option<u64>,
-    /// What each voter reported; empty until requested ([`Memory::told`](super::Memory::told)).
+    /// What each voter reported; empty until requested ([`Memory::member_reports`](super::Memory::member_reports)).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub told: Vec<MemberReport>,
 }

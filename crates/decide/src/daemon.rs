@@ -12,13 +12,13 @@
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
 //!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
 //!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result of the last write;
-//!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::remembered`]: operators' orders, and the fencing tokens that
+//!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::fences_read`]: operators' orders, and the fencing tokens that
 //!      the databases remember;
 //!    - [`Daemon::shared`]: events of the shared store;
 //!    - [`Daemon::resolved`]: which addresses alias targets have;
 //!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
 //!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
-//!    - [`Daemon::succeeds`] and [`Daemon::reads_fences`] at the start, before the first conclusion;
+//!    - [`Daemon::succeeds`] and [`Daemon::begin_reading_fences`] at the start, before the first conclusion;
 //!      [`Daemon::established`] once no other process needs the store; and [`Daemon::stop`] at the end.
 //! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The caller publishes the
 //!    table, makes the calls and plans the early probes before anything else, because clients wait for the table. It

@@ -43,7 +43,6 @@ impl<'a> Writer<'a> {
     /// Reserves room at the end for something that is written later; `false` if there is not enough.
     #[inline]
     #[must_use]
-    #[inline]
     pub fn reserve(&mut self, len: usize) -> bool {
         let fits = len <= self.room();
         if fits {

@@ -6,7 +6,7 @@ use pointsman_base::Mono;
 use pointsman_health::Target;
 use pointsman_region::Source;
 
-/// Targets to probe early, and when. Emptied by `HealthTracker::looks`.
+/// Targets to probe early, and when. Emptied by `HealthTracker::take_early_probes`.
 #[derive(Clone, Default, Debug)]
 pub(super) struct EarlyProbes(pub(super) BTreeMap<Target, Mono>);
 

@@ -79,7 +79,7 @@ impl Api {
     /// Reads an object or a list.
     ///
     /// # Errors
-    /// See [`Trouble`].
+    /// See [`ApiError`].
     pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, ApiError> {
         self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
     }
@@ -87,7 +87,7 @@ impl Api {
     /// Patches fields of an object (RFC 7396). With `try_only` the request is a dry run.
     ///
     /// # Errors
-    /// See [`Trouble`]. Status 409 means that the object's `resourceVersion` differs from the one in `change`.
+    /// See [`ApiError`]. Status 409 means that the object's `resourceVersion` differs from the one in `change`.
     pub async fn merge(
         &self,
         net: &Net,
@@ -154,7 +154,7 @@ fn contact(deadline: Deadline) -> Contact {
 /// Reads an object or a list from a cluster.
 ///
 /// # Errors
-/// See [`Trouble`].
+/// See [`ApiError`].
 pub async fn read(
     net: &Net,
     cluster: &Kubernetes,

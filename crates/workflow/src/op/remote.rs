@@ -34,7 +34,7 @@ impl Op {
         }
     }
 
-    /// Like [`Self::itself`], but mutable.
+    /// Like [`Self::inner`], but mutable.
     pub fn inner_mut(&mut self) -> &mut Self {
         match self {
             Self::Remote(remote) => remote.op.inner_mut(),
