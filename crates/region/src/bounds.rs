@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pointsman_base::{CheckId, Named, RegionId};
 use pointsman_config::{
-    CheckKind, Config, Failback, Layer, LayerChecks, RETRIES_PER_SECOND, Schedule, Service, SwitchedBy,
-    SystemFamily,
+    CheckKind, ClusterKind, Config, Failback, Layer, LayerChecks, RETRIES_PER_SECOND, Schedule, Service,
+    SwitchedBy, SystemFamily,
 };
 use pointsman_health::Verdict;
 
@@ -102,8 +102,14 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
 fn unnoticed(config: &Config, check: CheckId) -> Duration {
     let CheckKind::Cluster(cluster) = config.checks[check].kind else { return Duration::ZERO };
     let cluster = &config.clusters[cluster];
-    match cluster.kind.profile().family {
-        SystemFamily::Database | SystemFamily::Canary => Duration::ZERO,
+    let profile = cluster.kind.profile();
+    match (profile.family, &cluster.kind) {
+        (SystemFamily::Database | SystemFamily::Canary, _) => Duration::ZERO,
+        // An active node that is cut off never notices. Only quorum probes expose it, and the first and the last of
+        // those may hang.
+        (_, ClusterKind::Vault(_)) => {
+            cluster.time_to_truth + profile.linearizable_timeout.unwrap_or_default() * 2
+        }
         _ => cluster.time_to_truth,
     }
 }
