@@ -70,3 +70,28 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
     });
     assert_eq!(daemon.health(&format!("r{STAYS}")), "healthy");
 }
+
+/// Released versions printed a shorter bound for clusters, and their configurations must keep starting.
+#[test]
+fn an_objective_that_only_the_members_own_timeout_breaks_is_a_warning() {
+    let daemon = Daemon::prepare("objective");
+    let check = |rto: &str| {
+        let text = format!(
+            "clusters: {{store: {{etcd: {{time_to_truth: 1m, inside: {{eu: [\"http://127.0.0.1:1\"]}}}}}}}}
+regions: {{eu: {{layers: {{quorum: [store]}}}}}}
+services:
+  shop:
+    names: [shop.gtm.example.com]
+    policy: {{failover: [eu]}}
+    answers: {{eu: 192.0.2.1}}
+    objectives: {{rto: {rto}}}
+"
+        );
+        daemon.write("pointsman.yaml", &complete(&text));
+        let said = daemon.cli(&["check"]);
+        (said.succeeded(), said.to_string().contains("promises an rto"))
+    };
+    assert_eq!(check("1m"), (false, true));
+    assert_eq!(check("2m"), (true, true));
+    assert_eq!(check("3m"), (true, false));
+}
