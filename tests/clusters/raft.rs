@@ -1186,7 +1186,9 @@ mod vault {
         let keys = format!("{KEYS}      token: {{file: {token:?}}}\n");
         let net = &fleet.net;
         let members: Vec<String> = (0..3).map(|n| PORT.replace("HOST", &net.address(n))).collect();
-        truth::compare(net, "vault", &keys, &members, truth::ALL, |n| {
+        // The partition comes last, because the old active node recovers from it only with a restart.
+        let faults = [truth::Fault::MinorityFrozen, truth::Fault::MajorityFrozen, truth::Fault::Partition];
+        truth::compare(net, "vault", &keys, &members, &faults, |n| {
             truth::request(net, "PUT", &format!("{}/v1/cubbyhole/t", members[n]), &header, r#"{"n":1}"#)
         });
     }
