@@ -13,9 +13,9 @@ const LASTING: Duration = Duration::from_secs(6);
 
 /// Cuts off the leader, together with as many others as the group can spare, three times: the daemon, on the last
 /// host, reaches every host, then only the majority, then only the leader's side. `goes_on` is the group's standing
-/// without the minority; `mend` performs the recovery that the system requires of the minority after a partition.
+/// without the minority; `recover` performs the recovery that the system requires of the minority after a partition.
 #[track_caller]
-pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut mend: impl FnMut(&[usize])) {
+pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut recover: impl FnMut(&[usize])) {
     let watcher = net.watcher();
     let serves = if goes_on == "quorum" { "healthy" } else { goes_on };
     let ways = [
@@ -44,7 +44,7 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut mend: impl Fn
         let health = |host: usize| if minority.contains(&host) { lost } else { others };
         until_it_stands(daemon, group, &(0..watcher).map(health).collect::<Vec<_>>());
         net.heal_all();
-        mend(&minority);
+        recover(&minority);
         all_well();
     }
 }

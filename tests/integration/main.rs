@@ -11,7 +11,7 @@ mod engine;
 mod fuzz;
 mod layers;
 mod manual;
-mod mistakes;
+mod diagnostics;
 mod oracle;
 mod oversight;
 mod policy;

@@ -48,8 +48,18 @@ struct CallLease {
 }
 
 impl CallLease {
-    fn age(&self, now: Timestamp) -> Duration {
-        Duration::try_from(now.duration_since(self.granted)).unwrap_or_default()
+    /// `None` if a clock that was ahead has dated the lease.
+    fn age(&self, now: Timestamp) -> Option<Duration> {
+        Duration::try_from(now.duration_since(self.granted)).ok()
+    }
+
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        self.age(now).is_some_and(|age| age > KEPT)
+    }
+
+    /// A lease of unknown age may be about to expire, and would take the keys of a running call with it.
+    fn takes_new_calls(&self, now: Timestamp) -> bool {
+        self.age(now).is_some_and(|age| age < LEASE_SHARED)
     }
 }
 
@@ -131,11 +141,11 @@ impl Keys {
     pub async fn grant(&self) -> Result<i64, String> {
         let now = Clock.now().wall;
         let (leases, _) = self.list::<CallLease>("leases/").await?;
-        for lease in leases.values().filter(|lease| lease.age(now) > KEPT) {
+        for lease in leases.values().filter(|lease| lease.is_overdue(now)) {
             // If this fails, the next call tries again.
             let _ = self.client.revoke(lease.id).await;
         }
-        if let Some(lease) = leases.values().find(|lease| lease.age(now) < LEASE_SHARED) {
+        if let Some(lease) = leases.values().find(|lease| lease.takes_new_calls(now)) {
             return Ok(lease.id);
         }
         let id = self.client.grant(KEPT).await?;
@@ -276,4 +286,21 @@ fn kept<T: DeserializeOwned>(pair: &Pair) -> Result<Kept<T>, String> {
     let value = serde_json::from_slice(&pair.value)
         .map_err(|why| format!("{}: {why}", String::from_utf8_lossy(&pair.key)))?;
     Ok(Kept { value, revision: pair.revision })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_takes_new_calls_only_on_its_first_day() {
+        let day = |number: i64| Timestamp::from_second(number * 24 * 3600).unwrap();
+        let lease = CallLease { id: 1, granted: day(100) };
+        let state = |today| (lease.takes_new_calls(day(today)), lease.is_overdue(day(today)));
+        assert_eq!(
+            [100, 101, 161, 162].map(state),
+            [(true, false), (false, false), (false, false), (false, true)]
+        );
+        assert_eq!(state(40), (false, false), "the lease was dated by a clock that was ahead");
+    }
 }
