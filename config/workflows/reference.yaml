@@ -145,7 +145,8 @@ stages:
       cluster: petstore-db      # required; an alias with a region also sets `region`
       role: writer              # required; writer: fence all other servers and promote (default region: the
                                 # target) · reader: fence the region's server (default region: the source) ·
-                                # bootstrap: restart a Galera cluster's primary component after quorum loss
+                                # bootstrap: restart a Galera cluster's primary component after quorum loss ·
+                                # standby: see `rejoin` below
   elsewhere:
     # update: writes the target region's records to a zone on another server. A TXT record, `_pointsman`,
     # blocks late calls. This stage uses a signed dynamic update (RFC 2136).
@@ -244,6 +245,15 @@ stages:
       cluster: petstore-db
       role: reader
       region: eu-west           # a named region fixes the workflow's direction; omit it for both directions
+  rejoin:
+    agent: database
+    needs: [demote]
+    runs_on: "in-${deactivate}" # required: an agent with `--database`, whose file names the server
+    spec:
+      cluster: petstore-db      # PostgreSQL without Patroni
+      role: standby             # make that server follow the writer: repoint, rewind or copy
+      lost_commits: ask         # commits that the writer lacks are always saved; ask (default): wait for
+                                # approval first · save: continue without approval
   complain:
     agent: notify
     needs: [demote]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use pointsman_admin as admin;
 use pointsman_agent::{Taker, Worker};
-use pointsman_base::SecretRef;
-use pointsman_config::{Bus, Reached};
+use pointsman_base::{Diagnostics, SecretRef};
+use pointsman_config::{Bus, DatabaseHost, Reached};
 use pointsman_io::{Certificate, PemFiles, read_secret_now};
 use pointsman_log::info;
 use pointsman_sys::{self as sys, Format};
@@ -29,10 +29,11 @@ pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
         AgentCommand::Run { bus: Some(bus), state, log, .. } => {
             runtime.block_on(serve_bus(&bus, &state, log))
         }
-        AgentCommand::Run { listen, token, state, certificate, key, log, .. } => {
+        AgentCommand::Run { listen, token, state, certificate, key, database, log, .. } => {
             let (listen, token) = listen.zip(token).expect("they are required unless there is a bus");
             let files = certificate.zip(key).map(|(certificate, key)| PemFiles { certificate, key });
-            runtime.block_on(serve(listen, SecretRef::File(token), &state, files, log))
+            let host = database.map(|path| loaded(sys::load_database_host(&path))).transpose()?;
+            runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, log))
         }
         AgentCommand::Test { url, token, ca, bus, op, restart } => {
             let reached = match url.zip(token) {
@@ -51,6 +52,7 @@ async fn serve(
     token: SecretRef,
     state: &Path,
     files: Option<PemFiles>,
+    host: Option<DatabaseHost>,
     log: Format,
 ) -> Done {
     let missing = |why: String| Exit::Missing(why);
@@ -61,7 +63,7 @@ async fn serve(
         )));
     }
     let tls = files.map(|files| tls(files).map_err(missing)).transpose()?;
-    let worker = Worker::open(state);
+    let worker = Worker::open(state, host);
     let worker = worker.map_err(|why| missing(format!("{} cannot be used: {why}", state.display())))?;
     let listener = TcpListener::bind(listen).await;
     let listener = listener.map_err(|why| missing(format!("cannot listen on {listen}: {why}")))?;
@@ -73,10 +75,14 @@ async fn serve(
 }
 
 fn load(bus: &Path) -> Result<Bus, Exit> {
-    let (bus, warnings) = sys::load_bus(bus)
-        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
+    loaded(sys::load_bus(bus))
+}
+
+fn loaded<T>(file: Result<(T, Diagnostics), Diagnostics>) -> Result<T, Exit> {
+    let (content, warnings) =
+        file.map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
     complain(&warnings.render(colour(true)));
-    Ok(bus)
+    Ok(content)
 }
 
 /// Runs the calls that arrive over Kafka.

@@ -879,13 +879,21 @@ mod tikv {
 
         // PD's leader is cut off: the others elect one, and the stores turn to it.
         fleet.part(&[leader]);
-        let (round, _) = watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
-            round.views[leader].as_str() == "no leader"
+        // The simulated stores do not find a new leader themselves. Without their heartbeats, it reports every region as
+        // lost, so they are restarted whatever the verdict.
+        let mut next = leader;
+        until("PD to elect another leader", PATIENCE, || {
+            let url = format!("{}/pd/api/v1/leader", PORT.replace("HOST", &fleet.address((leader + 1) % 3)));
+            let reply = fleet.net.on(fleet.checker(), "curl").args(["-s", "-m", "2", &url]).output().unwrap();
+            let reply: serde_json::Value = serde_json::from_slice(&reply.stdout).unwrap_or_default();
+            next = (0..3).find(|n| reply["name"] == format!("pd{n}")).unwrap_or(leader);
+            next != leader
         });
-        let next = leader_of(&round);
-        assert_ne!(next, leader);
         drop(all);
         let all = stores(&fleet, &scratch, next, 3);
+        watch.until_so(Standing::Degraded, &[Standing::SplitBrain], PATIENCE, |round, judgement| {
+            round.views[leader].as_str() == "no leader" && parts(judgement) == Some((REGIONS, 0))
+        });
         fleet.heal();
         watch.until_so(Standing::Quorum, LOST, PATIENCE, known(0));
 

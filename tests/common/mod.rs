@@ -7,6 +7,7 @@ pub mod cassandra;
 pub mod client;
 pub mod cloud;
 pub mod daemon;
+pub mod database_host;
 pub mod etcd;
 pub mod fleet;
 pub mod galera;

@@ -387,6 +387,11 @@ impl Postgres {
         self.scratch.path()
     }
 
+    /// The directory with the programs of its version.
+    pub fn binaries(&self) -> &Path {
+        &self.binaries
+    }
+
     pub fn data(&self) -> &Path {
         &self.data
     }
@@ -562,7 +567,7 @@ pub fn query(login: &str, sql: &str) -> Result<String, String> {
     Ok(lines.collect::<Vec<_>>().join("\n").trim().to_owned())
 }
 
-fn command(program: &Path) -> Command {
+pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env("LC_ALL", "C").current_dir("/");
     if let Some((user, group)) = servant() {

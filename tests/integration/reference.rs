@@ -17,7 +17,7 @@ const SECRET_SHAPES: &str = "crates/base/src/secret.rs";
 const COLUMNS_MAX: usize = 110;
 
 /// Enums whose variants are values in files, and the reference that must show each of them.
-const WORDS: [(&str, &str, &str); 21] = [
+const WORDS: [(&str, &str, &str); 22] = [
     ("crates/config/src/model", "Silence", CONFIG),
     ("crates/config/src/model", "SeriesRule", CONFIG),
     ("crates/config/src/model", "NoData", CONFIG),
@@ -38,7 +38,8 @@ const WORDS: [(&str, &str, &str); 21] = [
     ("crates/base/src/health.rs", "Health", CONFIG),
     ("crates/workflow/src/model.rs", "Jitter", WORKFLOW),
     ("crates/workflow/src/model.rs", "OnFailure", WORKFLOW),
-    ("crates/workflow/src/op/database.rs", "DatabaseRole", WORKFLOW),
+    ("crates/workflow/src/file/shape.rs", "Role", WORKFLOW),
+    ("crates/workflow/src/op/rejoin.rs", "LostCommits", WORKFLOW),
 ];
 
 fn root() -> PathBuf {

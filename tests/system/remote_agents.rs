@@ -118,7 +118,7 @@ fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
 #[tokio::test]
 async fn an_observation_that_cannot_reach_the_database_leaves_the_outcome_unknown() {
     let scratch = Daemon::prepare("agent-doubt");
-    let worker = Worker::open(&scratch.directory().join("agent")).unwrap();
+    let worker = Worker::open(&scratch.directory().join("agent"), None).unwrap();
     let lost = json!({"exec": {"argv": ["/bin/false"], "env": {}, "idempotent": false}});
     let target = json!({"address": {"host": "127.0.0.1", "port": ports::free()}, "user": "u", "database": "d", "tls": "disable"});
     let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "unreachable_writer": "ask",

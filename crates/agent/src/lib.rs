@@ -27,9 +27,11 @@ pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
 pub use remote::{Order, Worker};
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use pointsman_config::DatabaseHost;
 use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Call, DatabaseOp, Memory, Op, Outcome, Provider, Retry};
@@ -40,18 +42,34 @@ pub struct Agents {
     net: Net,
     pulses: database::Pulses,
     guards: Guards,
+    host: Option<Arc<DatabaseHost>>,
 }
 
 // The futures are boxed: otherwise every crate that awaits one would compile all agents again.
 impl Agents {
     /// Agents that use this network access.
     pub fn new(net: Net) -> Self {
-        Self { net, pulses: database::Pulses::default(), guards: Guards::default() }
+        Self { net, pulses: database::Pulses::default(), guards: Guards::default(), host: None }
     }
 
     /// Makes the agents consult these guards before they promote a server.
     pub fn guarded(self, guards: Guards) -> Self {
         Self { guards, ..self }
+    }
+
+    /// Lets the agents change the files and the service of this database server.
+    pub fn on_host(self, host: Option<DatabaseHost>) -> Self {
+        Self { host: host.map(Arc::new), ..self }
+    }
+
+    /// Why this process does not perform an operation. Other stages could run programs or send files as the database's
+    /// user.
+    fn refusal(&self, op: &Op) -> Option<String> {
+        let is_restricted = self.host.as_ref().is_some_and(|host| !host.other_stages);
+        (is_restricted && !matches!(op, Op::Database(_) | Op::Rejoin(_))).then(|| {
+            let hint = "use another agent, or set `other_stages: true` in its file";
+            format!("this agent manages a database server, and refuses `{}` stages: {hint}", op.agent())
+        })
     }
 
     /// Reads the fence records of a database's nodes. Changes nothing.
@@ -80,6 +98,9 @@ impl Agents {
     }
 
     async fn perform_unboxed(&self, call: &Call) -> Outcome {
+        if let Some(why) = self.refusal(&call.op) {
+            return not_applied(why, Retry::Never);
+        }
         let deadline = Clock.deadline(call.timeout);
         match &call.op {
             Op::Approval(op) => op.outcome(call.approved),
@@ -93,6 +114,7 @@ impl Agents {
             Op::Exec(op) => exec::perform(call, op, deadline).await,
             Op::Http(op) => http::perform(&self.net, call, op, deadline).await,
             Op::Notify(op) => notify::perform(&self.net, call, op, deadline).await,
+            Op::Rejoin(op) => database::rejoin(self, call, op, deadline).await,
             Op::Remote(op) => self.dispatch(call, op, deadline).await,
             Op::Update(op) => update::perform(&self.net, call, op, deadline).await,
             Op::Wait(op) => wait::perform(&self.net, call, op, deadline).await,

@@ -29,7 +29,11 @@ impl Agents {
 
     async fn ready_unboxed(&self, op: &Op) -> Vec<Finding> {
         let (net, deadline) = (&self.net, Clock.deadline(TIME_MAX));
+        if let Some(why) = self.refusal(op) {
+            return vec![Finding::stops(why)];
+        }
         let found = match op {
+            Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
             Op::Database(op) => return database::ready(self, op, deadline).await,
             Op::Capacity(op) => match &op.from {

@@ -8,6 +8,7 @@
 
 mod bind;
 mod calendar;
+mod conninfo;
 mod dns_options;
 mod model;
 mod policy;
@@ -18,9 +19,11 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    Environment, InvalidValue, control_socket, parse, parse_bus, parse_host_port, parse_status, parse_url,
+    DatabaseHost, Environment, InvalidValue, control_socket, parse, parse_bus, parse_database_host,
+    parse_host_port, parse_status, parse_url,
 };
 pub use calendar::Calendar;
+pub use conninfo::Conninfo;
 pub use dns_options::*;
 pub use model::*;
 pub use policy::{Country, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};

@@ -217,9 +217,13 @@ impl Daemon {
                     }
                     _ => {
                         let mut call = *call;
-                        if let Op::Database(op) = call.op.inner_mut() {
-                            self.positions.inform(op);
-                            self.add_last_promotion(op);
+                        match call.op.inner_mut() {
+                            Op::Database(op) => {
+                                self.positions.inform(op);
+                                self.add_last_promotion(op);
+                            }
+                            Op::Rejoin(op) => self.add_last_promotion(&mut op.database),
+                            _ => {}
                         }
                         effects.calls.push(call);
                     }

@@ -87,7 +87,7 @@ pub async fn run(
 ///
 /// # Errors
 /// As for [`run`].
-pub(crate) async fn run_for(
+pub async fn run_for(
     output_max: usize,
     program: &str,
     arguments: &[String],

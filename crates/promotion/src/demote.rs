@@ -142,6 +142,17 @@ pub(super) fn rejoin(
     if state.stalled.is_none() && upstream.is_some() && upstream == writer.map(|(writer, _)| writer) {
         return;
     }
+    match cut(case, state, writer) {
+        Some(cut) => plan.steps.push(Step::Count { server: id, against: Some(cut) }),
+        None => plan.remarks.extend(writer.filter(|_| state.is_primary()).map(|(writer, _)| {
+            let (name, writer) = (case.name(id), case.name(writer));
+            format!("{name} may have commits that {writer} lacks, which cannot be counted here: check before you change its data")
+        })),
+    }
+}
+
+/// What the commits that only this server has are counted against, if anything.
+pub(super) fn cut(case: Case<'_>, state: &State, writer: Option<Reachable<'_>>) -> Option<TookOver> {
     let owed = case.op().owed.as_deref();
     let of_obligation = owed.and_then(|owed| owed.promotion.zip(owed.took_over.as_ref()));
     let record = writer.and_then(|(_, writer)| writer.record.as_ref());
@@ -159,11 +170,5 @@ pub(super) fn rejoin(
     };
     let cut =
         replaced_at.map(|(promotion, cut)| TookOver { late: cut.late || !is_kept(promotion), ..cut.clone() });
-    match exact.or(cut) {
-        Some(cut) => plan.steps.push(Step::Count { server: id, against: Some(cut) }),
-        None => plan.remarks.extend(writer.filter(|_| state.is_primary()).map(|(writer, _)| {
-            let (name, writer) = (case.name(id), case.name(writer));
-            format!("{name} may have commits that {writer} lacks, which cannot be counted here: check before you change its data")
-        })),
-    }
+    exact.or(cut)
 }

@@ -26,11 +26,13 @@ mod question;
 mod describe;
 mod ready;
 mod record;
+pub mod rejoin;
 mod request;
 mod snapshot;
 mod switchover;
 #[cfg(test)]
 mod tests;
+mod timelines;
 mod unseen;
 mod verdict;
 
@@ -41,6 +43,7 @@ pub use ready::readiness;
 pub use record::{Notes, Record, Stage, execution_of};
 pub use request::Request;
 pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream};
+pub use timelines::{Kinship, Timelines};
 pub use verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 
 use pointsman_workflow::{Act, DatabaseRole, Retry};

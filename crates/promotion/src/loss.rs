@@ -99,16 +99,21 @@ impl Counted {
         self.transactions == 0 && self.exact
     }
 
+    /// The number of transactions, for operators.
+    pub fn quantity(self) -> String {
+        match (self.exact, self.transactions) {
+            (true, count) => amount(count, LagUnit::Entries),
+            (false, 0) => "an unknown number of transactions".to_owned(),
+            (false, count) => format!("at least {}", amount(count, LagUnit::Entries)),
+        }
+    }
+
     /// A description for operators.
     pub fn describe(self, server: &str, writer: &str) -> String {
         if self.is_nothing() {
             return format!("nothing that {server} had committed is missing in {writer}");
         }
-        let count = match (self.exact, self.transactions) {
-            (true, count) => amount(count, LagUnit::Entries),
-            (false, 0) => "an unknown number of transactions".to_owned(),
-            (false, count) => format!("at least {}", amount(count, LagUnit::Entries)),
-        };
+        let count = self.quantity();
         format!(
             "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the only copy, so save \
              what you need before you change its data",

@@ -1,5 +1,7 @@
 //! One case for each rule. `sim::database` combines them at random.
 
+mod rejoin;
+
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};

@@ -33,7 +33,8 @@ pub use keys::{
     KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, signed_zones, signing_key, step_keys, zone_keys,
 };
 pub use load::{
-    control_socket, load, load_bus, load_config, load_to_serve, load_zone, make_keys, name_site, reload_zone,
+    control_socket, load, load_bus, load_config, load_database_host, load_to_serve, load_zone, make_keys,
+    name_site, reload_zone,
 };
 pub use log::{Format, start as start_logging};
 pub use open_files::OpenFiles;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use pointsman_base::Diagnostics;
-use pointsman_config::{self as config, Bus, Config, Environment, ZoneFile};
+use pointsman_config::{self as config, Bus, Config, DatabaseHost, Environment, ZoneFile};
 use pointsman_decide::Setup;
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_rules, late_domains};
@@ -179,6 +179,14 @@ pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
 /// Every error in the file.
 pub fn load_bus(path: &Path) -> Result<(Bus, Diagnostics), Diagnostics> {
     config::parse_bus(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
+}
+
+/// Reads the file that describes an agent's database server.
+///
+/// # Errors
+/// Every error in the file.
+pub fn load_database_host(path: &Path) -> Result<(DatabaseHost, Diagnostics), Diagnostics> {
+    config::parse_database_host(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
 /// Path of the control socket that a configuration names, even if the file has errors elsewhere.

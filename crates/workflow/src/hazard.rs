@@ -36,6 +36,13 @@ pub enum Hazard {
         /// The stopped members, as the question names them.
         stopped: Vec<String>,
     },
+    /// A server gives up commits that the writer lacks, in order to follow it.
+    Discards {
+        /// The server.
+        server: String,
+        /// How many. `None` if that is unknown.
+        commits: Option<u64>,
+    },
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -70,9 +77,11 @@ impl Hazard {
         };
         match (self, other) {
             (Self::Loss { at_least: approved }, Self::Loss { at_least: now }) => within(*approved, *now),
-            (Self::Ahead { server, by: approved }, Self::Ahead { server: other, by: now }) => {
-                server == other && within(*approved, *now)
-            }
+            (Self::Ahead { server, by: approved }, Self::Ahead { server: other, by: now })
+            | (
+                Self::Discards { server, commits: approved },
+                Self::Discards { server: other, commits: now },
+            ) => server == other && within(*approved, *now),
             (Self::UnknownLoss, Self::Loss { .. }) | (Self::WriterAlive, Self::StillConnected) => true,
             (Self::Other, _) => false,
             _ => self == other,
@@ -98,7 +107,9 @@ pub mod text {
             Hazard::Loss { .. } => &[LOSS],
             Hazard::UnknownLoss => &[UNKNOWN_LOSS],
             Hazard::Ahead { .. } => &[AHEAD],
-            Hazard::Unfenced { .. } | Hazard::Bootstrap { .. } | Hazard::Other => &[],
+            Hazard::Unfenced { .. } | Hazard::Bootstrap { .. } | Hazard::Discards { .. } | Hazard::Other => {
+                &[]
+            }
         }
     }
 
@@ -120,7 +131,7 @@ pub mod text {
                 question.contains(&format!(" at {member}?"))
                     && stopped.iter().all(|stopped| question.contains(stopped))
             }
-            Hazard::Other => false,
+            Hazard::Discards { .. } | Hazard::Other => false,
             _ => phrases(hazard).iter().all(|phrase| question.contains(phrase)),
         }
     }

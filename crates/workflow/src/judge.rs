@@ -51,6 +51,8 @@ pub fn recovery(op: &Op) -> Recovery {
             // A promotion cannot be undone, and the situation may have changed before a second attempt.
             DatabaseRole::Writer => Recovery::LookThenAsk,
         },
+        // Each attempt starts from what it finds, and the agent runs one at a time.
+        Op::Rejoin(_) => Recovery::Redo,
         // The zone's fence record shows whether the update was applied, and rejects late calls.
         Op::Update(_) => Recovery::LookThenRedo,
         // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an

@@ -65,8 +65,8 @@ pub use moves::{Move, Moved, Promotion};
 pub use op::{
     ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityOp, Collector,
     DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
-    Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RemoteOp, Text,
-    TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
+    LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RejoinOp,
+    RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
 pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD};
 pub use plan::{Drill, Plan, PlannedStage, Undo};

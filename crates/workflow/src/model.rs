@@ -8,7 +8,7 @@ use pointsman_base::{ClusterId, RegionId, ServiceId, SourceSpan};
 use serde::{Deserialize, Serialize};
 
 use super::condition::Condition;
-use super::{DatabaseRole, Op, Text};
+use super::{DatabaseRole, LostCommits, Op, Text};
 
 /// A workflow file that was read and found valid.
 #[derive(Clone, Debug)]
@@ -245,6 +245,13 @@ pub enum Spec {
         /// Region of the node.
         region: Side,
     },
+    /// Makes the server of the stage's agent follow the writer.
+    Rejoin {
+        /// The cluster.
+        cluster: ClusterId,
+        /// What to do about commits that the writer lacks.
+        lost_commits: LostCommits,
+    },
     /// Bootstraps a Galera cluster.
     Bootstrap(ClusterId),
     /// Sets the shares of the traffic of one or more services, all at once.
@@ -274,7 +281,7 @@ impl Spec {
     pub fn agent(&self) -> &'static str {
         match self {
             Self::Capacity { .. } => "capacity",
-            Self::Database { .. } | Self::Bootstrap(_) => "database",
+            Self::Database { .. } | Self::Rejoin { .. } | Self::Bootstrap(_) => "database",
             Self::Dial { .. } => "dial",
             Self::Fixed(op) => op.agent(),
         }

@@ -13,8 +13,8 @@ use super::file::template;
 use super::plan::{Plan, PlannedStage, Undo};
 use super::{
     ApplicationOp, BootstrapOp, CapacityHook, CapacityOp, DatabaseNode, DatabaseOp, DatabaseRole, DialOp,
-    MysqlOp, OnFailure, Op, Provider, RemoteOp, Shares, Side, Spec, Stage, StagePolicy, Target, Text, Until,
-    Workflow, Workloads,
+    LostCommits, MysqlOp, OnFailure, Op, Provider, RejoinOp, RemoteOp, Shares, Side, Spec, Stage,
+    StagePolicy, Target, Text, Until, Workflow, Workloads,
 };
 
 /// Why no plan can be made.
@@ -150,6 +150,7 @@ impl Workflow {
                 capacity(config, region.of(ends), *percent, hook.as_ref(), extra)?
             }
             Spec::Database { cluster, role, region } => database(config, *cluster, *role, region.of(ends))?,
+            Spec::Rejoin { cluster, lost_commits } => rejoin(config, stage, *cluster, *lost_commits)?,
             Spec::Bootstrap(cluster) => bootstrap(config, *cluster)?,
             Spec::Dial { services, shares } => {
                 let shares = match shares {
@@ -320,6 +321,28 @@ fn bootstrap(config: &Config, id: ClusterId) -> Result<Op, Unplannable> {
     })))
 }
 
+fn rejoin(
+    config: &Config,
+    stage: &Stage,
+    id: ClusterId,
+    lost_commits: LostCommits,
+) -> Result<Op, Unplannable> {
+    if stage.runs_on.is_none() {
+        return Err(Unplannable::new(
+            "`role: standby` changes the files of a server, so it needs an agent on its host",
+        )
+        .help("start `pointsman agent run --database FILE` there, and name it in `runs_on`"));
+    }
+    let mut members = config.clusters[id].groups.iter().flat_map(|group| &config.groups[*group].members);
+    match members.next().map(|any| database(config, id, DatabaseRole::Reader, any.region)).transpose()? {
+        Some(Op::Database(op)) => {
+            let database = DatabaseOp { region: String::new(), ..op };
+            Ok(Op::Rejoin(Box::new(RejoinOp { database, lost_commits })))
+        }
+        _ => Err(Unplannable::new(format!("cluster `{}` has no servers", config.clusters.name(id)))),
+    }
+}
+
 fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId) -> Result<Op, Unplannable> {
     let (name, cluster) = (config.clusters.name(id), &config.clusters[id]);
     let Some(failover) = cluster.kind.failover() else {
@@ -433,6 +456,7 @@ fn check_filled(op: &Op) -> Result<(), Unplannable> {
         | Op::Dial(_)
         | Op::Exec(_)
         | Op::Notify(_)
+        | Op::Rejoin(_)
         | Op::Remote(_)
         | Op::Update(_) => Vec::new(),
     };

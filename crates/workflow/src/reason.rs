@@ -160,7 +160,7 @@ impl Execution {
                     |service: &str| seen.services.get(service).is_some_and(|seen| !ours(&seen.dialled_by));
                 !done || dial.services().all(is_not_ours)
             }
-            Op::Bootstrap(_) | Op::Exec(_) | Op::Http(_) | Op::Remote(_) | Op::Update(_) => {
+            Op::Bootstrap(_) | Op::Exec(_) | Op::Http(_) | Op::Rejoin(_) | Op::Remote(_) | Op::Update(_) => {
                 !stage.may_have_changed()
             }
             Op::Database(database) => {

@@ -23,6 +23,10 @@ pub enum AgentCommand {
         /// Directory where the agent records its calls, so that no stage runs twice.
         #[arg(long, value_name = "DIRECTORY")]
         state: PathBuf,
+        /// File that describes the database server on this host, for `role: standby` stages. The agent then refuses
+        /// all stages but `database`, unless the file allows them.
+        #[arg(long, value_name = "FILE", requires = "listen", conflicts_with = "bus")]
+        database: Option<PathBuf>,
         /// PEM file with the TLS certificate. It is reloaded when it changes.
         #[arg(long, value_name = "FILE", requires_all = ["key", "listen"])]
         certificate: Option<PathBuf>,

@@ -8,5 +8,6 @@ mod afterwards;
 mod losses;
 mod notes;
 mod obstacles;
+mod rejoin;
 mod stuck;
 pub mod world;

@@ -28,6 +28,8 @@ pub struct Setup<'a> {
     pub stages: &'a [&'a str],
     /// Time limit of a stage's only attempt; by default a stage has three attempts of 20 s.
     pub single_attempt: Option<&'a str>,
+    /// The name and the only stage of a second workflow.
+    pub other_workflow: Option<(&'a str, &'a str)>,
     /// Further top-level keys of the configuration.
     pub more: &'a str,
     /// The daemon's binary; by default the one under test.
@@ -154,6 +156,8 @@ impl World {
             if triggers.is_empty() { String::new() } else { format!("when: [{}]", triggers.join(", ")) };
         let (order, channel) = (REGIONS[..members.len()].join(", "), shops[0].url("/told"));
         let Setup { options, more, .. } = setup;
+        let other =
+            setup.other_workflow.map(|(name, _)| format!(", {{file: {name}.yaml}}")).unwrap_or_default();
         let configuration = format!(
             "\
 mode: act
@@ -168,7 +172,7 @@ services:
     policy: {{failover: [{order}]}}
     switched_by: workflow
     answers: {{{answers}}}
-workflows: [{{file: failover.yaml, {when}}}]
+workflows: [{{file: failover.yaml, {when}}}{other}]
 channels: {{on-call: {{webhook: {{url: {channel:?}}}}}}}
 {more}"
         );
@@ -185,6 +189,9 @@ stages:
         let daemon = Daemon::prepare("failovers");
         daemon.write("pointsman.yaml", &complete(&configuration));
         daemon.write("failover.yaml", &workflow);
+        if let Some((name, stage)) = setup.other_workflow {
+            daemon.write(&format!("{name}.yaml"), &format!("version: 1\nstages:\n  {stage}\n"));
+        }
         daemon.write("password", "points\n");
         let mut world = Self { daemon, shops, runtime, program: setup.program.unwrap_or_else(tested) };
         world.daemon.start_by(command_of(&world.program));

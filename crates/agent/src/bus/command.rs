@@ -93,6 +93,7 @@ fn resource(order: &Order) -> String {
         Op::Notify(notify) => &notify.channel,
         Op::Update(update) => &update.zone,
         Op::Bootstrap(bootstrap) => &bootstrap.cluster,
+        Op::Rejoin(rejoin) => &rejoin.database.cluster,
         Op::Database(database) => &database.cluster,
         Op::Approval(_) | Op::Dial(_) | Op::Remote(_) | Op::Wait(_) => &order.stage,
     };

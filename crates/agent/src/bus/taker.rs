@@ -52,7 +52,7 @@ impl Taker {
     /// The directory cannot be used, or another agent uses it.
     pub fn open(directory: &Path, bus: Bus) -> Result<Arc<Self>, String> {
         let wrong = |why: std::io::Error| format!("{} cannot be used: {why}", directory.display());
-        let worker = Worker::open(directory).map_err(wrong)?;
+        let worker = Worker::open(directory, None).map_err(wrong)?;
         let place = directory.join("name");
         let mut identity = File::options().read(true).append(true).create(true).open(place).map_err(wrong)?;
         identity.try_lock().map_err(|why| match why {

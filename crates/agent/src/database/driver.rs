@@ -40,6 +40,22 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
     }
 }
 
+/// The outcome of an attempt that does not continue after this verdict.
+pub(super) fn ended_by(verdict: Verdict) -> Outcome {
+    match verdict {
+        Verdict::Ask { question, hazards } => Outcome::Ask { question, hazards, shut: None },
+        Verdict::Refuse(refusals) => {
+            let is_final = refusals.iter().any(|refusal| refusal.retry == Retry::Never);
+            let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
+            not_applied(reasons.join(". "), if is_final { Retry::Never } else { Retry::Backoff })
+        }
+        Verdict::Unreachable(reason) => Outcome::Unreachable { reason, shut: None },
+        Verdict::Stale(reason) => Outcome::Stale { reason },
+        Verdict::Wait { why, .. } => not_applied(why, Retry::Backoff),
+        Verdict::Go(_) | Verdict::Already(_) => not_applied("the plan was not performed", Retry::Backoff),
+    }
+}
+
 struct Attempt<'a, 'r, S> {
     task: Task<'a>,
     survey: Survey<'a, S>,
@@ -129,23 +145,14 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
                     return self.report.finished(&plan, self.survey.snapshot());
                 }
                 Verdict::Wait { awaited, why } => (awaited, why),
-                Verdict::Ask { mut question, hazards } => {
-                    // A daemon of release 0.1 sends back only the text.
-                    if task.call.hazards.is_none() {
-                        question = with_phrases(&question, &hazards);
-                    }
-                    return Err(Outcome::Ask { question, hazards, shut: None });
+                // A daemon of release 0.1 sends back only the text.
+                Verdict::Ask { question, hazards } if task.call.hazards.is_none() => {
+                    return Err(ended_by(Verdict::Ask {
+                        question: with_phrases(&question, &hazards),
+                        hazards,
+                    }));
                 }
-                Verdict::Refuse(refusals) => {
-                    let is_final = refusals.iter().any(|refusal| refusal.retry == Retry::Never);
-                    let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
-                    return Err(not_applied(
-                        reasons.join(". "),
-                        if is_final { Retry::Never } else { Retry::Backoff },
-                    ));
-                }
-                Verdict::Unreachable(reason) => return Err(Outcome::Unreachable { reason, shut: None }),
-                Verdict::Stale(reason) => return Err(Outcome::Stale { reason }),
+                verdict => return Err(ended_by(verdict)),
             };
             let waited = |until: Deadline| async move { until.sleep(OBSERVE_EVERY).await.is_ok() };
             match awaited {

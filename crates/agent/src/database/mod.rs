@@ -22,6 +22,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
+pub(super) use postgres::rejoin::{perform as rejoin, ready as rejoin_ready};
 pub(super) use pulse::Pulses;
 
 use pointsman_decide::oversight::ObservedServer;

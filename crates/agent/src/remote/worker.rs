@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::{Timestamp, Token};
+use pointsman_config::DatabaseHost;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, Finding, Op, Outcome, Recovery, Retry, recovery};
 use tokio::sync::{Mutex, watch};
@@ -26,12 +27,12 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Opens an agent that keeps its ledger in this directory.
+    /// Opens an agent that keeps its ledger in this directory, and may manage a database server.
     ///
     /// # Errors
     /// The directory cannot be used.
-    pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
-        let (agents, ledger) = (Agents::new(Net::new()), Ledger::open(directory)?);
+    pub fn open(directory: &Path, host: Option<DatabaseHost>) -> io::Result<Arc<Self>> {
+        let (agents, ledger) = (Agents::new(Net::new()).on_host(host), Ledger::open(directory)?);
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
         Ok(Arc::new(Self { agents, ledger, leaves_orphans, under_way: Mutex::default() }))
     }

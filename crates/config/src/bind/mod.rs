@@ -6,6 +6,7 @@
 mod agents;
 mod checks;
 mod clusters;
+mod database_host;
 mod dns_options;
 mod countries;
 mod geo;
@@ -24,6 +25,7 @@ mod workflows;
 mod zones;
 
 pub use agents::parse_bus;
+pub use database_host::{DatabaseHost, parse_database_host};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;

@@ -50,6 +50,9 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
         Spec::Database { cluster, role, region: side } => serde_json::json!({
             "cluster": **config.clusters.name(*cluster), "role": role, "region": region(side),
         }),
+        Spec::Rejoin { cluster, lost_commits } => serde_json::json!({
+            "rejoin": **config.clusters.name(*cluster), "lost_commits": lost_commits,
+        }),
         Spec::Bootstrap(cluster) => serde_json::json!({ "bootstrap": **config.clusters.name(*cluster) }),
         Spec::Dial { services, shares } => {
             let shares: BTreeMap<String, u32> = match shares {

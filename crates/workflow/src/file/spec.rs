@@ -2,6 +2,7 @@
 //!
 //! Only `capacity` accepts unknown keys, which it passes on to the operator's hook.
 
+mod rejoin;
 mod update;
 mod wait;
 
@@ -131,7 +132,18 @@ impl Reader<'_> {
         let region = spec.region.as_ref().map(|name| self.region(name));
         let (cluster, by_alias) = self.cluster(&spec.cluster)?;
         let kind = &self.config.clusters[cluster].kind;
-        if spec.role == DatabaseRole::Bootstrap {
+        let role = match spec.role {
+            shape::Role::Standby => return self.rejoin(&spec, cluster),
+            shape::Role::Writer => DatabaseRole::Writer,
+            shape::Role::Reader => DatabaseRole::Reader,
+            shape::Role::Bootstrap => DatabaseRole::Bootstrap,
+        };
+        if let Some(policy) = &spec.lost_commits {
+            self.diagnostics
+                .error(&policy.place, "`lost_commits` applies only to `role: standby`")
+                .help("the cluster's `maximum_lag_on_failover` bounds the loss of a promotion");
+        }
+        if role == DatabaseRole::Bootstrap {
             let name = self.config.clusters.name(cluster);
             let galera = matches!(kind, ClusterKind::Galera(_));
             if !galera {
@@ -167,12 +179,12 @@ impl Reader<'_> {
             }
             (_, by_alias) => by_alias,
         };
-        let side = match (region, spec.role) {
+        let side = match (region, role) {
             (Some(region), _) => Side::Region(region),
             (None, DatabaseRole::Writer) => Side::Activated,
             (None, DatabaseRole::Reader | DatabaseRole::Bootstrap) => Side::Deactivated,
         };
-        Some(Spec::Database { cluster, role: spec.role, region: side })
+        Some(Spec::Database { cluster, role, region: side })
     }
 
     fn dial(&mut self, node: &Node) -> Option<Spec> {

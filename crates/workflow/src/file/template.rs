@@ -88,7 +88,7 @@ pub(crate) fn each_text(op: &mut Op, visit: &mut dyn FnMut(&mut String)) {
                 }
             }
         }
-        Op::Bootstrap(_) | Op::Database(_) | Op::Dial(_) => {}
+        Op::Bootstrap(_) | Op::Database(_) | Op::Dial(_) | Op::Rejoin(_) => {}
     }
 }
 

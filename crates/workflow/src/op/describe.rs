@@ -28,6 +28,9 @@ impl Op {
                     format!("makes sure that nobody writes to `{}` in {}", op.cluster, op.region)
                 }
             },
+            Self::Rejoin(op) => {
+                format!("makes the agent's server of `{}` follow the writer", op.database.cluster)
+            }
             Self::Dial(op) => {
                 let services: Vec<&str> = op.services().collect();
                 if let Some(undone) = &op.undoes {

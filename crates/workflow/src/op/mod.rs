@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod database;
+mod rejoin;
 mod remote;
 mod update;
 mod describe;
@@ -20,6 +21,7 @@ pub use self::bootstrap::BootstrapOp;
 pub use self::database::{
     ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, TookOver,
 };
+pub use self::rejoin::{LostCommits, RejoinOp};
 pub use self::remote::RemoteOp;
 pub use self::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 
@@ -43,6 +45,8 @@ pub enum Op {
     Http(HttpOp),
     /// Sends a notification.
     Notify(NotifyOp),
+    /// Makes a database server follow the writer.
+    Rejoin(Box<RejoinOp>),
     /// Delegates an operation to a remote agent.
     Remote(RemoteOp),
     /// Changes records of a zone that is served elsewhere.
@@ -58,7 +62,7 @@ impl Op {
             Self::Approval(_) => "approval",
             Self::Bootstrap(_) => "database",
             Self::Capacity(_) => "capacity",
-            Self::Database(_) => "database",
+            Self::Database(_) | Self::Rejoin(_) => "database",
             Self::Dial(_) => "dial",
             Self::Exec(_) => "exec",
             Self::Http(_) => "http",
@@ -101,6 +105,7 @@ impl Op {
             | Self::Database(_)
             | Self::Dial(_)
             | Self::Notify(_)
+            | Self::Rejoin(_)
             | Self::Remote(_)
             | Self::Update(_)
             | Self::Wait(_) => true,

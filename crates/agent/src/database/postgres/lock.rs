@@ -87,7 +87,7 @@ fn token_of(application_name: &str) -> Option<Token> {
 }
 
 /// The lock's key for a cluster (FNV-1a, 64 bits).
-fn lock_key(cluster: &str) -> i64 {
+pub(super) fn lock_key(cluster: &str) -> i64 {
     let hash =
         NAME.bytes().chain(*b"/").chain(cluster.bytes()).fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

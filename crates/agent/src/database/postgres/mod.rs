@@ -9,6 +9,7 @@ mod node;
 mod notes;
 mod proof;
 mod record;
+pub(super) mod rejoin;
 mod privileges;
 mod sessions;
 mod synchronous;

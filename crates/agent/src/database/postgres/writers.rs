@@ -99,6 +99,7 @@ async fn clients(node: &Node, task: Task<'_>, fenced: &[String]) -> Result<Vec<C
          WHERE datname IS NOT NULL AND coalesce(backend_type, 'client backend') = 'client backend'
            AND pid NOT IN (SELECT pid FROM pg_stat_replication) AND NOT rolname = ANY ($1::text[])
            AND NOT (rolname = session_user AND application_name LIKE 'pointsman%')
+           AND NOT (rolreplication AND application_name = 'pointsman rejoin')
            AND NOT ($2 AND application_name LIKE 'Patroni%')
          ORDER BY pid";
     let rows = node.session.query(CLIENTS, &[&fenced, &task.op.patroni.is_some()], task.statement()).await?;

@@ -1,0 +1,321 @@
+//! The data directory of the server on this host, and the work directory next to it.
+//!
+//! The data directory is changed only by an atomic exchange with another directory. At any instant it holds one of:
+//!
+//! | content | if the server is started |
+//! |---|---|
+//! | the old data | it runs as before |
+//! | a placeholder with the local settings | it fails, and `initdb` refuses the directory |
+//! | the complete new data | it follows the writer |
+//!
+//! Rewinds and copies work on scratch directories, which no later attempt reuses.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use pointsman_config::DatabaseHost;
+use pointsman_promotion::rejoin::Installation;
+use rustix::fs::{CWD, RenameFlags};
+
+const STANDBY_SIGNAL: &str = "standby.signal";
+const SETTINGS: &str = "postgresql.auto.conf";
+/// The file that marks a placeholder.
+const PLACEHOLDER: &str = "POINTSMAN_INCOMPLETE";
+const SCRATCH: &str = "scratch-";
+const SAVED: &str = "saved-";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Directory<'a> {
+    pub data: &'a Path,
+    pub work: &'a Path,
+}
+
+impl<'a> Directory<'a> {
+    pub fn of(host: &'a DatabaseHost) -> Self {
+        Self { data: &host.data, work: &host.work }
+    }
+
+    /// Tests what an exchange of directories needs.
+    pub fn check(self) -> io::Result<()> {
+        let refuse = |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
+        let parent = self.data.parent().unwrap_or(self.data);
+        let [data, work, above] = [self.data, self.work, parent].map(|path| at(path, fs::metadata(path)));
+        let (data, work, above) = (data?, work?, above?);
+        if self.data.is_symlink() {
+            return refuse(self.data, "is a symbolic link: configure the directory that it points to");
+        }
+        if !["PG_VERSION", PLACEHOLDER].iter().any(|name| self.data.join(name).exists()) {
+            return refuse(self.data, "is not a readable data directory of PostgreSQL");
+        }
+        if data.uid() != rustix::process::geteuid().as_raw() {
+            return refuse(self.data, "belongs to another user: run the agent as that user");
+        }
+        if above.dev() != data.dev() {
+            return refuse(
+                self.data,
+                "is a mount point, which cannot be renamed: move the data into a subdirectory",
+            );
+        }
+        if work.dev() != data.dev() {
+            return refuse(self.work, "is not on the file system of the data directory");
+        }
+        for path in [self.work, parent] {
+            at(path, rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from))?;
+        }
+        Ok(())
+    }
+
+    /// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
+    pub fn lock(self) -> io::Result<Option<File>> {
+        let path = self.work.join("lock");
+        let file = at(&path, File::create(&path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(file)),
+            Err(fs::TryLockError::WouldBlock) => Ok(None),
+            Err(fs::TryLockError::Error(why)) => at(&path, Err(why)),
+        }
+    }
+
+    pub fn installation(self) -> Installation {
+        let has = |name| self.data.join(name).exists();
+        match (is_in_use(self.data), has(PLACEHOLDER), has(STANDBY_SIGNAL)) {
+            (true, ..) => Installation::Running,
+            (false, true, _) => Installation::Incomplete,
+            (false, false, true) => Installation::StoppedStandby,
+            (false, false, false) => Installation::StoppedPrimary,
+        }
+    }
+
+    /// Whether some of the data is outside the directory, where an exchange would not cover it.
+    pub fn has_outside_parts(self) -> bool {
+        fs::read_dir(self.data.join("pg_tblspc")).is_ok_and(|mut entries| entries.next().is_some())
+            || self.data.join("pg_wal").is_symlink()
+    }
+
+    /// The bytes that can be written to the file system.
+    pub fn free_space(self) -> io::Result<u64> {
+        let status = at(self.work, rustix::fs::statvfs(self.work).map_err(io::Error::from))?;
+        Ok(status.f_bavail.saturating_mul(status.f_frsize))
+    }
+
+    /// The path of a scratch directory that does not exist yet.
+    pub fn scratch(self) -> PathBuf {
+        self.work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
+    }
+
+    /// The path for a new saved directory of an execution.
+    pub fn next_saved(self, execution: &str) -> PathBuf {
+        self.saved(execution)
+            .find(|path| !path.exists())
+            .unwrap_or_else(|| unreachable!("the list is endless"))
+    }
+
+    /// The directories that were saved for an execution.
+    pub fn saved_for(self, execution: &str) -> Vec<PathBuf> {
+        self.saved(execution).take_while(|path| path.exists()).collect()
+    }
+
+    fn saved(self, execution: &str) -> impl Iterator<Item = PathBuf> {
+        let name = execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        (1_u32..).map(move |nth| self.work.join(format!("{SAVED}{name}.{nth}")))
+    }
+
+    /// Removes all scratch directories. They never hold the only copy of a commit.
+    pub async fn remove_scratch(self) {
+        let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
+        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(SCRATCH)) {
+            let path = entry.path();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
+                pointsman_log::warn!(%error, path = %entry.path().display(), "a scratch directory was not removed");
+            }
+        }
+    }
+
+    /// Puts a placeholder in place of the data, and returns where the data is now.
+    pub fn take_out(self) -> io::Result<PathBuf> {
+        let other = self.scratch();
+        at(&other, DirBuilder::new().mode(0o700).create(&other))?;
+        self.copy_local_files(&other)?;
+        // A guard lets only a standby pass, and must not stop waiting for this server.
+        write(&other.join(STANDBY_SIGNAL), "")?;
+        write(
+            &other.join(PLACEHOLDER),
+            "Pointsman is replacing this data directory. Run the stage again.\n",
+        )?;
+        self.exchange(&other)?;
+        Ok(other)
+    }
+
+    /// Swaps the data directory and `other`, unless a server runs on the data.
+    pub fn exchange(self, other: &Path) -> io::Result<()> {
+        let swap = || rustix::fs::renameat_with(CWD, self.data, CWD, other, RenameFlags::EXCHANGE);
+        let started = || Err(io::Error::other("the server was started meanwhile"));
+        if is_in_use(self.data) {
+            return started();
+        }
+        at(self.data, swap().map_err(io::Error::from))?;
+        if is_in_use(other) {
+            at(self.data, swap().map_err(io::Error::from))?;
+            return started();
+        }
+        sync(self.work)?;
+        sync(self.data.parent().unwrap_or(self.data))
+    }
+
+    /// Copies what belongs to this host, such as settings and certificates, over the writer's.
+    pub fn copy_local_files(self, to: &Path) -> io::Result<()> {
+        for entry in at(self.data, fs::read_dir(self.data))? {
+            let name = entry?.file_name();
+            if is_local(&name.to_string_lossy()) {
+                copy(&self.data.join(&name), &to.join(&name))?;
+            }
+        }
+        at(to, fs::set_permissions(to, fs::metadata(self.data)?.permissions()))?;
+        sync(to)
+    }
+}
+
+/// Whether an entry of a data directory is not part of the database.
+fn is_local(name: &str) -> bool {
+    const DATA: [&str; 5] = ["pg_", "postmaster.", "backup_", "tablespace_map", "current_logfiles"];
+    let is_data = ["base", "global", "log", "PG_VERSION", PLACEHOLDER].contains(&name)
+        || name.ends_with(".signal")
+        || DATA.iter().any(|start| name.starts_with(start));
+    !is_data || name.ends_with(".conf")
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let found = at(from, fs::symlink_metadata(from))?;
+    // The writer's entry may be a link, which must not be written through.
+    match fs::symlink_metadata(to) {
+        Ok(old) if old.is_dir() => at(to, fs::remove_dir_all(to))?,
+        Ok(_) => at(to, fs::remove_file(to))?,
+        Err(_) => {}
+    }
+    if found.is_symlink() {
+        return at(to, symlink(fs::read_link(from)?, to));
+    } else if found.is_dir() {
+        at(to, DirBuilder::new().mode(found.mode()).create(to))?;
+        for entry in at(from, fs::read_dir(from))? {
+            let name = entry?.file_name();
+            copy(&from.join(&name), &to.join(&name))?;
+        }
+    } else if found.is_file() {
+        at(from, fs::copy(from, to))?;
+    } else {
+        return Ok(());
+    }
+    sync(to)
+}
+
+/// Whether a process works in this data directory, as every process of its server does.
+pub(super) fn has_process(data: &Path, pid: i32) -> io::Result<bool> {
+    let (own, other) = (fs::metadata(data)?, fs::metadata(format!("/proc/{pid}/cwd"))?);
+    Ok((own.dev(), own.ino()) == (other.dev(), other.ino()))
+}
+
+fn is_in_use(data: &Path) -> bool {
+    let file = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
+    // A server in single-user mode writes a negative number.
+    let Some(pid) = file.lines().next().and_then(|pid| pid.parse().ok()).map(i32::saturating_abs) else {
+        return false;
+    };
+    has_process(data, pid).unwrap_or_else(|why| {
+        // After a reboot, the number may belong to another user's process.
+        let owner = fs::metadata(format!("/proc/{pid}")).map(|process| process.uid());
+        why.kind() != io::ErrorKind::NotFound
+            && owner.is_ok_and(|uid| uid == rustix::process::geteuid().as_raw())
+    })
+}
+
+/// Makes a data directory start as a standby with these settings.
+pub(super) fn make_standby(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
+    let path = data.join(SETTINGS);
+    let old = match fs::read_to_string(&path) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => String::new(),
+        read => at(&path, read)?,
+    };
+    // In this order, an interruption cannot leave a standby that follows a former source.
+    write(&path, &with_settings(&old, settings))?;
+    write(&data.join(STANDBY_SIGNAL), "")
+}
+
+fn with_settings(old: &str, settings: &[(&str, &str)]) -> String {
+    let is_kept = |line: &&str| {
+        let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
+        !settings.iter().any(|(replaced, _)| replaced.eq_ignore_ascii_case(name))
+    };
+    let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n");
+    let new = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quoted(value)));
+    old.lines().filter(is_kept).map(|line| format!("{line}\n")).chain(new).collect()
+}
+
+/// Replaces a file atomically. It is on disk when this returns.
+pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
+    // PostgreSQL leaves files with this prefix out of copies.
+    let beside = path.with_file_name("pgsql_tmp.pointsman");
+    let replace = || {
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&beside, path)
+    };
+    at(path, replace())?;
+    sync(path.parent().unwrap_or(path))
+}
+
+pub(super) fn sync(path: &Path) -> io::Result<()> {
+    at(path, File::open(path).and_then(|file| file.sync_all()))
+}
+
+/// The first bytes of a file; `None` if there is no such file.
+pub(super) fn read_start(path: &Path, length: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    match File::open(path) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => {
+            at(path, file.and_then(|file| file.take(length).read_to_end(&mut bytes))).map(|_| Some(bytes))
+        }
+    }
+}
+
+/// The bytes in all files below a directory. Files that vanish meanwhile do not count.
+pub(super) fn size(directory: &Path) -> u64 {
+    let of = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size(&entry.path()),
+        found => found.map_or(0, |found| found.len()),
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(of).sum()
+}
+
+/// Adds the path to an error.
+pub(super) fn at<T>(path: &Path, result: io::Result<T>) -> io::Result<T> {
+    result.map_err(|why| io::Error::new(why.kind(), format!("{}: {why}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_replaced_and_stay_text() {
+        let old = "# comment\nPrimary_Conninfo='old'\nprimary_conninfo_2 = 'kept'\nport 5433";
+        assert_eq!(
+            with_settings(old, &[("primary_conninfo", "host='a\\'\nfsync = off")]),
+            "# comment\nprimary_conninfo_2 = 'kept'\nport 5433\nprimary_conninfo = 'host=''a\\\\''\\nfsync = off'\n"
+        );
+    }
+
+    #[test]
+    fn settings_and_certificates_are_local_and_data_is_not() {
+        for name in ["postgresql.conf", "pg_hba.conf", "conf.d", "server.key"] {
+            assert!(is_local(name), "{name}");
+        }
+        for name in ["base", "pg_wal", "backup_label.old", "postmaster.pid", "recovery.signal", "PG_VERSION"]
+        {
+            assert!(!is_local(name), "{name}");
+        }
+    }
+}

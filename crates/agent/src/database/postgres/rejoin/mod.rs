@@ -1,0 +1,481 @@
+//! Makes the PostgreSQL server on this host follow the writer: observes, asks [`pointsman_promotion::rejoin`] for the
+//! next step, and performs it, until the server has caught up.
+
+mod directory;
+mod facts;
+mod replace;
+mod tools;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use pointsman_base::Timestamp;
+use pointsman_config::DatabaseHost;
+use pointsman_io::{Clock, Deadline};
+use pointsman_promotion::rejoin::{self, Comparison, Installation, Method, Next, Replacement};
+use pointsman_promotion::{Log, Request, ServerId, Timelines, lsn};
+use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
+
+use self::directory::Directory;
+use self::facts::Settings;
+use self::replace::{Connection, Replacer};
+use self::tools::Source;
+use super::commits;
+use super::node::Node;
+use crate::database::driver::ended_by;
+use crate::database::server::Depth;
+use crate::database::survey::Survey;
+use crate::database::task::{Task, inspection};
+use crate::{Agents, CallResult, not_applied};
+
+/// The name of a rejoin's sessions.
+const NAME: &str = "pointsman rejoin";
+/// Time between two observations while the attempt waits.
+const OBSERVE_EVERY: Duration = Duration::from_millis(250);
+/// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+/// The same for a server that is starting, whose progress is not visible.
+const STARTED_WITHIN: Duration = Duration::from_secs(600);
+/// Part of the time limit that is left for the outcome.
+const RESERVE: Duration = Duration::from_millis(500);
+
+pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+    let attempt = async {
+        let (host, id) = local_server(agents, &op.database)?;
+        let directory = Directory::of(host);
+        directory.check().map_err(failed)?;
+        let busy =
+            || not_applied(format!("another stage is working on {}", host.data.display()), Retry::Backoff);
+        let _alone = directory.lock().map_err(failed)?.ok_or_else(busy)?;
+        if call.act == Act::Observe {
+            return Err(not_applied("the next attempt continues where the last one ended", Retry::Backoff));
+        }
+        directory.remove_scratch().await;
+        let deadline = deadline.less(RESERVE);
+        let observing = inspection("rejoin", &op.database, deadline);
+        let task = Task { agents, call: &observing, op: &op.database, deadline };
+        let survey = Survey::open(task, |other| other != id).await;
+        let (key, began, policy) = (call.idempotency_key(), Clock.now().wall, op.lost_commits);
+        Attempt { task, call, key, began, policy, host, id, survey, locked_by: None, done: Vec::new() }
+            .run()
+            .await
+    };
+    Box::pin(attempt).await.unwrap_or_else(|outcome| outcome)
+}
+
+/// Tests the agent's configuration and login. Changes nothing.
+pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<Finding> {
+    let (host, id) = match local_server(agents, &op.database) {
+        Ok(found) => found,
+        Err(outcome) => return vec![Finding::stops(outcome.kind_and_text().1)],
+    };
+    let directory = Directory::of(host);
+    let mut found: Vec<Finding> =
+        directory.check().err().iter().map(|why| Finding::stops(why.to_string())).collect();
+    let missing =
+        tools::PROGRAMS.map(|name| host.programs.join(name)).into_iter().filter(|path| !path.exists());
+    found.extend(missing.map(|path| Finding::stops(format!("{} does not exist", path.display()))));
+    if directory.has_outside_parts() {
+        let what =
+            "has tablespaces or a link `pg_wal`, so the server can be repointed, but not rewound or copied";
+        found.push(Finding::advice(format!("{} {what}", host.data.display())));
+    }
+    let others = op.database.nodes.iter().enumerate().filter(|(other, _)| *other != id);
+    let logins = others.map(|(_, node)| async move {
+        let name = op.database.name_of(node);
+        match (Source { host, address: &node.target.address, deadline }).missing_privileges().await {
+            Ok(statements) if statements.is_empty() => None,
+            Ok(statements) => Some(Finding::stops(lacks_privileges(&statements))),
+            // That server may be down, which does not prevent a rejoin with another writer.
+            Err(why) => Some(Finding::advice(format!("{} could not follow {name}: {why}", host.server))),
+        }
+    });
+    found.extend(futures_util::future::join_all(logins).await.into_iter().flatten());
+    found
+}
+
+fn lacks_privileges(statements: &str) -> String {
+    format!("the agent's `login` lacks privileges; on the writer: {statements}")
+}
+
+/// The server on this host, and its position among the operation's servers.
+fn local_server<'a>(agents: &'a Agents, op: &DatabaseOp) -> CallResult<(&'a DatabaseHost, ServerId)> {
+    let refuse = |why: String| not_applied(why, Retry::Never);
+    let host = agents.host.as_deref();
+    let host = host
+        .ok_or_else(|| refuse("this agent has no database server: start it with `--database FILE`".into()))?;
+    if host.cluster != op.cluster {
+        return Err(refuse(format!(
+            "this agent's server belongs to `{}`, not to `{}`",
+            host.cluster, op.cluster
+        )));
+    }
+    let id = op.nodes.iter().position(|node| node.target.address == host.server).ok_or_else(|| {
+        let hint = "write `server` in the agent's file as in the daemon's configuration";
+        refuse(format!("{} is not a server of `{}`: {hint}", host.server, op.cluster))
+    })?;
+    Ok((host, id))
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn failed(error: io::Error) -> Outcome {
+    not_applied(error.to_string(), Retry::Backoff)
+}
+
+/// What an attempt has done to the server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Change {
+    Started,
+    Detached,
+    Repointed,
+    Replaced(Replacement),
+}
+
+/// The result of one observation.
+enum Turn {
+    Done,
+    /// Observe again at once.
+    Again,
+    /// Observe again shortly. The attempt ends if `progress` stays the same for the time `limit`.
+    Wait {
+        why: String,
+        progress: u64,
+        limit: Duration,
+    },
+}
+
+fn wait(why: String) -> Turn {
+    Turn::Wait { why, progress: 0, limit: STALLED_AFTER }
+}
+
+struct Attempt<'a> {
+    /// Observes the servers. Its call has no token, so that it never ends the session of a move.
+    task: Task<'a>,
+    call: &'a Call,
+    key: String,
+    began: Timestamp,
+    policy: LostCommits,
+    host: &'a DatabaseHost,
+    id: ServerId,
+    survey: Survey<'a, Node>,
+    /// The server process of the session that holds the server's lock.
+    locked_by: Option<i32>,
+    done: Vec<Change>,
+}
+
+impl<'a> Attempt<'a> {
+    fn request(&self) -> Request<'_> {
+        let (op, act, token, approval) = (self.task.op, Act::Apply, self.call.token, self.call.approval());
+        Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
+    }
+
+    fn directory(&self) -> Directory<'a> {
+        Directory::of(self.host)
+    }
+
+    fn name(&self, id: ServerId) -> String {
+        self.task.op.name_of(&self.task.op.nodes[id])
+    }
+
+    fn source(&self, writer: ServerId) -> Source<'a> {
+        Source {
+            host: self.host,
+            address: &self.task.op.nodes[writer].target.address,
+            deadline: self.task.deadline,
+        }
+    }
+
+    fn writer(&self) -> CallResult<ServerId> {
+        rejoin::source(self.survey.snapshot(), &self.request(), self.id).map_err(ended_by)
+    }
+
+    async fn run(mut self) -> CallResult<Outcome> {
+        let (mut goal, mut stalled) = (None, None::<((u64, Duration), Deadline)>);
+        loop {
+            let writer = self.writer()?;
+            match self.turn(writer, &mut goal).await? {
+                Turn::Done => return Ok(self.finished(writer).await),
+                Turn::Again => stalled = None,
+                Turn::Wait { why, progress, limit } => {
+                    let unchanged = stalled.filter(|(before, _)| *before == (progress, limit));
+                    let until =
+                        unchanged.map_or_else(|| self.task.deadline.within(limit), |(_, until)| until);
+                    stalled = Some(((progress, limit), until));
+                    // An observation that runs out of time would find no writer, and hide the reason.
+                    let until = until.within(self.task.deadline.left().saturating_sub(RESERVE * 2));
+                    if until.sleep(OBSERVE_EVERY).await.is_err() {
+                        return Err(not_applied(why, Retry::Backoff));
+                    }
+                }
+            }
+            self.survey.retry(Depth::State).await;
+        }
+    }
+
+    /// Performs at most one step. `goal` is the writer's position when the server was first seen to follow it.
+    async fn turn(&mut self, writer: ServerId, goal: &mut Option<u64>) -> CallResult<Turn> {
+        let (name, installation) = (self.name(self.id), self.directory().installation());
+        let settings = match self.survey.snapshot().state(self.id) {
+            Some(_) => Some(self.settings().await?),
+            None => None,
+        };
+        let has_started = !self.done.is_empty();
+        match (rejoin::next(self.survey.snapshot(), self.id, writer, installation), settings) {
+            (Next::CatchUp, _) => Ok(self.catch_up(writer, goal)),
+            (Next::Start | Next::StartDetached | Next::Replace(_), _) if has_started => {
+                Ok(wait(format!("{name} does not run although it was started: see the server's log")))
+            }
+            (Next::Start, _) => self.start(Change::Started).await,
+            (Next::StartDetached, _) => {
+                replace::detach(&self.host.data).map_err(failed)?;
+                self.start(Change::Detached).await
+            }
+            (Next::Replace(plan), _) => self.replace(writer, plan).await,
+            (Next::Compare, Some(settings)) => self.compare(writer, &settings).await,
+            _ => {
+                let absence = self.survey.snapshot().absent().find(|(id, _)| *id == self.id);
+                let why = absence.map_or("", |(_, absence)| &absence.why);
+                let why = format!("{name} runs, but does not answer: {why}");
+                Ok(Turn::Wait { why, progress: 0, limit: STARTED_WITHIN })
+            }
+        }
+    }
+
+    /// Reads the settings of the answering server, and makes sure that it is the one on this host.
+    async fn settings(&mut self) -> CallResult<Settings> {
+        let settings = facts::settings(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
+        if !directory::has_process(&self.host.data, settings.backend).unwrap_or(false) {
+            let (server, data) = (&self.host.server, self.host.data.display());
+            let why = format!(
+                "the server at {server} is not seen to run on {data}: correct `server` and `data` in the agent's file, \
+                 and run the agent on the server's host, with its user and group"
+            );
+            return Err(not_applied(why, Retry::Backoff));
+        }
+        Ok(settings)
+    }
+
+    fn catch_up(&self, writer: ServerId, goal: &mut Option<u64>) -> Turn {
+        let replayed = |id| match self.survey.snapshot().state(id).map(|state| &state.log) {
+            Some(Log::Wal { replayed, .. }) => *replayed,
+            _ => 0,
+        };
+        let (progress, goal) = (replayed(self.id), *goal.get_or_insert(replayed(writer)));
+        if progress >= goal {
+            return Turn::Done;
+        }
+        let why = format!(
+            "{} follows the writer, but has replayed only {} of {}",
+            self.name(self.id),
+            lsn(progress),
+            lsn(goal)
+        );
+        Turn::Wait { why, progress, limit: STALLED_AFTER }
+    }
+
+    async fn compare(&mut self, writer: ServerId, settings: &Settings) -> CallResult<Turn> {
+        let (task, id, name) = (self.task, self.id, self.name(self.id));
+        if self.done.iter().any(|change| matches!(change, Change::Repointed | Change::Replaced(_))) {
+            let why = format!("{name} does not replicate from {}: see the server's log", self.name(writer));
+            let progress = self.survey.session(id)?.facts.replayed.into();
+            return Ok(Turn::Wait { why, progress, limit: STALLED_AFTER });
+        }
+        if self.locked_by != Some(settings.backend) {
+            let is_locked = facts::try_lock(self.survey.session(id)?, task).await.map_err(failed)?;
+            self.locked_by = is_locked.then_some(settings.backend);
+            return Ok(if is_locked {
+                Turn::Again
+            } else {
+                wait(format!("another stage is acting on {name}"))
+            });
+        }
+        let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
+        let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
+        let node = self.survey.session(id)?;
+        let counted = match &cut {
+            Some(cut) => Some(commits::beyond(node, task, cut).await.map_err(|error| {
+                not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
+            })?),
+            None => None,
+        };
+        let log = (node.facts.timeline, node.facts.received.into());
+        let is_detached =
+            node.facts.in_recovery && node.facts.receiver.is_none() && settings.primary_conninfo.is_empty();
+        let lineage = facts::lineage(&self.host.data, log, settings.segment_size, (source, &timelines)).await;
+        let comparison = Comparison {
+            lineage: lineage.map_err(failed)?,
+            counted,
+            is_detached,
+            can_rewind: settings.can_rewind,
+        };
+        let next =
+            rejoin::method(self.survey.snapshot(), &self.request(), (id, writer), comparison, self.policy);
+        let next = next.map_err(ended_by)?;
+        Connection::keep(self.directory(), settings).map_err(failed)?;
+        match next {
+            Next::Repoint => {
+                let connection = Connection::to(source).await.map_err(failed)?;
+                self.stop().await?;
+                connection.apply(&self.host.data, &timelines).map_err(failed)?;
+                self.start(Change::Repointed).await
+            }
+            Next::Detach(_) if self.done.contains(&Change::Detached) => {
+                let why =
+                    format!("{name} still has a source: remove `primary_conninfo` from its command line");
+                Err(not_applied(why, Retry::Backoff))
+            }
+            Next::Detach(plan) => {
+                let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
+                replace::check(self.directory(), plan, files).await.map_err(failed)?;
+                self.stop().await?;
+                replace::detach(&self.host.data).map_err(failed)?;
+                self.start(Change::Detached).await
+            }
+            Next::Replace(plan) => self.replace(writer, plan).await,
+            Next::CatchUp | Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
+                Ok(wait(format!("{name} or the writer has stopped answering")))
+            }
+        }
+    }
+
+    async fn timelines(&mut self, writer: ServerId) -> CallResult<Timelines> {
+        let (source, timeline) = (self.source(writer), self.survey.session(writer)?.facts.timeline);
+        let statements = source.missing_privileges().await.map_err(failed)?;
+        if !statements.is_empty() {
+            return Err(not_applied(lacks_privileges(&statements), Retry::Backoff));
+        }
+        facts::writer_timelines(source, timeline).await.map_err(failed)
+    }
+
+    async fn replace(&mut self, writer: ServerId, plan: Replacement) -> CallResult<Turn> {
+        let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
+        let files = facts::writer_files(self.survey.session(writer)?, self.task).await.map_err(failed)?;
+        replace::check(self.directory(), plan, files).await.map_err(failed)?;
+        if plan.method == Method::Rewind
+            && !files.is_checkpointed
+            && let Err(error) = source.checkpoint().await
+        {
+            let name = self.name(writer);
+            return Ok(wait(format!(
+                "a rewind needs a checkpoint on {name}: run CHECKPOINT there ({error})"
+            )));
+        }
+        let connection = Connection::to(source).await.map_err(failed)?;
+        if self.directory().installation() == Installation::Running {
+            self.stop().await?;
+        }
+        let replacer = Replacer {
+            source,
+            timelines: &timelines,
+            connection: &connection,
+            execution: &self.call.execution.0,
+        };
+        let replaced = self.replace_stopped(writer, &replacer, plan, files).await;
+        self.directory().remove_scratch().await;
+        match replaced {
+            Ok(plan) => self.start(Change::Replaced(plan)).await,
+            Err(outcome) => {
+                // The old data is intact, and may be needed if the writer has failed.
+                if self.directory().installation() == Installation::StoppedStandby {
+                    let _ = self.start(Change::Started).await;
+                }
+                Err(outcome)
+            }
+        }
+    }
+
+    /// Returns the plan with the method that has worked.
+    async fn replace_stopped(
+        &mut self,
+        writer: ServerId,
+        replacer: &Replacer<'_>,
+        mut plan: Replacement,
+        files: facts::WriterFiles,
+    ) -> CallResult<Replacement> {
+        let (directory, mut save) = (self.directory(), plan.save);
+        if plan.method == Method::Rewind {
+            let mut rewound = replacer.source.try_rewind(directory.data).await;
+            if rewound.is_ok() {
+                if std::mem::take(&mut save) {
+                    replacer.save().await.map_err(failed)?;
+                }
+                self.recheck(writer).await?;
+                rewound = replacer.rewind().await;
+            }
+            let Err(error) = rewound else { return Ok(plan) };
+            pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
+            plan.method = Method::Copy;
+            directory.remove_scratch().await;
+            replace::check(directory, plan, files).await.map_err(failed)?;
+        }
+        let new = replacer.copy().await.map_err(failed)?;
+        self.recheck(writer).await?;
+        replacer.install(&new, save).map(|()| plan).map_err(failed)
+    }
+
+    /// Asks the rules again, immediately before the data is changed.
+    async fn recheck(&mut self, writer: ServerId) -> CallResult<()> {
+        let history = |attempt: &Self| {
+            attempt.survey.snapshot().state(writer).map(|it| (it.timeline(), it.promotion()))
+        };
+        let before = history(self);
+        self.survey.retry(Depth::State).await;
+        if self.writer()? != writer || history(self) != before {
+            return Err(not_applied("the writer has changed meanwhile", Retry::Backoff));
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) -> CallResult<()> {
+        pointsman_log::info!(server = %self.host.server, "stopping the database server");
+        tools::run(&self.host.stop, self.task.deadline).await.map_err(failed)?;
+        let until = self.task.deadline.within(STALLED_AFTER);
+        while self.directory().installation() == Installation::Running {
+            let why = || format!("{} still runs after the `stop` command", self.name(self.id));
+            until.sleep(OBSERVE_EVERY).await.map_err(|_| not_applied(why(), Retry::Backoff))?;
+        }
+        Ok(())
+    }
+
+    async fn start(&mut self, change: Change) -> CallResult<Turn> {
+        pointsman_log::info!(server = %self.host.server, ?change, "starting the database server");
+        self.done.push(change);
+        tools::run(&self.host.start, self.task.deadline).await.map(|_| Turn::Again).map_err(failed)
+    }
+
+    async fn finished(mut self, writer: ServerId) -> Outcome {
+        let (name, writer) = (self.name(self.id), self.name(writer));
+        let (method, how) = match self.done.last() {
+            Some(Change::Replaced(Replacement { method: Method::Rewind, .. })) => {
+                ("rewind", "was rewound, and follows")
+            }
+            Some(Change::Replaced(_)) => ("copy", "has a new copy of the data, and follows"),
+            Some(Change::Repointed) => ("repoint", "was repointed, and follows"),
+            Some(Change::Started | Change::Detached) | None => ("none", "follows"),
+        };
+        let mut sentences = vec![format!("{name} {how} {writer}")];
+        let mut outputs = BTreeMap::from([("method".to_owned(), method.to_owned())]);
+        // An earlier attempt may have saved the data.
+        let saved = self.directory().saved_for(&self.call.execution.0);
+        let saved: Vec<String> = saved.iter().map(|path| path.display().to_string()).collect();
+        if let Some(Change::Replaced(Replacement { lost, .. })) = self.done.last()
+            && !lost.is_nothing()
+        {
+            sentences.push(format!("it had {} that {writer} lacks", lost.quantity()));
+            outputs
+                .extend(lost.exact.then(|| ("saved_transactions".to_owned(), lost.transactions.to_string())));
+        }
+        if !saved.is_empty() {
+            sentences.push(format!("its old data is saved on its host, in {}", saved.join(" and ")));
+            outputs.insert("saved".to_owned(), saved.join(", "));
+        }
+        if let Ok(node) = self.survey.session(self.id)
+            && let Ok(Some(slots)) = facts::unused_slots(node, self.task).await
+        {
+            sentences
+                .push(format!("its unused replication slots keep log files until you drop them: {slots}"));
+        }
+        Outcome::Applied { detail: sentences.join("; "), outputs, owed: None, also_owed: Vec::new() }
+    }
+}

@@ -1,0 +1,126 @@
+//! Runs PostgreSQL's programs against the writer, and the commands that stop and start the local server.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use pointsman_config::{DatabaseHost, HostPort};
+use pointsman_io::Deadline;
+use pointsman_io::program::{self, NotRun};
+
+use super::NAME;
+
+/// Time limit of a question to the writer.
+const QUESTION_TIME_MAX: Duration = Duration::from_secs(30);
+/// The longest output that is read. A history file grows by 50 bytes with each promotion.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+/// The programs that a rejoin runs.
+pub(super) const PROGRAMS: [&str; 4] = ["psql", "pg_rewind", "pg_basebackup", "pg_receivewal"];
+/// The functions that `pg_rewind` calls at the writer.
+const FUNCTIONS: [&str; 4] = [
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+];
+
+/// Runs a command, which must succeed, and returns its output.
+pub(super) async fn run(command: &[String], deadline: Deadline) -> io::Result<String> {
+    let Some((name, arguments)) = command.split_first() else { return Ok(String::new()) };
+    let limit = deadline.left();
+    match program::run_for(OUTPUT_BYTES_MAX, name, arguments, [], deadline).await {
+        Ok(ended) if ended.status.is_some_and(|status| status.success()) => Ok(ended.stdout),
+        Ok(ended) => Err(io::Error::other(ended.describe(limit))),
+        Err(NotRun::Start(why) | NotRun::Wait(why)) => {
+            Err(io::Error::other(format!("cannot run `{name}`: {why}")))
+        }
+    }
+}
+
+/// Another server, as the agent's own login sees it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source<'a> {
+    pub host: &'a DatabaseHost,
+    pub address: &'a HostPort,
+    pub deadline: Deadline,
+}
+
+impl Source<'_> {
+    async fn run(self, name: &str, arguments: &[&str], login_option: &str) -> io::Result<String> {
+        let mut login = self.host.login.clone().at(self.address).with("application_name", NAME);
+        // Without these, a connection to a lost writer would hang until the end of the attempt.
+        let defaults = [
+            ("dbname", "postgres"),
+            ("connect_timeout", "10"),
+            ("keepalives_idle", "10"),
+            ("keepalives_interval", "5"),
+        ];
+        for (keyword, value) in defaults {
+            if !login.has(keyword) {
+                login = login.with(keyword, value);
+            }
+        }
+        let program = self.host.programs.join(name).to_string_lossy().into_owned();
+        let arguments = arguments.iter().map(|argument| (*argument).to_owned());
+        let command =
+            [program].into_iter().chain(arguments).chain([format!("{login_option}={}", login.reveal())]);
+        run(&command.collect::<Vec<_>>(), self.deadline).await
+    }
+
+    async fn ask(self, sql: &str) -> io::Result<String> {
+        let briefly = Self { deadline: self.deadline.within(QUESTION_TIME_MAX), ..self };
+        briefly.run("psql", &["-XAtqw", "-c", "SET search_path = pg_catalog", "-c", sql], "--dbname").await
+    }
+
+    /// The statements that give the login the privileges that it lacks.
+    pub async fn missing_privileges(self) -> io::Result<String> {
+        let functions = FUNCTIONS.join("', '");
+        self.ask(&format!(
+            "SELECT format('ALTER ROLE %I REPLICATION;', rolname) FROM pg_roles
+              WHERE rolname = current_user AND NOT rolreplication AND NOT rolsuper
+             UNION ALL
+             SELECT format('GRANT EXECUTE ON FUNCTION %s TO %I;', name, current_user)
+               FROM unnest(ARRAY['{functions}']) AS name WHERE NOT has_function_privilege(name, 'EXECUTE')"
+        ))
+        .await
+        .map(|statements| statements.replace('\n', " "))
+    }
+
+    /// The content of a history file.
+    pub async fn history(self, name: &str) -> io::Result<String> {
+        self.ask(&format!("SELECT encode(pg_read_binary_file('pg_wal/{name}'), 'escape')")).await
+    }
+
+    /// The SHA-256 of the first bytes of a log file, in hexadecimal; `None` if there is no such file.
+    pub async fn digest(self, name: &str, length: u64) -> io::Result<Option<String>> {
+        let sql =
+            format!("SELECT encode(sha256(pg_read_binary_file('pg_wal/{name}', 0, {length}, true)), 'hex')");
+        Ok(Some(self.ask(&sql).await?).filter(|digest| !digest.is_empty()))
+    }
+
+    /// Requests a checkpoint, which needs the role `pg_checkpoint`.
+    pub async fn checkpoint(self) -> io::Result<()> {
+        self.ask("CHECKPOINT").await.map(drop)
+    }
+
+    pub async fn create_slot(self, slot: &str) -> io::Result<()> {
+        let arguments = ["-w", "--create-slot", "--if-not-exists", "--slot", slot];
+        self.run("pg_receivewal", &arguments, "--dbname").await.map(drop)
+    }
+
+    /// Tests whether a rewind of a stopped server would succeed.
+    pub async fn try_rewind(self, data: &Path) -> io::Result<()> {
+        self.run("pg_rewind", &["--dry-run", "-D", &data.to_string_lossy()], "--source-server")
+            .await
+            .map(drop)
+    }
+
+    pub async fn rewind(self, data: &Path) -> io::Result<()> {
+        self.run("pg_rewind", &["-D", &data.to_string_lossy()], "--source-server").await.map(drop)
+    }
+
+    pub async fn copy(self, to: &Path) -> io::Result<()> {
+        let arguments = ["-w", "--checkpoint=fast", "--wal-method=stream", "-D", &to.to_string_lossy()];
+        self.run("pg_basebackup", &arguments, "--dbname").await.map(drop)
+    }
+}

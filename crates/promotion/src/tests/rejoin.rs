@@ -1,0 +1,87 @@
+//! The rules of `role: standby`.
+
+use pointsman_workflow::LostCommits;
+
+use super::*;
+use crate::rejoin::{Comparison, Lineage, Method, Next, method, source};
+
+const FORK: u64 = 100;
+
+fn writer(promotion: u64) -> State {
+    recorded(wal(Role::Writer, 2, 500), Stage::Writer, (KEY, "b"), promotion, promotion)
+}
+
+#[test]
+fn only_the_undisputed_writer_is_followed_and_no_writer_is_touched() {
+    let (op, later) = (op("abc"), DatabaseOp { promoted: Some(token(6)), ..op("abc") });
+    let fenced = || Some(wal(Role::Fenced, 1, FORK));
+    let of = |op: &DatabaseOp, servers| source(&snapshot::<3>(servers), &request(op), 0);
+    assert_eq!(of(&op, [fenced(), Some(writer(5)), None]), Ok(1));
+    assert_eq!(of(&op, [None, Some(writer(5)), None]), Ok(1));
+
+    let newer = State { role: Role::Standby, ..writer(6) };
+    let stranger = State::new(
+        Role::Fenced,
+        Log::Wal { system: 8, timeline: 1, received: 1, replayed: 1, forked_at: None },
+    );
+    for (op, servers) in [
+        (&op, [Some(writer(5)), fenced(), None]),
+        (&op, [Some(wal(Role::Writer, 1, FORK)), Some(writer(5)), None]),
+        (&op, [fenced(), None, None]),
+        (&op, [fenced(), Some(writer(5)), Some(writer(5))]),
+        (&op, [fenced(), Some(State { busy: true, ..writer(5) }), None]),
+        (&op, [fenced(), Some(writer(5)), Some(newer.clone())]),
+        (&op, [Some(newer), Some(writer(5)), None]),
+        (&op, [Some(stranger), Some(writer(5)), None]),
+        (&later, [None, Some(writer(5)), None]),
+    ] {
+        assert!(matches!(of(op, servers.clone()), Err(Verdict::Refuse(_))), "{servers:?}");
+    }
+}
+
+/// Every combination of the inputs.
+#[test]
+fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved() {
+    let op = op("ab");
+    let count = |transactions, exact| Some(Counted { transactions, bytes: None, exact });
+    let lineages = [
+        Lineage::Shared(Kinship::Same),
+        Lineage::Shared(Kinship::ForkedAt(FORK)),
+        Lineage::Differs,
+        Lineage::Unknown,
+    ];
+    let approved = [Hazard::Discards { server: "db0:1".to_owned(), commits: Some(2) }];
+    let mut replacements = 0;
+    for case in 0..4 * 5 * 3 * 2 * 2 * 2 * 2 * 2 {
+        let mut rest = case;
+        let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
+        let (lineage, end) = (lineages[pick(4)], [FORK - 1, FORK, FORK + 1][pick(3)]);
+        let counted = [None, count(0, true), count(0, false), count(2, true), count(3, true)][pick(5)];
+        let comparison = Comparison { lineage, counted, is_detached: pick(2) == 0, can_rewind: pick(2) == 0 };
+        let (role, policy) =
+            ([Role::Fenced, Role::Standby][pick(2)], [LostCommits::Ask, LostCommits::Save][pick(2)]);
+        let approval = [Approval::None, Approval::Hazards(&approved)][pick(2)];
+        let servers = snapshot([Some(wal(role, 1, end)), Some(writer(5))]);
+        let next = method(&servers, &Request { approval, ..request(&op) }, (0, 1), comparison, policy);
+
+        let is_counted = |transactions| counted == count(transactions, true) && lineage != Lineage::Differs;
+        let may_proceed =
+            is_counted(0) || policy == LostCommits::Save || (approval != Approval::None && is_counted(2));
+        let is_shared = matches!(lineage, Lineage::Shared(_));
+        let is_forked = matches!(lineage, Lineage::Shared(Kinship::ForkedAt(_)));
+        let holds = match &next {
+            Ok(Next::Repoint) => role == Role::Standby && is_shared && (!is_forked || end <= FORK),
+            Ok(step @ (Next::Detach(plan) | Next::Replace(plan))) => {
+                replacements += 1;
+                may_proceed
+                    && matches!(step, Next::Replace(_)) == comparison.is_detached
+                    && plan.save != (is_counted(0) && is_shared)
+                    && (plan.method == Method::Rewind) == (is_forked && end >= FORK && comparison.can_rewind)
+            }
+            Err(Verdict::Ask { .. }) => !may_proceed,
+            _ => false,
+        };
+        assert!(holds, "{next:?} for {role:?} at {end}, {comparison:?}, {policy:?}, {approval:?}");
+    }
+    assert!(replacements > 0);
+}

@@ -1,0 +1,124 @@
+//! The timelines in the history of a PostgreSQL server, as its history file lists them.
+
+use super::loss::lsn;
+
+/// A timeline and its ancestors.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Timelines {
+    /// Each ancestor, oldest first, with the position at which the next timeline began.
+    ancestors: Vec<(u32, u64)>,
+    current: u32,
+}
+
+/// Where a timeline ends in the history of another server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kinship {
+    /// The other server is on the same timeline.
+    Same,
+    /// The other server left the timeline at this position.
+    ForkedAt(u64),
+}
+
+impl Timelines {
+    /// The name of a timeline's history file. The first timeline has none.
+    pub fn history_file(timeline: u32) -> Option<String> {
+        (timeline > 1).then(|| format!("{timeline:08X}.history"))
+    }
+
+    /// Reads the history file of a timeline; `None` if it is invalid.
+    pub fn parse(current: u32, history: &str) -> Option<Self> {
+        let entry = |line: &str| {
+            let mut fields = line.split_whitespace();
+            let (timeline, (high, low)) = (fields.next()?.parse().ok()?, fields.next()?.split_once('/')?);
+            let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
+            Some((timeline, half(high)? << 32 | half(low)?))
+        };
+        let lines = history.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let ancestors: Vec<(u32, u64)> = lines.map(entry).collect::<Option<_>>()?;
+        let numbers = ancestors.iter().map(|(timeline, _)| *timeline).chain([current]);
+        let is_valid = numbers.is_sorted_by(|one, next| one < next) && ancestors.is_empty() == (current == 1);
+        is_valid.then_some(Self { ancestors, current })
+    }
+
+    /// How the history of `other` continues this one; `None` if it does not.
+    ///
+    /// This is only a claim. Two servers that are promoted at the same position write equal history files, so the caller
+    /// must also compare the log itself.
+    pub fn within(&self, other: &Self) -> Option<Kinship> {
+        match other.ancestors.strip_prefix(self.ancestors.as_slice())?.first() {
+            None => (other.current == self.current).then_some(Kinship::Same),
+            Some((timeline, end)) => (*timeline == self.current).then_some(Kinship::ForkedAt(*end)),
+        }
+    }
+
+    /// The log file that holds the byte before `end`, and the number of its bytes up to `end`.
+    pub fn segment(&self, end: u64, segment_size: u64) -> (String, u64) {
+        let number = end.saturating_sub(1) / segment_size;
+        // The file in which a timeline ends is copied to the next timeline, and only the copy is certain to be kept.
+        let ancestor = self.ancestors.iter().find(|(_, ends)| ends / segment_size > number);
+        let timeline = ancestor.map_or(self.current, |(timeline, _)| *timeline);
+        let per_name = (1 << 32) / segment_size;
+        (
+            format!("{timeline:08X}{:08X}{:08X}", number / per_name, number % per_name),
+            end - number * segment_size,
+        )
+    }
+
+    /// The name and content of the history file of each timeline after `known`.
+    pub fn history_files_after(&self, known: u32) -> Vec<(String, String)> {
+        let numbers = self.ancestors.iter().map(|(timeline, _)| *timeline).chain([self.current]);
+        let line = |(timeline, end): &(u32, u64)| format!("{timeline}\t{}\tpromoted\n", lsn(*end));
+        let file = |(nth, timeline): (usize, u32)| {
+            Some((Self::history_file(timeline)?, self.ancestors[..nth].iter().map(line).collect()))
+        };
+        numbers.enumerate().filter(|(_, timeline)| *timeline > known).filter_map(file).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TWO: &str = "1\t0/3000060\tno recovery target specified\n";
+    const FOUR: &str = "1\t0/3000060\tno recovery target specified\n\n2\t1/5000000\tat restore point \"a\"\n";
+
+    fn of(current: u32, history: &str) -> Timelines {
+        Timelines::parse(current, history).unwrap()
+    }
+
+    #[test]
+    fn equal_numbers_do_not_make_equal_histories() {
+        let (one, two, four) = (of(1, ""), of(2, TWO), of(4, FOUR));
+        assert_eq!(one.within(&four), Some(Kinship::ForkedAt(0x300_0060)));
+        assert_eq!(two.within(&four), Some(Kinship::ForkedAt(0x1_0500_0000)));
+        assert_eq!(two.within(&two), Some(Kinship::Same));
+        let other_two = of(2, "1\t0/3000100\tx");
+        for (own, other) in [(&other_two, &two), (&other_two, &four), (&four, &two), (&of(3, TWO), &four)] {
+            assert_eq!(own.within(other), None, "{own:?} {other:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_files_are_refused() {
+        for (current, history) in [(2, ""), (1, TWO), (2, FOUR), (2, "1\tnowhere"), (2, "1\t0/100000000")] {
+            assert_eq!(Timelines::parse(current, history), None, "{current} {history}");
+        }
+    }
+
+    #[test]
+    fn a_position_is_read_from_the_newest_file_that_has_it() {
+        let segment = |end| of(4, FOUR).segment(end, 16 << 20);
+        assert_eq!(segment(0x300_0000), ("000000010000000000000002".to_owned(), 16 << 20));
+        assert_eq!(segment(0x300_0060), ("000000020000000000000003".to_owned(), 0x60));
+        assert_eq!(segment(0x1_0500_0000), ("000000020000000100000004".to_owned(), 16 << 20));
+        assert_eq!(segment(0x1_0500_0001), ("000000040000000100000005".to_owned(), 1));
+    }
+
+    #[test]
+    fn written_history_files_read_back() {
+        let files = of(4, FOUR).history_files_after(1);
+        let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(names, ["00000002.history", "00000004.history"]);
+        assert_eq!((of(2, &files[0].1), of(4, &files[1].1)), (of(2, TWO), of(4, FOUR)));
+    }
+}

@@ -1,0 +1,155 @@
+//! An agent on the host of a PostgreSQL server, which stops and starts the server with `pg_ctl`.
+
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use super::daemon::tested;
+use super::postgres::{Postgres, command, give_away};
+use super::{ports, until};
+
+/// The privileges that the manual asks for.
+pub const GRANTS: &str = "
+    GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+        pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO repl;
+    GRANT pg_checkpoint TO repl;
+    ALTER ROLE repl PASSWORD 'copy'";
+
+/// Runs a program. If the first line of the file `kills` occurs in its arguments, removes that line and kills the agent.
+const WRAPPER: &str = r#"#!/bin/sh
+cd "$(dirname "$0")" || exit
+"PROGRAMS/$(basename "$0")" "$@"
+status=$?
+next=$(head -n 1 kills)
+case "$(basename "$0") $*" in *"$next"*) [ -z "$next" ] || { sed -i 1d kills; kill -9 "$PPID"; } ;; esac
+exit $status
+"#;
+
+pub struct DatabaseHost {
+    directory: PathBuf,
+    data: PathBuf,
+    programs: PathBuf,
+    port: u16,
+    agent: Option<Child>,
+}
+
+impl DatabaseHost {
+    pub fn start(server: &Postgres) -> Self {
+        let (data, programs) = (server.data().to_owned(), server.binaries().to_owned());
+        let directory = data.with_extension("host");
+        for path in [&directory, &directory.join("work")] {
+            fs::create_dir(path).unwrap();
+            give_away(path);
+        }
+        let write = |name: &str, text: &str| {
+            fs::write(directory.join(name), text).unwrap();
+            fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o700)).unwrap();
+            give_away(&directory.join(name));
+        };
+        for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal"] {
+            write(name, &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()));
+        }
+        let (address, here) = (server.target().address, directory.display());
+        let control = format!("{here}/pg_ctl, -D, {}, -l, {here}/server.log", data.display());
+        let file = format!(
+            "cluster: db\nserver: {address}\nwork: work\nstop: [{control}, stop]\nstart: [{control}, start]\n\
+             postgres: {{data: {data:?}, programs: {here}, login: user=repl passfile={here}/pgpass}}\n"
+        );
+        let files = [
+            ("database.yaml", file.as_str()),
+            ("token", "secret\n"),
+            ("kills", ""),
+            ("pgpass", "*:*:*:repl:copy\n"),
+        ];
+        files.into_iter().for_each(|(name, text)| write(name, text));
+        let mut host = Self { directory, data, programs, port: ports::free(), agent: None };
+        host.start_agent();
+        host
+    }
+
+    pub fn start_agent(&mut self) {
+        // The server's user may not be allowed into the directory of the build.
+        let binary = File::open(tested()).unwrap();
+        let mut agent = command(Path::new(&format!("/proc/self/fd/{}", binary.as_raw_fd())));
+        agent.current_dir(&self.directory).args([
+            "agent",
+            "run",
+            "--listen",
+            &format!("127.0.0.1:{}", self.port),
+        ]);
+        agent
+            .args(["--token", "token", "--state", "state", "--database"])
+            .arg(self.directory.join("database.yaml"));
+        let log = File::options().append(true).create(true).open(self.directory.join("agent.log")).unwrap();
+        self.agent = Some(agent.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        until("the agent to listen", Duration::from_secs(30), || {
+            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
+        });
+    }
+
+    pub fn stop_agent(&mut self) {
+        if let Some(mut agent) = self.agent.take() {
+            let _ = agent.kill();
+            let _ = agent.wait();
+        }
+    }
+
+    pub fn agent_has_ended(&mut self) -> bool {
+        self.agent.as_mut().is_none_or(|agent| agent.try_wait().unwrap().is_some())
+    }
+
+    /// Has the agent killed after each of these commands, in this order. Each is a part of a command line.
+    pub fn kill_agent_after(&self, commands: &[&str]) {
+        fs::write(self.directory.join("kills"), commands.join("\n") + "\n").unwrap();
+    }
+
+    /// The agent's entry in the daemon's configuration.
+    pub fn entry(&self) -> String {
+        format!(
+            "{{url: \"http://127.0.0.1:{}\", token: {{file: {:?}}}}}",
+            self.port,
+            self.directory.join("token")
+        )
+    }
+
+    /// The agent's own file.
+    pub fn file(&self) -> PathBuf {
+        self.directory.join("database.yaml")
+    }
+
+    /// The directories in the agent's work directory.
+    pub fn kept(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.directory.join("work")).unwrap().map(|entry| entry.unwrap().path());
+        entries.filter(|path| path.is_dir()).collect()
+    }
+
+    /// Runs `pg_ctl` on a data directory, and returns whether it has succeeded.
+    pub fn control(&self, data: &Path, arguments: &[&str]) -> bool {
+        let mut control = command(&self.programs.join("pg_ctl"));
+        control.arg("-D").arg(data).arg("-l").arg(self.directory.join("server.log")).args(arguments);
+        control.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().success()
+    }
+}
+
+impl Drop for DatabaseHost {
+    #[allow(clippy::print_stderr, reason = "explains a failed test")]
+    fn drop(&mut self) {
+        self.stop_agent();
+        for data in self.kept().iter().chain([&self.data]) {
+            self.control(data, &["stop", "-m", "immediate"]);
+        }
+        for name in ["agent.log", "server.log"].into_iter().filter(|_| std::thread::panicking()) {
+            let log = fs::read_to_string(self.directory.join(name)).unwrap_or_default();
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!(
+                "{}/{name}:\n{}",
+                self.directory.display(),
+                lines[lines.len().saturating_sub(25)..].join("\n")
+            );
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! `role: standby`: servers follow the new writer, and no commit is destroyed on the way.
+
+use std::fs;
+
+use pointsman_test_support::times;
+use serde_json::Value;
+
+use super::world::{
+    DEMOTE, DIAL, PATIENCE, PROMOTE, Setup, World, disconnect, has_succeeded, insert, is_fenced, is_standby,
+    names, orders, postgres, question, set,
+};
+use crate::common::database_host::{DatabaseHost, GRANTS};
+use crate::common::postgres::{Postgres, query};
+use crate::common::{ports, until};
+
+const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
+
+fn rejoin_stage(more: &str) -> String {
+    format!(
+        "rejoin: {{agent: database, runs_on: \"db-${{activate}}\", attempt_timeout: 2m, spec: {{cluster: db, role: standby, \
+         {more}}}, retry: {{max_attempts: 60, initial_interval: 200ms, max_interval: 500ms}}}}"
+    )
+}
+
+/// A daemon with the workflows `failover` and `rejoin`, and an agent for each server.
+fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [DatabaseHost; N]) {
+    servers[0].sql(GRANTS);
+    servers[1..].iter().for_each(|standby| servers[0].wait_for(standby));
+    let hosts = servers.each_ref().map(DatabaseHost::start);
+    let agents = hosts.iter().zip(REGIONS).map(|(host, region)| format!("db-{region}: {}", host.entry()));
+    let more = format!("agents: {{{}}}\n", agents.collect::<Vec<_>>().join(", "));
+    let setup = Setup {
+        more: &more,
+        stages: &[PROMOTE, DIAL, &DEMOTE.replace("agent:", "needs: [dial], agent:")],
+        other_workflow: Some(("rejoin", stage)),
+        ..Setup::default()
+    };
+    (World::postgres(&servers.each_ref(), setup), hosts)
+}
+
+/// Starts the rejoin of a region, and waits until it is over or needs an operator.
+#[track_caller]
+fn rejoin(world: &World, region: &str, writer: &str) -> Value {
+    let earlier = world.execution();
+    world.order(&["workflow", "run", "rejoin", "--from", writer, "--to", region]);
+    world.settled_after(&earlier)
+}
+
+#[track_caller]
+fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
+    assert!(has_succeeded(execution), "{execution:#}");
+    execution["stages"][0]["outputs"][name].as_str().unwrap_or_default()
+}
+
+#[track_caller]
+fn approve(world: &World) -> Value {
+    world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
+    until("the rejoin to end", PATIENCE * 2, || world.execution()["ended"].is_string());
+    world.execution()
+}
+
+#[track_caller]
+fn assert_follows(standby: &Postgres, writer: &Postgres) {
+    const CONTENT: &str = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders";
+    insert(writer, 1).unwrap();
+    writer.wait_for(standby);
+    assert!(is_standby(standby));
+    assert_eq!(standby.sql(CONTENT), writer.sql(CONTENT));
+}
+
+/// `fra` commits three transactions that `ams` lacks and fails, and `ams` takes over.
+fn fail_with_loss(world: &World, fra: &mut Postgres, ams: &Postgres) {
+    disconnect(ams);
+    (0..3).for_each(|_| drop(insert(fra, 10).unwrap()));
+    fra.kill();
+    world.start_move();
+    world.asks();
+    world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
+    until("the failover to end", PATIENCE, || world.execution()["ended"].is_string());
+    insert(ams, 1).unwrap();
+}
+
+fn return_fenced(world: &World, fra: &mut Postgres) {
+    fra.start();
+    until("the old writer to be fenced", PATIENCE, || super::world::obligations(&world.daemon).is_empty());
+    assert!(is_fenced(fra));
+}
+
+/// The number of orders in a saved data directory, read as the manual describes.
+fn saved_orders(host: &DatabaseHost) -> String {
+    let ([saved], port) = (&host.kept()[..], ports::free()) else { panic!("{:?}", host.kept()) };
+    assert!(host.control(saved, &["start", "-o", &format!("-p {port}")]));
+    let login = format!("host=127.0.0.1 port={port} user=postgres");
+    query(&login, "SELECT count(*), pg_is_in_recovery() FROM orders").unwrap()
+}
+
+#[test]
+fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
+    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    set(&servers[1], "autovacuum", "off");
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    world.ready(0);
+    let (mut acknowledged, _runtime) = (0, world.runtime.enter());
+    for turn in 0..times(2) as usize {
+        let (old, new) = (turn % 2, 1 - turn % 2);
+        let (before, after) = (servers[old].writer("app"), servers[new].writer("app"));
+        world.runtime.block_on(before.until_acknowledged(5));
+        world.until_seen_as_writer(&servers[old]);
+        world.order(&["region", "release", REGIONS[new]]);
+        world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
+        world.succeeds(REGIONS[new]);
+        let execution = rejoin(&world, REGIONS[old], REGIONS[new]);
+        assert_eq!((output(&execution, "method"), hosts[old].kept()), ("rewind", vec![]));
+        acknowledged +=
+            world.runtime.block_on(async { before.stop().await.len() + after.stop().await.len() });
+        assert_follows(&servers[old], &servers[new]);
+        assert!(orders(&servers[old]) > acknowledged + turn);
+    }
+    assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "none");
+}
+
+#[test]
+fn lost_commits_are_counted_approved_and_saved() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    let [fra, ams] = &mut servers;
+    fail_with_loss(&world, fra, ams);
+    return_fenced(&world, fra);
+    let execution = rejoin(&world, "fra", "ams");
+    assert!(names(question(&execution).unwrap(), "3"), "{execution:#}");
+    assert!(!is_standby(fra) && orders(fra) == 30, "nothing is changed before the approval");
+
+    // An approval covers only the amount in its question.
+    fra.sql("INSERT INTO orders (note) VALUES ('by a superuser')");
+    world.order(&["workflow", "approve", execution["id"].as_str().unwrap()]);
+    until("a new question", PATIENCE, || question(&world.execution()).is_some_and(|text| names(text, "4")));
+    let execution = approve(&world);
+    assert_eq!([output(&execution, "method"), output(&execution, "saved_transactions")], ["rewind", "4"]);
+    assert_follows(fra, ams);
+    assert_eq!(output(&execution, "saved"), hosts[0].kept()[0].to_str().unwrap());
+    assert_eq!(saved_orders(&hosts[0]), "31|t");
+}
+
+#[test]
+fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commit() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, mut hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
+    let [fra, ams] = &mut servers;
+    fail_with_loss(&world, fra, ams);
+    return_fenced(&world, fra);
+    let host = &mut hosts[0];
+    let kills =
+        [" stop", " start", " stop", "pg_rewind --dry-run", "pg_rewind -D", "pg_basebackup", " start"];
+    host.kill_agent_after(&kills);
+    world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
+    for command in kills {
+        until(&format!("the agent to be killed after `{command}`"), PATIENCE * 2, || host.agent_has_ended());
+        // The host reboots, and starts the server.
+        host.control(fra.data(), &["start"]);
+        assert!(insert(fra, 1).is_err(), "after `{command}`");
+        assert_eq!(
+            fra.try_sql("SELECT 1").is_err(),
+            ["pg_rewind -D", "pg_basebackup"].contains(&command),
+            "{command}"
+        );
+        host.start_agent();
+    }
+    until("the rejoin to end", PATIENCE, || world.execution()["ended"].is_string());
+    assert_ne!(output(&world.execution(), "saved"), "");
+    assert_follows(fra, ams);
+    assert_eq!(saved_orders(host), "30|t");
+}
+
+#[test]
+fn a_third_standby_is_repointed_with_its_slot_and_name() {
+    let Some(servers) = postgres::<3>(&[]) else { return };
+    let [fra, ams, lon] = &servers;
+    fra.sql("SELECT pg_create_physical_replication_slot('london')");
+    set(lon, "primary_slot_name", "london");
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    // It stops before the fork, whatever the old writer logs later.
+    set(lon, "primary_conninfo", "host=127.0.0.1 port=1 user=repl application_name=lon");
+    world.move_to_ams();
+    assert_eq!((output(&rejoin(&world, "lon", "ams"), "method"), hosts[2].kept()), ("repoint", vec![]));
+    assert_follows(lon, ams);
+    let senders = "SELECT application_name, slot_name FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid";
+    assert_eq!(ams.sql(senders), "lon|london");
+}
+
+#[test]
+fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers() {
+    let Some(mut servers) = postgres::<3>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    let [fra, ams, lon] = &mut servers;
+    // Both standbys get the whole log, and are promoted at its end.
+    fra.shut_down();
+    world.start_move();
+    world.asks();
+    approve(&world);
+    lon.sql("SELECT pg_promote()");
+    let history = |server: &Postgres| fs::read(server.data().join("pg_wal/00000002.history")).unwrap();
+    assert_eq!(history(lon), history(ams));
+    insert(lon, 7).unwrap();
+    insert(ams, 1000).unwrap();
+    // An operator makes it a standby again. By numbers and positions, it is merely behind.
+    lon.shut_down();
+    fs::write(lon.data().join("standby.signal"), "").unwrap();
+    lon.start();
+    assert!(question(&rejoin(&world, "lon", "ams")).is_some());
+    assert_eq!(output(&approve(&world), "method"), "copy");
+    assert_follows(lon, ams);
+    assert_eq!(saved_orders(&hosts[2]), "7|t");
+}
+
+#[test]
+fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
+    let Some(servers) = postgres::<2>(&[]) else { return };
+    let [fra, ams] = &servers;
+    let stage = rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1");
+    let (world, mut hosts) = start(&servers, &stage);
+    let started = |server: &Postgres| server.sql("SELECT pg_postmaster_start_time()");
+    let before = servers.each_ref().map(started);
+    let refused = |execution: Value| {
+        assert!(!has_succeeded(&execution) && question(&execution).is_none(), "{execution:#}");
+        assert_eq!(servers.each_ref().map(started), before);
+        world.order(&["workflow", "cancel", execution["id"].as_str().unwrap()]);
+        until("the execution to end", PATIENCE, || world.execution()["ended"].is_string());
+    };
+    refused(rejoin(&world, "fra", "ams"));
+
+    // The file on the writer's host names the standby's address.
+    disconnect(ams);
+    let file = fs::read_to_string(hosts[1].file()).unwrap();
+    let data = |server: &Postgres| format!("data: {:?}", server.data());
+    fs::write(hosts[1].file(), file.replace(&data(ams), &data(fra))).unwrap();
+    hosts[1].stop_agent();
+    hosts[1].start_agent();
+    refused(rejoin(&world, "ams", "fra"));
+    insert(fra, 1).unwrap();
+}
+
+#[test]
+fn an_agent_for_a_database_runs_no_programs() {
+    let Some(servers) = postgres::<2>(&[]) else { return };
+    let marker = servers[0].directory().join("marker");
+    let stage = format!("run: {{agent: exec, runs_on: db-ams, spec: {{command: [touch, {marker:?}]}}}}");
+    let (world, _hosts) = start(&servers, &stage);
+    assert!(world.ready(1).contains("other_stages"));
+    assert!(!has_succeeded(&rejoin(&world, "ams", "fra")) && !marker.exists());
+}
