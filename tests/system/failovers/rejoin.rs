@@ -106,7 +106,7 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         let (before, after) = (servers[old].writer("app"), servers[new].writer("app"));
         world.runtime.block_on(before.until_acknowledged(5));
         world.until_seen_as_writer(&servers[old]);
-        world.order(&["region", "release", REGIONS[new]]);
+        until("the target to be healthy", PATIENCE, || world.daemon.health(REGIONS[new]) == "healthy");
         world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
         world.succeeds(REGIONS[new]);
         let execution = rejoin(&world, REGIONS[old], REGIONS[new]);

@@ -94,9 +94,15 @@ impl Binder<'_> {
             let tame = |c: char| c.is_ascii_alphanumeric() || c == '_';
             !name.is_empty() && name.len() <= 48 && name.chars().all(tame)
         };
+        if let Some(column) = canary.column.as_ref().filter(|column| !is_name(&column.value)) {
+            self.diagnostics
+                .error(&column.place, format!("`{}` is not a valid column name", column.value))
+                .help("name the table's primary key, with up to 48 letters, digits and underscores");
+            return None;
+        }
         let column = canary.column.map_or_else(|| "id".to_owned(), |column| column.value);
         match canary.table.value.split_once('.') {
-            Some((keyspace, table)) if is_name(keyspace) && is_name(table) && is_name(&column) => {
+            Some((keyspace, table)) if is_name(keyspace) && is_name(table) => {
                 Some(CassandraCanary {
                     keyspace: keyspace.to_owned(),
                     table: table.to_owned(),
