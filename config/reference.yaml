@@ -491,6 +491,18 @@ clusters:
       sentinels: {password: {credential: sentinel}}                     # without `user`: default user
       tls: {ca: tls/redis-ca.pem}            # for both; as with Galera
       time_to_truth: 10s        # time allowed for a failover; default: 10s
+  wish-counts:
+    redis:                      # Redis 7.0, Valkey 7.2 and later: one primary and its replicas, no Sentinels
+      across:                   # region → "host:port" of its servers, in order of promotion
+        eu-west: ["redis1.eu.example.com:6379"]
+        us-east: ["redis1.us.example.com:6379"]
+      user: pointsman           # default: the default user; permissions: docs/how-to/fail-over-redis.md
+      password: {credential: redis}          # a secret; default: no login
+      tls: {ca: tls/redis-ca.pem}            # as with Galera
+      time_to_truth: 10s        # the cluster is lost after this long without a primary; default: 10s
+      unreachable_writer: ask   # as with postgres
+      maximum_lag_on_failover: 1MiB     # how much of its replication stream may be lost; default: 1MiB
+      maximum_lag_time_on_failover: 10s # as with postgres
   leaderboards:
     redis_cluster:              # Redis Cluster or Valkey Cluster
       inside:                   # every node, replicas too

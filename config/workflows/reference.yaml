@@ -137,7 +137,7 @@ stages:
       while:                    # a condition as under `until`; the stage fails if it stops holding
         tcp: {address: "us.example.com:443"}     # default: none
   promote:
-    # database: moves the writer role of a PostgreSQL, MySQL or MariaDB cluster that spans regions (`across`).
+    # database: moves the writer role of a PostgreSQL, MySQL, MariaDB or Redis cluster with `across`.
     agent: database
     needs: [settle]
     on_failure: pause           # not `continue`, because later stages need a writer

@@ -88,6 +88,9 @@ fn server(
         (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => {
             Err(format!("`{called}` chooses its writer itself, so that no promotion would wait for a guard"))
         }
+        (ClusterKind::Redis(_), _) => {
+            Err(format!("`{called}` is Redis: guards run only with PostgreSQL, MySQL and MariaDB"))
+        }
         (ClusterKind::Mysql(_), Some(_)) => {
             Err("MySQL and MariaDB are asked for their role: leave out `--data`".to_owned())
         }

@@ -25,6 +25,7 @@ pub mod ports;
 pub mod postgres;
 pub mod rabbitmq;
 pub mod redis;
+pub mod redis_servers;
 pub mod scene;
 pub mod search;
 pub mod served;

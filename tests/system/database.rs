@@ -70,6 +70,7 @@ pub(crate) fn op(nodes: &[(&str, &Postgres)], role: DatabaseRole, region: &str) 
         identity: None,
         patroni: None,
         mysql: None,
+        redis: false,
         application: ApplicationOp {
             roles: Vec::new(),
             proof: Some(("app".to_owned(), Some(first.password("app", "apples")))),

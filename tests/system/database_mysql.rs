@@ -38,6 +38,7 @@ fn op(servers: &[Server], role: DatabaseRole, region: &str) -> DatabaseOp {
         mysql: Some(Box::new(MysqlOp {
             replication: Some(("replica".to_owned(), Some(servers[0].password("copy")))),
         })),
+        redis: false,
         application: ApplicationOp {
             proof: Some(("shop".to_owned(), Some(servers[0].password("apples")))),
             ..ApplicationOp::default()

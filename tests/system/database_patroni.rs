@@ -58,6 +58,7 @@ impl Regions {
                 spans_regions: false,
             })),
             mysql: None,
+            redis: false,
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
             maximum_lag: MaximumLag::default(),

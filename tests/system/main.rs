@@ -22,6 +22,7 @@ mod database;
 mod database_mysql;
 mod database_patroni;
 mod database_ready;
+mod database_redis;
 mod database_risk;
 mod database_several;
 mod database_way_back;

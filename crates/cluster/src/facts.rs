@@ -244,7 +244,7 @@ pub struct PeerFacts {
     pub shards: Option<Shards>,
 }
 
-/// What a server of a database with one writer reports about itself: PostgreSQL, MySQL, MariaDB.
+/// What a server of a database with one writer reports about itself: PostgreSQL, MySQL, MariaDB, Redis.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseFacts {
     /// The database system identifier: equal on a primary and its standbys; 0 where the system has none.
@@ -254,7 +254,7 @@ pub struct DatabaseFacts {
     pub started: u64,
     /// What its standbys call it; empty where the system has no such names.
     pub name: String,
-    /// The host and port that it gives itself; empty if it does not report it.
+    /// The host and port that it gives itself, or the run ID of a Redis server; empty if it does not report it.
     pub host: String,
     /// A standby, or still in recovery after a crash.
     pub standby: bool,

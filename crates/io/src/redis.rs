@@ -1,25 +1,38 @@
 //! A minimal client for Redis and Sentinel: sends a few commands over one connection, bounded in time and
 //! memory (RESP2, redis.io "Redis serialization protocol specification").
 
+mod server;
+mod session;
+
 use std::pin::Pin;
 
 use pointsman_base::{Secret, SecretRef};
 use pointsman_config::HostPort;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
+pub use server::{Info, NO_SOURCE, ServerRole, ServerState, Source, record_library};
+pub use session::Session;
+
 use super::stream::{Wire, metered, secured, talk};
-use super::{Close, Contact, Failure, Net, TrustFiles, read_secret};
+use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
 
 /// Bytes accepted per connection. `INFO` takes about 6 kB, more with many replicas.
 const SESSION_BYTES_MAX: u64 = 512 * 1024;
 /// Longest line outside of bulk strings: a number, a length or an error.
 const LINE_BYTES_MAX: usize = 4096;
-/// Longest bulk string.
-const BULK_BYTES_MAX: usize = 256 * 1024;
 /// Most elements of an array.
 const ARRAY_MAX: usize = 1024;
-/// Levels of nested arrays.
-const DEPTH_MAX: usize = 4;
+/// The limits of a reply to [`ask`].
+const LIMITS: Limits = Limits { bulk_bytes: 256 * 1024, depth: 4 };
+
+/// The limits of one reply.
+#[derive(Clone, Copy)]
+struct Limits {
+    /// Longest bulk string.
+    bulk_bytes: usize,
+    /// Levels of nested arrays.
+    depth: usize,
+}
 
 /// A server, and how to log in to it.
 #[derive(Clone, Copy, Debug)]
@@ -64,16 +77,8 @@ pub async fn ask(
         Some(place) => Some(read_secret(place, contact.deadline()).await?),
         None => None,
     };
-    let trust = match login.tls {
-        Some(files) => Some(net.trust(files, contact.deadline()).await?),
-        None => None,
-    };
     let peer = login.address;
-    let stream = contact.connect(net, peer, Close::Gracefully).await?;
-    let (mut wire, meter) = metered(stream, SESSION_BYTES_MAX);
-    if let Some(trust) = &trust {
-        wire = secured(contact, trust, peer, wire).await?;
-    }
+    let (mut wire, meter) = connect(contact, net, login, SESSION_BYTES_MAX).await?;
     let mut request = Vec::new();
     if let Some(password) = &password {
         let mut auth = vec!["AUTH"];
@@ -88,7 +93,7 @@ pub async fn ask(
         wire.flush().await.map_err(failed)?;
         let mut reader = BufReader::new(wire);
         if let Some(password) = &password {
-            match read(&mut reader, peer, DEPTH_MAX).await? {
+            match read(&mut reader, peer, LIMITS).await? {
                 Reply::Text(word) if word == "OK" => {}
                 Reply::Error(words) => {
                     return Err(Failure::denied(format!(
@@ -101,7 +106,7 @@ pub async fn ask(
         }
         let mut replies = Vec::with_capacity(commands.len());
         for _ in commands {
-            let reply = read(&mut reader, peer, DEPTH_MAX).await?;
+            let reply = read(&mut reader, peer, LIMITS).await?;
             if let Reply::Error(words) = &reply
                 && is_denial(words)
             {
@@ -116,6 +121,26 @@ pub async fn ask(
         contact.heard_at(moment);
     }
     asked.unwrap_or_else(|_| Err(contact.silence()))
+}
+
+/// Opens a connection, over which the server may send `bytes_max` bytes.
+async fn connect(
+    contact: &mut Contact,
+    net: &Net,
+    login: &Login<'_>,
+    bytes_max: u64,
+) -> Result<(Wire, Meter), Failure> {
+    let trust = match login.tls {
+        Some(files) => Some(net.trust(files, contact.deadline()).await?),
+        None => None,
+    };
+    let peer = login.address;
+    let stream = contact.connect(net, peer, Close::Gracefully).await?;
+    let (mut wire, meter) = metered(stream, bytes_max);
+    if let Some(trust) = &trust {
+        wire = secured(contact, trust, peer, wire).await?;
+    }
+    Ok((wire, meter))
 }
 
 /// The server's error message, unless it holds the password: a server that does not know `AUTH` (a Sentinel
@@ -146,7 +171,7 @@ fn invalid_response(peer: &HostPort) -> Failure {
 
 type Reading<'a> = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send + 'a>>;
 
-fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -> Reading<'a> {
+fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits) -> Reading<'a> {
     Box::pin(async move {
         let mut line = Vec::new();
         let mut limited = (&mut *reader).take(LINE_BYTES_MAX as u64);
@@ -166,7 +191,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -
             b'*' if text == "-1" => Ok(Reply::Nil),
             b'$' => {
                 let length = usize::try_from(number()?).map_err(|_| invalid_response(peer))?;
-                if length > BULK_BYTES_MAX {
+                if length > limits.bulk_bytes {
                     return Err(invalid_response(peer));
                 }
                 let mut bytes = vec![0; length + 2];
@@ -176,12 +201,12 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, depth: usize) -
             }
             b'*' => {
                 let length = usize::try_from(number()?).map_err(|_| invalid_response(peer))?;
-                if length > ARRAY_MAX || depth == 0 {
+                if length > ARRAY_MAX || limits.depth == 0 {
                     return Err(invalid_response(peer));
                 }
                 let mut replies = Vec::with_capacity(length);
                 for _ in 0..length {
-                    replies.push(read(reader, peer, depth - 1).await?);
+                    replies.push(read(reader, peer, Limits { depth: limits.depth - 1, ..limits }).await?);
                 }
                 Ok(Reply::Array(replies))
             }
@@ -200,7 +225,7 @@ mod tests {
         drop(ours);
         let peer = HostPort { host: "r".to_owned(), port: 6379 };
         let mut reader = BufReader::new(Box::new(theirs) as Wire);
-        read(&mut reader, &peer, DEPTH_MAX).await
+        read(&mut reader, &peer, LIMITS).await
     }
 
     #[tokio::test]

@@ -99,13 +99,14 @@ fn idle(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Verdict> {
     if state.busy { Err(Verdict::Wait { awaited: Awaited::EarlierAttempt, why }) } else { Ok(()) }
 }
 
-/// With a user for replication, the last step of both roles lets MySQL servers follow the writer.
+/// The last step of both roles lets Redis servers follow the writer, and MySQL servers with a user for replication.
 fn follows(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     (writer, writers): Reachable<'_>,
 ) -> Result<(), Verdict> {
-    let is_meant_to = case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+    let is_meant_to =
+        case.op().redis || case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
     let does = state.stalled.is_none()
         && case.snapshot.upstream(state).is_some_and(|(upstream, _)| upstream == writer);
     if !is_meant_to || does || state.lacks_own(writers) || surplus(state, writers) != Surplus::None {

@@ -42,6 +42,11 @@ pub(super) fn more(case: Case<'_>, (id, state): Reachable<'_>, surplus: Surplus,
         (Surplus::Known(more), _) => {
             format!("{name} has {} that {new} lacks", amount(more, case.op().unit()))
         }
+        (Surplus::Unknown, Log::Offsets(_)) => {
+            format!(
+                "{name} shares no replication ID with {new}, as after a restart, and may have data that {new} lacks"
+            )
+        }
         (Surplus::Unknown, log) => format!(
             "{name} (timeline {}, position {}) has diverged from {new} at an unknown point",
             state.timeline(),

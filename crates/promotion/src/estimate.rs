@@ -30,6 +30,8 @@ pub(super) enum Doubt {
     NoPosition,
     /// The writer's log went backwards, and the standbys have not followed it since.
     Rewound,
+    /// The candidate has no part of the last writer's replication stream, so their offsets cannot be compared.
+    OtherStream,
     /// Nothing observed the writer for this long before it was found to be lost.
     Unobserved(Duration),
 }
@@ -38,17 +40,22 @@ pub(super) enum Doubt {
 pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, position: u64) -> Estimate {
     let system = match candidate.log {
         Log::Wal { system, .. } => system,
-        Log::Gtids { .. } => 0,
+        Log::Gtids { .. } | Log::Offsets(_) => 0,
     };
     let recorded = case.op().writer_log.as_deref().filter(|log| log.system == system);
     if case.is_outdated(candidate) {
         let newer = recorded.filter(|log| log.timeline > timeline);
         return Estimate {
-            at_least: newer.map(|log| Loss::since(log, position)),
+            at_least: newer.map(|log| Loss::since(log, position, &candidate.log)),
             doubt: Some(Doubt::NeverFollowed),
         };
     }
     let recorded = recorded.filter(|log| log.timeline == timeline);
+    if let (Log::Offsets(offsets), Some(log)) = (&candidate.log, recorded)
+        && log.is_of_other_than(std::slice::from_ref(&offsets.current.id))
+    {
+        return Estimate { at_least: None, doubt: Some(Doubt::OtherStream) };
+    }
     let now = case.snapshot.at;
     let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
     let standbys = case.snapshot.reachable().map(|(_, state)| state);
@@ -87,5 +94,5 @@ pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, positio
         true => Some(Doubt::Rewound),
         false => (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved)),
     };
-    Estimate { at_least: Some(Loss::since(&log, position)), doubt }
+    Estimate { at_least: Some(Loss::since(&log, position, &candidate.log)), doubt }
 }

@@ -49,7 +49,7 @@ pub(super) fn newest<'a>(servers: impl Iterator<Item = Reachable<'a>>) -> Option
 pub(super) fn lags_behind(standby: &State, source: &State) -> bool {
     let continues = match standby.log {
         Log::Wal { .. } => standby.timeline() == source.timeline(),
-        Log::Gtids { .. } => surplus(standby, source) == Surplus::None,
+        Log::Gtids { .. } | Log::Offsets(_) => surplus(standby, source) == Surplus::None,
     };
     !standby.is_primary() && standby.stream.is_some() && continues
 }
@@ -61,6 +61,7 @@ pub(super) fn may_have_received(standby: &State, other: &State) -> bool {
             received > replayed && other.record.as_ref().is_some_and(|record| record.timeline <= *timeline)
         }
         Log::Gtids { executed, received } => executed != received,
+        Log::Offsets(_) => false,
     }
 }
 
@@ -70,6 +71,7 @@ pub(super) fn surplus(server: &State, other: &State) -> Surplus {
         (Log::Gtids { received, .. }, Log::Gtids { received: others, .. }) => {
             Surplus::of(others.lacks(received))
         }
+        (Log::Offsets(own), Log::Offsets(others)) => others.lacks(own).map_or(Surplus::Unknown, Surplus::of),
         _ if ends_at_shared_fence(server, other) => Surplus::None,
         (
             Log::Wal { timeline, received, forked_at, .. },
@@ -106,7 +108,9 @@ pub(super) fn surplus(server: &State, other: &State) -> Surplus {
 pub(super) fn has_all_of(candidate: &State, primary: &State) -> bool {
     match primary.log {
         Log::Wal { .. } => ends_at_shared_fence(primary, candidate),
-        Log::Gtids { .. } => primary.role == Role::Fenced && surplus(primary, candidate) == Surplus::None,
+        Log::Gtids { .. } | Log::Offsets(_) => {
+            primary.role == Role::Fenced && surplus(primary, candidate) == Surplus::None
+        }
     }
 }
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, show_span};
-use pointsman_cluster::{LogGap, WriterLog};
+use pointsman_cluster::{LogGap, Offsets, WriterLog};
 use pointsman_config::{Lag, LagUnit, MaximumLag};
 use pointsman_workflow::TookOver;
 use serde::{Deserialize, Serialize};
+
+use super::snapshot::Log;
 
 /// A lower bound of what the new writer lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -17,13 +19,16 @@ pub struct Loss {
     known: u64,
     /// When it was at that position.
     at: Timestamp,
+    /// The position is a replication offset of Redis, not an LSN.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_offset: bool,
 }
 
 impl Loss {
-    /// What a server that has the log up to `received` lacks of it.
-    pub(super) fn since(log: &WriterLog, received: u64) -> Self {
-        let last = log.last();
-        Self { lack: log.lacked_by(received), known: last.position, at: last.at }
+    /// What a server that has the log up to `received` lacks of it. `own` is that server's log.
+    pub(super) fn since(log: &WriterLog, received: u64, own: &Log) -> Self {
+        let (last, is_offset) = (log.last(), matches!(own, Log::Offsets(_)));
+        Self { lack: log.lacked_by(received), known: last.position, at: last.at, is_offset }
     }
 
     /// The amount, in the unit of the log.
@@ -47,7 +52,9 @@ impl Loss {
         let (lost, position) = match unit {
             LagUnit::Bytes => {
                 let size = if bytes < 10_240 { String::new() } else { format!(" ({})", Lag::Bytes(bytes)) };
-                (format!("{bytes} bytes{size} of the old writer's log"), lsn(self.known))
+                let position =
+                    if self.is_offset { format!("offset {}", self.known) } else { lsn(self.known) };
+                (format!("{bytes} bytes{size} of the old writer's log"), position)
             }
             _ => (format!("{} of the old writer", amount(bytes, unit)), amount(self.known, unit)),
         };
@@ -60,6 +67,7 @@ impl Loss {
     /// The figures, as outputs of the stage.
     pub fn outputs(&self, unit: LagUnit, now: Timestamp) -> BTreeMap<String, String> {
         let (lost, known, position) = match unit {
+            _ if self.is_offset => ("lost_bytes_at_least", "old_writer_offset", self.known.to_string()),
             LagUnit::Bytes => ("lost_bytes_at_least", "old_writer_lsn", lsn(self.known)),
             _ => ("lost_transactions_at_least", "old_writer_transactions", self.known.to_string()),
         };
@@ -77,7 +85,7 @@ impl Loss {
 pub struct Counted {
     /// Their number.
     pub transactions: u64,
-    /// PostgreSQL: the length of the log that holds them.
+    /// PostgreSQL and Redis: the length of the log that holds them.
     pub bytes: Option<u64>,
     /// Whether the count is exact; otherwise it is a lower bound.
     pub exact: bool,
@@ -92,6 +100,16 @@ impl Counted {
     pub fn by_ids(self, cut: &TookOver, timeline: u32, is_primary: bool, has_all_ids: bool) -> Self {
         let continues = cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
         Self { exact: self.exact && continues, ..self }
+    }
+
+    /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is exact.
+    pub fn by_offsets(own: &Offsets, is_primary: bool, cut: &Offsets) -> Self {
+        let bytes = cut.lacks(own);
+        // A primary that restarted from an older snapshot has lost writes itself, which may be missing everywhere.
+        let is_whole = !is_primary
+            || cut.streams().any(|end| end.id == own.current.id && end.offset <= own.current.offset);
+        let exact = bytes == Some(0) && is_whole;
+        Self { transactions: 0, bytes: bytes.filter(|bytes| exact || *bytes > 0), exact }
     }
 
     /// Whether the server may be overwritten without a loss.

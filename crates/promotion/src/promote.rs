@@ -127,6 +127,12 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Ver
             (Log::Gtids { executed: own, .. }, Log::Gtids { executed, .. }) if !own.is_like(executed) => {
                 format!("{new} and {name} are different products, which do not replicate by GTID")
             }
+            // The first name is the run ID.
+            (Log::Offsets(_), _) if candidate.names.first() == state.names.first() => {
+                format!(
+                    "{new} and {name} are the same server: write each server's own host and port into `redis:`"
+                )
+            }
             _ => continue,
         };
         return Err(Verdict::refuse(why, Retry::Never));
@@ -468,7 +474,7 @@ impl<'a> Lineup<'a> {
         for (other, state) in case.others(id) {
             if !is_new {
                 demote::rejoin(case, (other, state), Some(self.candidate), &mut plan);
-            } else if self.is_ahead(other) || matches!(state.log, Log::Gtids { .. }) {
+            } else if self.is_ahead(other) || !matches!(state.log, Log::Wal { .. }) {
                 plan.steps.push(Step::Count { server: other, against: None });
             } else if relation(state, own) != Relation::Replaced {
                 plan.steps.push(Step::Follow(other));

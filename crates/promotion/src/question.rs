@@ -94,6 +94,9 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
             }
             Doubt::NoPosition => "no position of the old writer's log is known".to_owned(),
             Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
+            Doubt::OtherStream => {
+                format!("{new} has another replication ID than the last writer, as after a restart of either")
+            }
             Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),
             Doubt::Unobserved(span) => format!(
                 "the old writer was not observed for {}, and may have accepted writes in that time \
@@ -123,6 +126,7 @@ fn standing(case: Case<'_>, new: &str, candidate: &State) -> String {
             (received.saturating_sub(*replayed), format!("timeline {timeline}, position {}", lsn(*received)))
         }
         Log::Gtids { executed, received } => (executed.lacks(received), received.to_string()),
+        Log::Offsets(offsets) => (0, format!("offset {}", offsets.current.offset)),
     };
     let state = match (candidate.role, waiting) {
         (Role::Writer, _) if candidate.has_unfinished_fence() => {

@@ -160,8 +160,9 @@ fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<Str
 /// The standbys that a move leaves at the old writer.
 fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
     let (op, (writer, _)) = (case.op(), writer?);
-    let is_repointed =
-        op.spanning_patroni().is_some() || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+    let is_repointed = op.spanning_patroni().is_some()
+        || op.redis
+        || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
     let direct = case.others(writer).filter(|(_, state)| {
         !state.is_primary() && case.snapshot.upstream(state).is_none_or(|(upstream, _)| upstream == writer)
     });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
-use pointsman_cluster::GtidSet;
+use pointsman_cluster::{GtidSet, Offsets};
 use pointsman_workflow::{Retry, TookOver};
 
 use super::members::Members;
@@ -118,6 +118,8 @@ pub enum Log {
         /// These, and those that it has received and not yet applied.
         received: GtidSet,
     },
+    /// The replication stream of Redis or Valkey. A replica applies it as it arrives.
+    Offsets(Offsets),
 }
 
 /// A standby's connection to the server that sends it the log.
@@ -274,11 +276,11 @@ impl State {
             && self.record.as_ref().is_some_and(|record| record.stage == Stage::Fencing)
     }
 
-    /// Its timeline. MySQL has none, so the fence record counts the promotions.
+    /// Its timeline. MySQL and Redis have none, so the fence record counts the promotions.
     pub fn timeline(&self) -> u32 {
         match self.log {
             Log::Wal { timeline, .. } => timeline,
-            Log::Gtids { .. } => self.record.as_ref().map_or(0, |record| record.timeline),
+            Log::Gtids { .. } | Log::Offsets(_) => self.record.as_ref().map_or(0, |record| record.timeline),
         }
     }
 
@@ -312,13 +314,18 @@ impl Log {
         match self {
             Self::Wal { received, .. } => *received,
             Self::Gtids { received, .. } => received.count(),
+            Self::Offsets(offsets) => offsets.current.offset,
         }
     }
 
     /// The log as something to count losses against, if it names every transaction.
     pub fn as_cut(&self) -> Option<TookOver> {
-        let Self::Gtids { executed, .. } = self else { return None };
-        Some(TookOver { position: executed.count(), snapshot: executed.to_string(), ..TookOver::default() })
+        let (position, snapshot) = match self {
+            Self::Wal { .. } => return None,
+            Self::Gtids { executed, .. } => (executed.count(), executed.to_string()),
+            Self::Offsets(offsets) => (offsets.current.offset, offsets.to_string()),
+        };
+        Some(TookOver { position, snapshot, ..TookOver::default() })
     }
 }
 

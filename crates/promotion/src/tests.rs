@@ -40,6 +40,7 @@ fn op(regions: &str) -> DatabaseOp {
         identity: None,
         patroni: None,
         mysql: None,
+        redis: false,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Promote,
         maximum_lag: MaximumLag::default(),

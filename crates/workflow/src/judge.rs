@@ -233,6 +233,7 @@ mod tests {
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
             mysql: None,
+            redis: false,
             maximum_lag: Default::default(),
             writer_log: None,
             owed: None,

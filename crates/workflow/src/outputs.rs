@@ -24,7 +24,7 @@ pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 
 /// Whether a stage with these outputs has fenced a server: the outputs then have the log position of the fence.
 pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
-    ["fence_lsn", "fence_gtids"].iter().any(|name| outputs.contains_key(*name))
+    ["fence_lsn", "fence_gtids", "fence_offset"].iter().any(|name| outputs.contains_key(*name))
 }
 
 impl Shut {

@@ -356,6 +356,7 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         identity: None,
         patroni: None,
         mysql: None,
+        redis: false,
         application: ApplicationOp::default(),
         unreachable_writer: failover.unreachable_writer,
         maximum_lag: failover.maximum_lag,
@@ -387,6 +388,16 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
                 ..op
             }
         }
+        ClusterKind::Redis(own) => {
+            let access = own.tls.clone().unwrap_or_default();
+            DatabaseOp {
+                password: own.login.password.clone(),
+                ca: access.ca.map(Box::from),
+                identity: access.identity.map(Box::new),
+                redis: true,
+                ..op
+            }
+        }
         _ => op,
     }))
 }
@@ -400,6 +411,12 @@ fn target(kind: &ClusterKind, endpoint: &Endpoint) -> Option<DatabaseTarget> {
             user: own.login.user.clone(),
             database: String::new(),
             tls: if own.login.tls.is_some() { PostgresTls::VerifyFull } else { PostgresTls::Disable },
+        }),
+        (ClusterKind::Redis(own), Endpoint::Port(address)) => Some(DatabaseTarget {
+            address: address.clone(),
+            user: own.login.user.clone().unwrap_or_default(),
+            database: String::new(),
+            tls: if own.tls.is_some() { PostgresTls::VerifyFull } else { PostgresTls::Disable },
         }),
         _ => None,
     }

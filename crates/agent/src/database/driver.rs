@@ -324,7 +324,8 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
         });
         self.report.counted(id, plan, self.survey.snapshot(), counted);
-        if is_nothing || has_branched {
+        // A Redis server with data of its own saves it instead of following.
+        if is_nothing || has_branched || self.task.op.redis {
             self.follow(plan, id).await;
         }
         Ok(())

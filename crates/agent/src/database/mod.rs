@@ -12,6 +12,7 @@ mod mysql;
 mod patroni;
 mod postgres;
 mod pulse;
+mod redis;
 mod report;
 mod server;
 mod survey;
@@ -38,6 +39,7 @@ pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadl
     let task = Task { agents, call, op, deadline };
     match op.mysql {
         Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
+        None if op.redis => Box::pin(driver::perform::<redis::Node>(task)).await,
         None => Box::pin(driver::perform::<postgres::Node>(task)).await,
     }
 }
@@ -48,6 +50,7 @@ pub(super) async fn ready(agents: &Agents, op: &DatabaseOp, deadline: Deadline) 
     let task = Task { agents, call: &call, op, deadline };
     match op.mysql {
         Some(_) => Box::pin(readiness::<mysql::Node>(task)).await,
+        None if op.redis => Box::pin(readiness::<redis::Node>(task)).await,
         None => Box::pin(readiness::<postgres::Node>(task)).await,
     }
 }
@@ -73,6 +76,7 @@ pub(super) async fn observed(agents: &Agents, op: &DatabaseOp, patience: Duratio
     let task = Task { agents, call: &call, op, deadline };
     let snapshot = match op.mysql {
         Some(_) => Box::pin(Survey::<mysql::Node>::open(task, |_| false)).await.snapshot().clone(),
+        None if op.redis => Box::pin(Survey::<redis::Node>::open(task, |_| false)).await.snapshot().clone(),
         None => Box::pin(Survey::<postgres::Node>::open(task, |_| false)).await.snapshot().clone(),
     };
     let answering = snapshot.reachable().map(|(id, state)| (id, Some(state.role)));
@@ -87,6 +91,7 @@ pub(super) async fn remembered(agents: &Agents, op: &DatabaseOp, patience: Durat
     let task = Task { agents, call: &call, op, deadline };
     let mut memories = match op.mysql {
         Some(_) => join_all((0..op.nodes.len()).map(|id| memory::<mysql::Node>(task, id))).await,
+        None if op.redis => join_all((0..op.nodes.len()).map(|id| memory::<redis::Node>(task, id))).await,
         None => join_all((0..op.nodes.len()).map(|id| memory::<postgres::Node>(task, id))).await,
     };
     memories.sort_by(|one, other| one.region.cmp(&other.region));

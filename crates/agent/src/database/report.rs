@@ -109,7 +109,7 @@ impl<'a> Report<'a> {
 
     pub fn took_over(&mut self, cut: &TookOver) {
         self.promoted = true;
-        if self.task.op.mysql.is_none() {
+        if self.task.op.mysql.is_none() && !self.task.op.redis {
             self.output("promote_lsn", &lsn(cut.position));
         }
     }
@@ -237,6 +237,7 @@ impl<'a> Report<'a> {
                 self.output("gtids", executed);
                 format!("{region} {how}, by move {timeline}")
             }
+            Log::Offsets(_) => format!("{region} {how}, by move {timeline}"),
         }
     }
 

@@ -7,7 +7,7 @@ use pointsman_workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
-use super::wire::Order;
+use super::wire::{Order, serialize_op};
 use crate::web::{unexpected, url};
 use crate::{CallResult, not_applied, unknown};
 
@@ -49,7 +49,7 @@ fn settled(outcome: Outcome, act: Act) -> Outcome {
 
 /// The problems that the agent finds with an operation.
 pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: Deadline) -> Vec<Finding> {
-    let order = serde_json::json!(&*op.op);
+    let order = serialize_op(&op.op, serde_json::value::Serializer).expect("an operation is valid JSON");
     let stops = |why: &str| vec![Finding::stops(format!("agent `{}`: {why}", op.agent))];
     match ask(net, op, place, "v1/ready", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => {

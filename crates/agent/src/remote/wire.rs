@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Call, ExecutionId, Hazard, Op, with_phrases};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// The time that is reserved for transmitting the call and its answer.
 const ON_THE_WAY: Duration = Duration::from_secs(1);
@@ -37,7 +37,17 @@ pub struct Order {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hazards: Option<Vec<Hazard>>,
     /// What to do: the name of a built-in agent, and its settings.
+    #[serde(serialize_with = "serialize_op")]
     pub op: Op,
+}
+
+/// Agents of earlier releases ignore `redis` in a `database` operation, and would take the servers for PostgreSQL. Such
+/// an operation is therefore sent under a name that they refuse.
+pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
+    match op {
+        Op::Database(database) if database.redis => serializer.collect_map([("redis_database", database)]),
+        other => other.serialize(serializer),
+    }
 }
 
 impl Order {
@@ -71,6 +81,28 @@ impl Order {
             approved: self.approved,
             asked: self.asked,
             hazards: self.hazards,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_an_operation_on_redis_has_a_name_that_earlier_agents_refuse() {
+        for (redis, name) in [(false, "database"), (true, "redis_database")] {
+            let op = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [],
+                "application": {"roles": []}, "unreachable_writer": "ask", "redis": redis}});
+            let token = Token::default();
+            let order = json!({"execution": "e", "stage": "s", "attempt": 1, "act": Act::Apply, "token": token,
+                "timeout_seconds": 1.0, "op": op});
+            let order: Order = serde_json::from_value(order).unwrap();
+            let sent: Value = json!(order);
+            assert_eq!(sent["op"].as_object().unwrap().keys().collect::<Vec<_>>(), [name]);
+            assert_eq!(serde_json::from_value::<Order>(sent).unwrap(), order);
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct WriterLog {
     /// The log went backwards without a new timeline, and not all standbys have replicated since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     rewound: bool,
-    /// MySQL: the writer's name, because a manual promotion starts no new timeline there.
+    /// MySQL: the writer's name, because a manual promotion starts no new timeline there. Redis: its replication ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
     /// The other servers that accepted writes when they last answered, by their position in the configuration.

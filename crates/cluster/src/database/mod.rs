@@ -1,4 +1,4 @@
-//! Judging a database with one writer, and standbys that follow it: PostgreSQL, MySQL, MariaDB.
+//! Judging a database with one writer, and standbys that follow it: PostgreSQL, MySQL, MariaDB, Redis.
 //!
 //! Such a database has no quorum of its own. In its place, exactly one server must accept the writes of
 //! applications. Two are a split brain. None is `electing` for as long as a restart may take, and then lost.

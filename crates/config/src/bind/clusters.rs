@@ -92,6 +92,7 @@ impl Binder<'_> {
                 spec::Cluster::Mongodb(Beside { shared, own }) => self.mongodb(&name, shared, own, place),
                 spec::Cluster::MysqlGr(Beside { shared, own }) => self.mysql_gr(&name, shared, own, place),
                 spec::Cluster::Mysql(Beside { shared, own }) => self.mysql(&name, shared, own, place),
+                spec::Cluster::Redis(Beside { shared, own }) => self.redis(&name, shared, own, place),
             }
         }
     }

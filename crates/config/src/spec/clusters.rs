@@ -39,6 +39,7 @@ pub enum Cluster {
     Galera(Framed<Galera>),
     MysqlGr(Framed<MysqlGr>),
     Mysql(Framed<Mysql>),
+    Redis(Framed<Redis>),
     RedisSentinel(Framed<RedisSentinel>),
     #[expect(clippy::enum_variant_names, reason = "it is the name of the product")]
     RedisCluster(Framed<RedisCluster>),
@@ -304,6 +305,18 @@ pub struct Mysql {
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,
     pub replication: Option<Proof>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Redis {
+    pub user: Option<Placed<String>>,
+    pub password: Option<SecretRef>,
+    pub tls: Option<Tls>,
+    #[serde(default)]
+    pub unreachable_writer: UnreachableWriter,
+    pub maximum_lag_on_failover: Option<Placed<Lag>>,
+    pub maximum_lag_time_on_failover: Option<Span>,
 }
 
 #[derive(Deserialize, Debug)]

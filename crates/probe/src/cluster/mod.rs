@@ -25,6 +25,7 @@ mod rabbitmq;
 mod raft_http;
 mod redis;
 mod redis_cluster;
+mod redis_replication;
 mod search;
 mod tikv;
 mod unanswered;
@@ -141,6 +142,7 @@ fn probes<'a>(
         ClusterKind::MysqlGr(of) => Probes::status(mysql_gr::status(net, of, at.port()?, timeout))
             .and_linearizable(mysql_gr::linearizable(net, of, at.port()?)),
         ClusterKind::Mysql(of) => Probes::status(mysql::status(net, of, at.port()?, timeout)),
+        ClusterKind::Redis(of) => Probes::status(redis_replication::status(net, of, at.port()?, timeout)),
         ClusterKind::RedisSentinel(of) => Probes::status(redis::status(net, of, at.redis()?, timeout)),
         ClusterKind::RedisCluster(of) => Probes::status(redis_cluster::status(net, of, at.port()?, timeout)),
         ClusterKind::Patroni(of) => Probes::status(patroni::status(net, of, at.url()?, timeout)),

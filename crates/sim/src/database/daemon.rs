@@ -91,6 +91,7 @@ impl Daemon {
             identity: None,
             patroni: None,
             mysql: (!is_postgres).then(|| Box::new(MysqlOp { replication })),
+            redis: false,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {
                 UnreachableWriter::Ask

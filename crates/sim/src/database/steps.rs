@@ -88,6 +88,7 @@ impl Attempt {
             let is_done = match &target.log {
                 Log::Wal { received, .. } => !server.is_primary() && server.applied().position >= *received,
                 Log::Gtids { received, .. } => server.applied().gtid_set(server.product).lacks(received) == 0,
+                Log::Offsets(_) => unreachable!("the model has no Redis"),
             };
             if is_done {
                 return Ok(());

@@ -30,9 +30,12 @@ pub struct DatabaseOp {
     /// How to reach Patroni, if it runs the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patroni: Option<Box<PatroniRest>>,
-    /// Settings for MySQL and MariaDB; `None` for PostgreSQL.
+    /// Settings for MySQL and MariaDB; `None` for other products.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mysql: Option<Box<MysqlOp>>,
+    /// The servers are Redis or Valkey. An empty user is then the default user.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub redis: bool,
     /// The applications' roles, which a fence shuts out.
     pub application: ApplicationOp,
     /// What to do when the old writer cannot be reached to be fenced.
@@ -77,7 +80,7 @@ pub struct OwedFence {
 pub struct TookOver {
     /// The position in the log.
     pub position: u64,
-    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, or a set of GTIDs.
+    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, a set of GTIDs, or Redis's offsets.
     pub snapshot: String,
     /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]

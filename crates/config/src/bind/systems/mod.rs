@@ -15,6 +15,7 @@ mod rabbitmq;
 mod nats;
 mod nomad;
 mod raft_http;
+mod redis;
 mod redis_cluster;
 mod redis_sentinel;
 mod search;

@@ -6,8 +6,21 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, EtcdOptions, LostMax};
+use super::{Access, EtcdOptions, LostMax, MaximumLag, UnreachableWriter};
 use crate::model::HostPort;
+
+/// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
+#[derive(Clone, Debug)]
+pub struct RedisOptions {
+    /// The user that probes and workflows log in as.
+    pub login: RedisLogin,
+    /// TLS, with the servers' names verified; clear text without it.
+    pub tls: Option<Access>,
+    /// What a promotion does when the old primary cannot be reached to be fenced.
+    pub unreachable_writer: UnreachableWriter,
+    /// How much of the replication stream a promotion may lose without asking an operator.
+    pub maximum_lag: MaximumLag,
+}
 
 /// How to probe Redis and its Sentinels.
 #[derive(Clone, Debug, Default)]

@@ -89,6 +89,8 @@ pub enum ClusterKind {
     MysqlGr(MysqlGrOptions),
     /// MySQL or MariaDB: one writer, replicas that follow it by GTID.
     Mysql(Box<MysqlOptions>),
+    /// Redis or Valkey: one primary and its replicas, without Sentinels.
+    Redis(RedisOptions),
     /// Redis under Sentinels.
     RedisSentinel(RedisSentinelOptions),
     /// Redis Cluster or Valkey Cluster.
@@ -140,6 +142,7 @@ impl ClusterKind {
         let (unreachable_writer, maximum_lag, receiver_timeout) = match self {
             Self::Postgres(own) => (own.unreachable_writer, own.maximum_lag, "wal_receiver_timeout"),
             Self::Mysql(own) => (own.unreachable_writer, own.maximum_lag, "slave_net_timeout"),
+            Self::Redis(own) => (own.unreachable_writer, own.maximum_lag, "repl-timeout"),
             _ => return None,
         };
         Some(Failover { unreachable_writer, maximum_lag, unit: self.lag()?, receiver_timeout })

@@ -228,6 +228,16 @@ impl ClusterKind {
                 misses_silence: None,
                 has_one_endpoint: false,
             },
+            Self::Redis(_) => Profile {
+                name: "redis",
+                family: SystemFamily::Database,
+                voters: Voters::Uncounted,
+                lag: Some(LagUnit::Bytes),
+                parts: None,
+                linearizable_timeout: None,
+                misses_silence: None,
+                has_one_endpoint: false,
+            },
             Self::RedisSentinel(_) => Profile {
                 name: "redis_sentinel",
                 family: SystemFamily::Sentinel,

@@ -1,0 +1,159 @@
+//! Finds what would keep a server from being fenced or promoted, and what puts its data at risk.
+
+use pointsman_io::redis::{Reply, ServerRole};
+use pointsman_io::{Class, Failure};
+use pointsman_promotion::{Concern, Defect, Role, State};
+
+use super::node::{Node, REWRITE};
+use crate::database::server::Depth;
+use crate::database::task::Task;
+
+/// The commands of a move, apart from those that read the state: their names in an ACL, and an example of each.
+const COMMANDS: [(&str, &[&str]); 11] = [
+    ("config|get", &["CONFIG", "GET", "save"]),
+    ("replicaof", &["REPLICAOF", "NO", "ONE"]),
+    ("config|set", &["CONFIG", "SET", "replica-read-only", "yes"]),
+    ("config|rewrite", REWRITE),
+    ("function|load", &["FUNCTION", "LOAD", "code"]),
+    ("client|id", &["CLIENT", "ID"]),
+    ("client|setname", &["CLIENT", "SETNAME", "name"]),
+    ("client|list", &["CLIENT", "LIST"]),
+    ("client|kill", &["CLIENT", "KILL", "TYPE", "normal"]),
+    ("pubsub|numsub", &["PUBSUB", "NUMSUB"]),
+    ("bgsave", &["BGSAVE"]),
+];
+
+pub(super) async fn defects(
+    node: &mut Node,
+    task: Task<'_>,
+    state: &State,
+    depth: Depth,
+) -> Result<Vec<Defect>, Failure> {
+    let name = node.name(task);
+    if let Some(defect) = permissions(node, task, &name).await? {
+        return Ok(vec![defect]);
+    }
+    if sentinels(node, task).await? > 0 {
+        let what = format!(
+            "Sentinels monitor {name}, and would undo a change of its role or start a failover of their own: a \
+             workflow moves only servers without Sentinels. Run SENTINEL REMOVE on each of them"
+        );
+        return Ok([Concern::Cluster, Concern::Fence]
+            .map(|concern| Defect::new(concern, what.clone()))
+            .into());
+    }
+    let mut defects = Vec::new();
+    if node.state.role == ServerRole::WritableReplica {
+        let what = format!("{name} is a replica that accepts writes, which no other server gets");
+        defects.push(Defect::new(Concern::Cluster, what).fix(set("replica-read-only yes")));
+    }
+    // These do not prevent the fence of a second writer, which is better than none.
+    let concern = if state.role == Role::Writer { Concern::Handover } else { Concern::Promotion };
+    defects.extend(restart(node, task, &name, concern).await?);
+    if node.setting(task, "replica-serve-stale-data").await? != "yes" {
+        let what =
+            format!("{name} does not show its fence record while it is fenced, or has lost its primary");
+        defects.push(Defect::new(concern, what).fix(set("replica-serve-stale-data yes")));
+    }
+    let needed: u64 = node.setting(task, "min-replicas-to-write").await?.parse().unwrap_or_default();
+    if state.role != Role::Writer && needed > node.state.replicas {
+        let what = format!(
+            "{name} would refuse writes after a promotion: min-replicas-to-write is {needed}, and it has {} replicas \
+             of its own",
+            node.state.replicas
+        );
+        defects.push(Defect::new(Concern::Handover, what).fix(set("min-replicas-to-write 0")));
+    }
+    if depth == Depth::Notes {
+        defects.extend(notes(node, task, &name, state).await?);
+    }
+    Ok(defects)
+}
+
+/// The number of Sentinels that are connected to a server. Each subscribes to this channel on primaries and replicas.
+pub(super) async fn sentinels(node: &mut Node, task: Task<'_>) -> Result<i64, Failure> {
+    let command = ["PUBSUB", "NUMSUB", "__sentinel__:hello"];
+    let Reply::Array(counts) = node.run(task, &[&command]).await? else {
+        return Err(node.unexpected(&command));
+    };
+    match counts.as_slice() {
+        [_, Reply::Number(count)] => Ok(*count),
+        _ => Err(node.unexpected(&command)),
+    }
+}
+
+/// The commands that change a setting for good.
+fn set(setting: &str) -> [String; 2] {
+    [format!("CONFIG SET {setting};"), "CONFIG REWRITE;".to_owned()]
+}
+
+/// The commands that Pointsman's user may not run, or that the server does not know because they are renamed.
+async fn permissions(node: &mut Node, task: Task<'_>, name: &str) -> Result<Option<Defect>, Failure> {
+    let user = Some(node.spec.target.user.clone()).filter(|user| !user.is_empty());
+    let user = user.as_deref().unwrap_or("default");
+    let trials = COMMANDS.map(|(_, example)| [&["ACL", "DRYRUN", user], example].concat());
+    let replies = node.send(task, &trials.each_ref().map(Vec::as_slice)).await?;
+    let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
+    let denied = COMMANDS.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
+    let lacking: Vec<&str> = match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
+        true => vec!["acl|dryrun"],
+        false => denied.map(|((command, _), _)| *command).collect(),
+    };
+    Ok((!lacking.is_empty()).then(|| {
+        Defect::new(Concern::Access, format!("{name}: {user} may not run {}", lacking.join(", ")))
+            .fix([format!("ACL SETUSER {user} +{};", lacking.join(" +"))])
+    }))
+}
+
+/// What a restart of the server would lose: its data, or its role.
+async fn restart(
+    node: &mut Node,
+    task: Task<'_>,
+    name: &str,
+    concern: Concern,
+) -> Result<Vec<Defect>, Failure> {
+    let mut defects = Vec::new();
+    if node.setting(task, "appendonly").await? != "yes" && node.setting(task, "save").await?.is_empty() {
+        let what = format!(
+            "{name} saves no data: as the primary it would restart empty and writable, and its replicas would then \
+             discard their data"
+        );
+        defects.push(Defect::new(concern, what).fix(set("appendonly yes")));
+    }
+    let undone = format!("a restart of {name} would undo its fence or its promotion");
+    if !node.state.has_config_file {
+        let what = format!("{undone}: start it with a configuration file that it can write");
+        defects.push(Defect::new(concern, what));
+    } else if node.locked && concern == Concern::Promotion {
+        // Only a rewrite shows whether the file can be written, so this is tried only on a server that is to be changed.
+        match node.run(task, &[REWRITE]).await {
+            Ok(_) => {}
+            Err(failure) if failure.class == Class::Denied => {
+                let fix = "let the server's user write its configuration file and that file's directory";
+                defects.push(Defect::new(concern, format!("{undone} ({failure}): {fix}")));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(defects)
+}
+
+/// What only a readiness test reports.
+async fn notes(node: &mut Node, task: Task<'_>, name: &str, state: &State) -> Result<Vec<Defect>, Failure> {
+    let mut defects = Vec::new();
+    if node.setting(task, "appendonly").await? != "yes" && !node.setting(task, "save").await?.is_empty() {
+        let what = format!(
+            "{name} saves only snapshots: if it crashes and restarts as the primary, its replicas discard all writes \
+             since the last snapshot too"
+        );
+        defects.push(Defect::new(Concern::Note, what).fix(set("appendonly yes")));
+    }
+    if task.op.password.is_some() && node.setting(task, "masterauth").await?.is_empty() {
+        let what =
+            format!("{name} has no masterauth, so it cannot follow a primary that requires a password");
+        defects.push(Defect::new(Concern::Note, what));
+    }
+    defects
+        .extend(state.stream.as_ref().and_then(|stream| stream.slow_timeout(name)).map(|(defect, _)| defect));
+    Ok(defects)
+}

@@ -1,0 +1,115 @@
+//! One server: a session there, and what the server reports about itself.
+
+use std::time::Duration;
+
+use pointsman_config::PostgresTls;
+use pointsman_io::redis::{Login, Reply, ServerState, Session};
+use pointsman_io::{Contact, Failure, TrustFiles};
+use pointsman_workflow::DatabaseNode;
+
+use crate::CallResult;
+use crate::database::task::{Task, stopped};
+
+/// Writes the server's role and settings to its configuration file.
+pub(super) const REWRITE: &[&str] = &["CONFIG", "REWRITE"];
+
+/// A session at a server.
+pub(in crate::database) struct Node {
+    pub(super) spec: DatabaseNode,
+    /// The state, as of the last time that it was read.
+    pub(super) state: ServerState,
+    /// This session holds the server's lock.
+    pub(super) locked: bool,
+    session: Session,
+}
+
+impl Node {
+    pub(super) async fn connect(
+        task: Task<'_>,
+        spec: &DatabaseNode,
+        budget: Duration,
+    ) -> Result<Self, Failure> {
+        let (op, target) = (task.op, &spec.target);
+        let tls = (target.tls != PostgresTls::Disable).then(|| TrustFiles {
+            ca: op.ca.as_deref().map(Into::into),
+            identity: op.identity.as_deref().cloned(),
+        });
+        let login = Login {
+            address: &target.address,
+            user: Some(target.user.as_str()).filter(|user| !user.is_empty()),
+            password: op.password.as_ref(),
+            tls: tls.as_ref(),
+        };
+        let mut contact = Contact::new(task.deadline.left().min(budget));
+        let mut session = Session::open(&mut contact, task.net(), &login).await?;
+        let state = session.state(&contact).await?;
+        Ok(Self { spec: spec.clone(), state, locked: false, session })
+    }
+
+    /// What operators call the server.
+    pub(super) fn name(&self, task: Task<'_>) -> String {
+        task.op.name_of(&self.spec)
+    }
+
+    /// Reads the state again.
+    pub(super) async fn refresh(&mut self, task: Task<'_>) -> Result<&ServerState, Failure> {
+        self.state = self.session.state(&Contact::new(task.statement().left())).await?;
+        Ok(&self.state)
+    }
+
+    /// Reads the state again, within a step.
+    pub(super) async fn current(&mut self, task: Task<'_>) -> CallResult<&ServerState> {
+        let doing = format!("{}: cannot read its state", self.name(task));
+        self.refresh(task).await.map_err(|failure| stopped(&doing, &failure))
+    }
+
+    /// Sends commands in one packet, so that no client's command normally runs between them. Replies may be errors.
+    pub(super) async fn send(&mut self, task: Task<'_>, commands: &[&[&str]]) -> Result<Vec<Reply>, Failure> {
+        self.session.send(&Contact::new(task.statement().left()), commands).await
+    }
+
+    /// Sends commands that must all succeed, and returns the last reply.
+    pub(super) async fn run(&mut self, task: Task<'_>, commands: &[&[&str]]) -> Result<Reply, Failure> {
+        let mut replies = self.session.run(&Contact::new(task.statement().left()), commands).await?;
+        Ok(replies.pop().unwrap_or(Reply::Nil))
+    }
+
+    /// Sends commands that must all succeed, within a step.
+    pub(super) async fn change(
+        &mut self,
+        task: Task<'_>,
+        doing: &str,
+        commands: &[&[&str]],
+    ) -> CallResult<()> {
+        let doing = format!("{}: {doing}", self.name(task));
+        self.run(task, commands).await.map(drop).map_err(|failure| stopped(&doing, &failure))
+    }
+
+    /// Sends a command whose reply is a text.
+    pub(super) async fn text(&mut self, task: Task<'_>, command: &[&str]) -> Result<String, Failure> {
+        match self.run(task, &[command]).await? {
+            Reply::Text(text) => Ok(text),
+            _ => Err(self.unexpected(command)),
+        }
+    }
+
+    /// The value of a setting.
+    pub(super) async fn setting(&mut self, task: Task<'_>, name: &str) -> Result<String, Failure> {
+        let command = ["CONFIG", "GET", name];
+        match self.run(task, &[&command]).await? {
+            Reply::Array(pair) => match pair.as_slice() {
+                [_, Reply::Text(value)] => Ok(value.clone()),
+                _ => Err(self.unexpected(&command)),
+            },
+            _ => Err(self.unexpected(&command)),
+        }
+    }
+
+    pub(super) fn unexpected(&self, command: &[&str]) -> Failure {
+        Failure::rubbish(format!(
+            "{} does not answer {} like Redis",
+            self.spec.target.address,
+            command.join(" ")
+        ))
+    }
+}

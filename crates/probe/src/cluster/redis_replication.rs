@@ -1,0 +1,46 @@
+//! Redis and Valkey with one primary and its replicas: one short session per member and round.
+//!
+//! A primary is named by its replication ID, which its replicas share. That shows whom a replica follows, whatever
+//! address it uses, and tells a restarted primary from the one before it.
+
+use std::time::Duration;
+
+use pointsman_cluster::{DatabaseFacts, Facts};
+use pointsman_config::{HostPort, RedisOptions};
+use pointsman_io::redis::{Login, ServerRole, ServerState, Session, Source};
+use pointsman_io::{Contact, Failure, Net, TrustFiles};
+
+/// Reads a server's own state.
+pub(super) async fn status(
+    net: &Net,
+    options: &RedisOptions,
+    address: &HostPort,
+    timeout: Duration,
+) -> Result<Facts, Failure> {
+    let tls = (options.tls.as_ref())
+        .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
+    let (user, password) = (options.login.user.as_deref(), options.login.password.as_ref());
+    let mut contact = Contact::new(timeout);
+    let mut session =
+        Session::open(&mut contact, net, &Login { address, user, password, tls: tls.as_ref() }).await?;
+    Ok(Facts::Database(facts(session.state(&contact).await?)))
+}
+
+fn facts(state: ServerState) -> DatabaseFacts {
+    let (standby, end) = (state.role == ServerRole::Replica, &state.offsets.current);
+    let trouble = state.source.as_ref().and_then(Source::trouble).filter(|_| standby);
+    DatabaseFacts {
+        name: if state.source.is_some() { state.run_id.clone() } else { end.id.clone() },
+        standby,
+        fenced: state.role == ServerRole::Fenced,
+        read_only: state.lacks_replicas,
+        timeline: state.promotions(),
+        received: end.offset,
+        replayed: end.offset,
+        streaming: standby && trouble.is_none(),
+        source: standby.then(|| end.id.clone()),
+        trouble,
+        host: state.run_id,
+        ..DatabaseFacts::default()
+    }
+}
