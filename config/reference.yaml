@@ -998,6 +998,13 @@ workflows:                      # default: none
     webhook:                    # enables POST /v1/workflows/petstore-failover/run
                                 # (docs/reference/http-api.md)
       token: {credential: start-failover}    # required; a secret, sent as a bearer token
+  - file: workflows/make-room.yaml
+    when:                       # the other kind of trigger (docs/reference/orders.md). Its workflow must move
+                                # neither a writer nor clients, and takes no `activate` or `deactivate`
+      region: eu-west           # required; a region whose writer a promotion has replaced: `${activate}`
+      returns: petstore-db      # required; the database. The trigger fires once for each promotion, when the
+                                # region answers, is fenced, and does not follow the writer in `${deactivate}`
+      for: 10s                  # required; how long that must last (the hold-down)
   - file: workflows/catalogue-away.yaml
     parameters: {service: storefront}
     schedule:                   # one schedule or a list, used in mode `act`; all of its conditions must match

@@ -197,6 +197,14 @@ groups:
           summary: "Writes to {{ $labels.cluster }} can be lost: a former writer accepts them"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasereplacedwriter"
+      - alert: PointsmanDatabaseUnprotected
+        expr: min by (cluster) (pointsman_database_protected) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} could not survive the loss of its writer's region"
+          description: "No standby in another region is up to date. Run `pointsman status` for the cause and its duration."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
       - alert: PointsmanClientsMisdirected
         expr: max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1
         labels: {severity: critical}

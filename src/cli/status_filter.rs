@@ -2,6 +2,7 @@
 
 use pointsman_base::Health;
 use pointsman_cluster::Standing;
+use pointsman_decide::oversight::ProtectionView;
 use pointsman_decide::view::{
     CheckView, GroupView, RegionView, ServedZone, ServiceView, SiteView, Status, WorkflowView,
 };
@@ -31,6 +32,12 @@ impl Entry for CheckView {
 impl Entry for GroupView {
     fn has_problem(&self) -> bool {
         self.standing != Some(Standing::Quorum)
+    }
+}
+
+impl Entry for ProtectionView {
+    fn has_problem(&self) -> bool {
+        self.protected != Some(true)
     }
 }
 
@@ -117,6 +124,7 @@ impl Filter {
             (is_named && self.admits(service)) || service.places.iter().any(|place| !place.checks.is_empty())
         });
         status.groups.retain(|group| self.selects(&group.name, group));
+        status.protection.retain(|view| self.selects(&view.cluster, view));
         status.aliases.retain(|alias| self.selects(&alias.target, alias));
         status.workflows.retain(|workflow| self.selects(&workflow.name, workflow));
         status.sites.retain(|site| self.selects(&site.name, site));

@@ -90,6 +90,11 @@ fn alerts(status: &Status) -> String {
         out.push_str(&line(&alert.what, Paint::Bad));
         out.extend(alert.command.iter().map(|command| format!("  {command}\n")));
     }
+    for view in status.protection.iter().filter(|view| view.protected == Some(false)) {
+        let span = view.since.map(|since| format!(" for {}", ago(since, status.at))).unwrap_or_default();
+        let text = format!("`{}` has been unprotected{span}: {}", view.cluster, view.why);
+        out.push_str(&line(&text, Paint::Warn));
+    }
     for stall in &status.stalls {
         let (workflow, region, why) = (&stall.workflow, &stall.region, &stall.why);
         let text = format!("{region} is lost, and {workflow} has not failed over: {why}. To override:");

@@ -23,6 +23,7 @@ pub(super) fn tables(status: &Status, in_full: bool) -> String {
         (!status.sites.is_empty()).then(|| sites(status)),
         all_checks(status).next().map(|_| checks(status, in_full)),
         (!status.groups.is_empty()).then(|| groups(status)),
+        (!status.protection.is_empty()).then(|| protection(status)),
         (!status.services.is_empty()).then(|| services(status, in_full)),
         (!status.aliases.is_empty()).then(|| aliases(&status.aliases, status.at, in_full)),
         (!status.workflows.is_empty()).then(|| workflows(status)),
@@ -240,6 +241,23 @@ fn groups(status: &Status) -> String {
         }));
     }
     table(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], &rows)
+}
+
+/// Whether each database could survive the loss of its writer's region.
+fn protection(status: &Status) -> String {
+    let rows: Vec<_> = problems_first(&status.protection)
+        .iter()
+        .map(|view| {
+            let protected = match view.protected {
+                Some(true) => painted("yes", Paint::Good),
+                Some(false) => painted("no", Paint::Warn),
+                None => painted("unknown", Paint::Warn),
+            };
+            let span = view.since.map_or("-".to_owned(), |since| ago(since, status.at));
+            vec![view.cluster.as_str().into(), protected, span.into(), view.why.as_str().into()]
+        })
+        .collect();
+    table(&["DATABASE", "PROTECTED", "FOR", "WHY"], &rows)
 }
 
 /// A row below that of a group, for one of its voters or regions.

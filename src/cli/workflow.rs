@@ -88,6 +88,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
                 known.map(|use_| WorkflowUse { file: file.clone(), ..use_ }).unwrap_or_else(|| WorkflowUse {
                     file: file.clone(),
                     when: Vec::new(),
+                    returns: Vec::new(),
                     activate: None,
                     deactivate: None,
                     parameters: std::collections::BTreeMap::new(),

@@ -267,8 +267,10 @@ fn common_wrong_guesses_get_a_hint_and_secrets_are_not_echoed() {
 #[test]
 fn errors_in_workflows_are_reported() {
     let (setup, _) = sys::load(&root().join("config/reference.yaml")).unwrap();
-    // The workflow that only shows a drill has no keys that the others lack.
-    for use_ in setup.config.workflows.iter().filter(|use_| use_.schedules.is_empty()) {
+    // The workflows that only show a drill or a return have no keys that the others lack.
+    for use_ in
+        setup.config.workflows.iter().filter(|use_| use_.schedules.is_empty() && use_.returns.is_empty())
+    {
         let name = use_.file.strip_prefix(root()).unwrap_or(Path::new("workflow")).display().to_string();
         let source = SourceText::new(name, std::fs::read_to_string(&use_.file).unwrap());
         let read = |source: &Arc<SourceText>| {

@@ -18,6 +18,7 @@ mod policy;
 mod promotions;
 mod readme;
 mod reference;
+mod returns;
 mod simulate;
 mod sizes;
 mod updates;

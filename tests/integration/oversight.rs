@@ -11,7 +11,7 @@ use pointsman_decide::oversight::AlertKind;
 use pointsman_decide::{Daemon, EvenIf, LeaderWrite, Order, OrderKind, Restored, Setup, SharedEvent};
 use pointsman_sim::World;
 use pointsman_sys as sys;
-use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, Outcome, PROMOTION};
+use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, Subject};
 
 /// Two daemons that share a store, which accepts every write immediately.
 struct Sites {
@@ -25,13 +25,15 @@ struct Sites {
 }
 
 impl Sites {
-    fn new() -> Self {
-        let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases/watched");
+    fn new(case: &str) -> Self {
+        let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases").join(case);
         let text = std::fs::read_to_string(cases.join("pointsman.yaml")).unwrap();
         let text = text.replace("file: ", &format!("file: {}/", cases.display()));
         let text =
             text.replace("{embedded: {path: state}}", r#"{etcd: {endpoints: ["http://127.0.0.1:2379"]}}"#);
-        let file = std::env::temp_dir().join(format!("pointsman-oversight-{}.yaml", std::process::id()));
+        let name =
+            format!("pointsman-oversight-{}-{:?}.yaml", std::process::id(), std::thread::current().id());
+        let file = std::env::temp_dir().join(name);
         std::fs::write(&file, text).unwrap();
         let loaded = sys::load(&file);
         std::fs::remove_file(&file).unwrap();
@@ -113,6 +115,19 @@ impl Sites {
         }
     }
 
+    fn move_to_ams(&mut self) {
+        let what = OrderKind::Run {
+            workflow: "move".to_owned(),
+            activate: Some("ams".to_owned()),
+            deactivate: "fra".to_owned(),
+            parameters: BTreeMap::new(),
+            even_if: EvenIf::default(),
+        };
+        self.daemons[0]
+            .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, self.now)
+            .unwrap();
+    }
+
     fn sent(&self, text: &str) -> usize {
         self.messages.iter().filter(|message| message.contains(text)).count()
     }
@@ -120,18 +135,9 @@ impl Sites {
 
 #[test]
 fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() {
-    let mut sites = Sites::new();
+    let mut sites = Sites::new("watched");
     sites.run("wss", 5);
-    let what = OrderKind::Run {
-        workflow: "move".to_owned(),
-        activate: Some("ams".to_owned()),
-        deactivate: "fra".to_owned(),
-        parameters: BTreeMap::new(),
-        even_if: EvenIf::default(),
-    };
-    sites.daemons[0]
-        .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, sites.now)
-        .unwrap();
+    sites.move_to_ams();
     sites.run("fws", 5);
     sites.run("w-t", 20);
     assert!(sites.daemons.iter().all(|daemon| daemon.has_database_alert("db", AlertKind::ReplacedWriter)));
@@ -154,4 +160,53 @@ fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() 
     assert_eq!((sites.sent("replaced_writer for `db` is resolved"), sites.sent("3 transactions")), (1, 1));
     let shown = sites.daemons[0].execution("move", sites.now).unwrap();
     assert_eq!(shown.losses[0].transactions, 3, "the site that follows shows the count too");
+}
+
+#[test]
+fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
+    let mut sites = Sites::new("returns");
+    let started = |sites: &Sites| {
+        let count = |daemon: &Daemon| {
+            daemon.executions(sites.now, 9).iter().filter(|it| it.workflow == "rejoin").count()
+        };
+        sites.daemons.each_ref().map(count)
+    };
+    sites.run("wss", 5);
+    sites.move_to_ams();
+    sites.run("fws", 5);
+    assert_eq!(started(&sites), [0, 0]);
+
+    sites.lead(1, 2);
+    sites.run("fws", 15);
+    assert_eq!((started(&sites), sites.sent("Rebuild fra from ams?")), ([1, 1], 1), "{:#?}", sites.messages);
+    let of = Subject::Execution(sites.daemons[1].execution("rejoin", sites.now).unwrap().id);
+    let what = OrderKind::Steer { of, word: OrderVerb::Cancel, even_if: EvenIf::default() };
+    sites.daemons[1]
+        .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, sites.now)
+        .unwrap();
+    sites.run("fws", 5);
+
+    sites.lead(0, 3);
+    sites.run("fws", 30);
+    assert_eq!(started(&sites), [1, 1]);
+    assert_eq!(sites.daemons[0].describe_triggers(2, sites.now.mono).0, "ran");
+    assert!(
+        sites.daemons.iter().all(|daemon| daemon.protection()[0].protected == Some(true)),
+        "lon is a standby"
+    );
+}
+
+#[test]
+fn a_return_starts_nothing_while_role_changes_are_disarmed() {
+    let mut sites = Sites::new("returns");
+    sites.run("wss", 5);
+    sites.move_to_ams();
+    sites.run("fws", 5);
+    sites.daemons[0].begin_reading_fences(false, sites.now);
+    sites.run("fws", 15);
+    let (state, why) = sites.daemons[0].describe_triggers(2, sites.now.mono);
+    assert!(state == "blocked" && why.contains("fencing tokens"), "{state}: {why}");
+    sites.daemons[0].fences_read(&[], sites.now);
+    sites.run("fws", 2);
+    assert_eq!(sites.daemons[0].describe_triggers(2, sites.now.mono).0, "ran");
 }

@@ -415,6 +415,23 @@ tests:
               description: "If the addresses change, clients get the old ones. Check `dns.resolvers` or /etc/resolv.conf."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliasstale"
 
+  - name: a database that one site sees unprotected warns after five minutes
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_protected{cluster="db",instance="a"}', values: '1 0 0 0 0 0 0 1'}
+      - {series: 'pointsman_database_protected{cluster="db",instance="b"}', values: '1x7'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: PointsmanDatabaseUnprotected, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PointsmanDatabaseUnprotected
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: db}
+            exp_annotations:
+              summary: "db could not survive the loss of its writer's region"
+              description: "No standby in another region is up to date. Run `pointsman status` for the cause and its duration."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
+      - {eval_time: 7m, alertname: PointsmanDatabaseUnprotected, exp_alerts: []}
+
   - name: each problem of a database pages at once, and only while it lasts
     interval: 1m
     input_series:

@@ -132,6 +132,14 @@ pub(super) fn describe() {
         "pointsman_database_alert",
         "1 while a database that a workflow moves has this kind of problem, else 0."
     );
+    describe_gauge!(
+        "pointsman_database_protected",
+        "1 while a database has one writer and a standby in another region that streams from it within the lag bounds, else 0."
+    );
+    describe_gauge!(
+        "pointsman_database_unprotected_timestamp_seconds",
+        "Since when a database has not been protected, in seconds since the epoch; NaN while it is."
+    );
     describe_gauge!("pointsman_automation_enabled", "1 while workflows may start and continue.");
     describe_gauge!(
         "pointsman_roles_armed",

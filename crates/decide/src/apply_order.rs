@@ -287,7 +287,11 @@ impl Daemon {
             why.push_str(&format!(" (with {given})"));
         }
         let by = By { who: order.owner, why };
-        let receipt = self.engine.start(plan, Cause::Person(by), &self.view().gate(), &mut self.rng);
+        let gate = self.view().gate();
+        let receipt = match self.return_of(&plan) {
+            Some(returned) => self.engine.order_for_return(plan, (by, returned), &gate, &mut self.rng),
+            None => self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng),
+        };
         receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
     }
 

@@ -230,7 +230,7 @@ impl Daemon {
             publisher.zones.share(key, version);
         }
         let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
-        let oversight = Oversight::new(&setup, &shared);
+        let oversight = Oversight::new(&setup, &shared, &state);
         let aliases = Aliases::new(&setup, &publisher.image, &state);
         let parked =
             state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();

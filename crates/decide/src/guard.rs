@@ -152,6 +152,10 @@ impl StateView<'_> {
     pub(super) fn against_plan(&self, stages: &Stages<'_>, now: Now) -> Vec<Objection> {
         let (config, plan) = (&self.setup.config, stages.plan);
         let mut objections = Vec::new();
+        // A region that has returned is usually unfit until this very plan has run, and the plan moves nothing there.
+        if self.setup.return_trigger_of(plan).is_some() {
+            return objections;
+        }
         let promoted =
             config.clusters.ids().filter_map(|id| Some((id, stages.promoted(config.clusters.name(id))?)));
         let promoted: Vec<(ClusterId, &str)> = promoted.collect();

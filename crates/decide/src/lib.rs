@@ -4,7 +4,8 @@
 //! Invariants:
 //! - The crate performs no I/O, never waits and reads no clock, so the simulators run the same code as the daemon.
 //! - DNS answers follow health even while the store fails. Workflows act only on what is stored.
-//! - Every start of a workflow, automatic or manual, passes the same guards (`admit`).
+//! - Every start of a workflow that can move something, automatic or manual, passes the same guards (`admit`). A
+//!   workflow that a return starts (`watch/returns`) moves nothing.
 //! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
 //! `sense` turns samples into flips, `traffic` turns flips and operators' orders into choices, `trigger` starts

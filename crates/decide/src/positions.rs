@@ -50,6 +50,11 @@ impl Positions {
         }
     }
 
+    /// The history of the log position of a cluster's writer.
+    pub fn of(&self, cluster: &str) -> Option<&WriterLog> {
+        self.0.get(cluster).map(|known| &known.log)
+    }
+
     /// Stores the positions that are due; `all`: every one that has changed.
     pub fn keep(&mut self, all: bool, now: Now, outbox: &mut Outbox) {
         for (name, known) in &mut self.0 {

@@ -80,6 +80,13 @@ impl Daemon {
         if !use_.when.is_empty() {
             return use_.when.iter().map(Wish::of).collect();
         }
+        if !use_.returns.is_empty() {
+            let each = use_.returns.iter().flat_map(|trigger| {
+                let writers = trigger.other_regions(&self.setup.config).into_iter();
+                writers.map(|writer| Wish { activate: Some(trigger.region), deactivate: Some(writer) })
+            });
+            return each.collect();
+        }
         let regions =
             self.setup.config.regions.ids().filter(|region| use_.deactivate.is_none_or(|of| of == *region));
         regions.map(|region| Wish { activate: use_.activate, deactivate: Some(region) }).collect()

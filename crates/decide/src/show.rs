@@ -134,7 +134,8 @@ impl Daemon {
 
     /// The state and description of a workflow's triggers, as the leader sees them.
     pub(super) fn describe_leader_triggers(&self, workflow: usize, now: Mono) -> (String, String) {
-        let sites = self.sites.as_ref().filter(|_| !self.watches_of(workflow).is_empty());
+        let use_ = &self.setup.config.workflows[workflow];
+        let sites = self.sites.as_ref().filter(|_| !use_.when.is_empty() || !use_.returns.is_empty());
         let elsewhere = sites.and_then(|sites| sites.trigger_elsewhere(&self.setup.workflows[workflow].name));
         elsewhere.unwrap_or_else(|| self.describe_own_triggers(workflow, now))
     }
@@ -142,7 +143,7 @@ impl Daemon {
     /// The state and description of this site's own triggers for a workflow.
     pub(super) fn describe_own_triggers(&self, workflow: usize, now: Mono) -> (String, String) {
         let watches = self.watches_of(workflow).iter().map(|watch| self.describe_watch(watch, now));
-        let mut watches: Vec<_> = watches.collect();
+        let mut watches: Vec<_> = watches.chain(self.describe_returns(workflow)).collect();
         let pressing = ["blocked", "holding", "ran", "idle"];
         watches.sort_by_key(|(state, _)| pressing.iter().position(|word| word == state));
         let Some((state, _)) = watches.first().cloned() else {
@@ -230,6 +231,7 @@ impl Daemon {
             state_new_since: self.new_since(),
             refused_reloads: self.refused_reloads().collect(),
             database_alerts: self.database_alerts(now),
+            protection: self.protection(),
             stalls: self.stalls(now),
             store_usage: self.store_usage(),
             store_behind: self.store_summary(now),
@@ -260,6 +262,7 @@ impl Daemon {
                         let region = config.regions.name(trigger.region);
                         format!("{region} turns {} for {}", trigger.describe_turns(), show_span(trigger.hold))
                     });
+                    let triggers = triggers.chain(self.awaited_returns(position));
                     let triggers: Vec<_> = triggers.chain(Self::other_starts(use_, now.wall)).collect();
                     let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
                     view::WorkflowView { name: workflow.name.clone(), trigger, state, words }

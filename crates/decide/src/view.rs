@@ -14,7 +14,7 @@ use pointsman_sign::ZoneView;
 use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
-use super::oversight::AlertView;
+use super::oversight::{AlertView, ProtectionView};
 use super::{AliasView, HealthTracker, Setup, StoreUsage, Traffic};
 
 /// The daemon's whole state at one moment.
@@ -56,6 +56,9 @@ pub struct Status {
     /// Alerts about the databases that workflows move.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub database_alerts: Vec<AlertView>,
+    /// Whether each of these databases could survive the loss of its writer's region.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub protection: Vec<ProtectionView>,
     /// Failovers that should have started and have not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<StallView>,

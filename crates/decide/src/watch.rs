@@ -2,6 +2,7 @@
 //! starting.
 
 mod daemon;
+mod returns;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(super) struct Triggers {
     asked: BTreeMap<Receipt, (usize, u64)>,
     /// For each workflow, the last scheduled order whose refusal the channels were notified of.
     notified_refusals: BTreeMap<String, String>,
+    returns: returns::Returns,
 }
 
 impl Triggers {
@@ -43,6 +45,7 @@ impl Triggers {
             }
         }
         self.watches = watches;
+        self.returns.reconfigure(new);
         // Starts that are not written yet keep their trigger, whose position may have changed.
         for (watch, _) in self.asked.values_mut() {
             *watch = moved.get(watch).copied().unwrap_or(usize::MAX);
@@ -59,7 +62,9 @@ impl Triggers {
 
     /// Records that a request is written or refused. Returns whether it was a trigger's.
     pub(super) fn settle(&mut self, receipt: Receipt, result: Result<(), &Refusal>) -> bool {
-        let Some((position, occasion)) = self.asked.remove(&receipt) else { return false };
+        let Some((position, occasion)) = self.asked.remove(&receipt) else {
+            return self.returns.asked.remove(&receipt);
+        };
         if let Some(watch) = self.watches.get_mut(position) {
             watch.starting = None;
             match result {
@@ -73,6 +78,7 @@ impl Triggers {
     /// Forgets the starts that are not written, because this site no longer leads.
     pub(super) fn abandon_starts(&mut self) {
         self.asked.clear();
+        self.returns.asked.clear();
         self.watches.iter_mut().for_each(|watch| watch.starting = None);
     }
 

@@ -265,6 +265,9 @@ impl<'a> Run<'a> {
 
     fn act(&mut self, act: &Act) -> Result<(), String> {
         let config = Arc::clone(&self.setup.config);
+        if act.protection {
+            self.show_protection();
+        }
         for (check, finds) in &act.checks {
             config.checks.id(check).ok_or_else(|| format!("there is no check `{check}`"))?;
             self.world.check(check, finds);
@@ -334,6 +337,16 @@ impl<'a> Run<'a> {
             view.losses
                 .iter()
                 .for_each(|loss| self.line("counted", &format!("{}: {}", view.id, loss.summary())));
+        }
+    }
+
+    fn show_protection(&mut self) {
+        for view in self.daemon.protection() {
+            let reason = view.reason.map(|reason| format!(" {reason:?}")).unwrap_or_default();
+            let since = view.since.map(|since| format!(" since {}s", since.as_second())).unwrap_or_default();
+            let state =
+                view.protected.map_or("unknown", |protected| if protected { "safe" } else { "exposed" });
+            self.line(state, &format!("{}{reason}{since}: {}", view.cluster, view.why));
         }
     }
 

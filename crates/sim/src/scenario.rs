@@ -70,6 +70,8 @@ pub struct Act {
     pub fix: bool,
     /// Writes the open obligations and the counted losses to the trace.
     pub show: bool,
+    /// Writes to the trace whether each database is protected, before the other events of this time.
+    pub protection: bool,
     /// From now on the store fails for this reason; an empty text makes it work again.
     pub store_fails: Option<String>,
     /// Kills the process and starts it again, with what the store has kept.

@@ -23,6 +23,7 @@ use pointsman_base::{Mono, Timestamp};
 use super::call::CLOSE_MAX;
 use super::cause::{By, Cause, OrderVerb};
 use super::record::{Expired, Intent, Order, Owes, Record, Stamp, Started, Subject, Then};
+use super::returned::{GivingWay, Return};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{Act, Answer, Call, ExecutionId, OnFailure, Outcome, Plan, Retry, Token};
 
@@ -42,6 +43,10 @@ pub(super) struct Execution {
     pub stays_because: Option<String>,
     /// The workflow that this execution keeps from starting, and the region it would start for.
     pub blocks: Option<(String, String)>,
+    /// The return that has started it.
+    pub returned: Option<Return>,
+    /// Why the execution of a return must end now. It is not in the journal.
+    pub giving_way: Option<GivingWay>,
     /// When the execution's timeout started.
     clock: Mono,
     /// When the execution must be evaluated again; a time in the past means now.
@@ -98,7 +103,7 @@ impl Next {
 
 impl Execution {
     pub fn new(started: Started, stamp: Stamp, now: Mono) -> Self {
-        let Started { cause, mut plan, tag } = started;
+        let Started { cause, mut plan, tag, returned } = started;
         let id = ExecutionId::new(&plan.workflow, stamp.token.index, &tag);
         plan.name(&id);
         let stages = plan.staged(stamp.at);
@@ -113,6 +118,8 @@ impl Execution {
             automatic_order: None,
             stays_because: None,
             blocks: None,
+            returned,
+            giving_way: None,
             clock: now,
             evaluate_at: now,
         }
@@ -155,7 +162,7 @@ impl Execution {
             next.records.extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
         }
         if next.records.is_empty() {
-            next.records.extend(self.automatic_order_record());
+            next.records.extend(self.giving_way_record().or_else(|| self.automatic_order_record()));
         }
         if next.records.is_empty() && context.open {
             self.expire(context, &mut next);

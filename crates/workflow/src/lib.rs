@@ -37,6 +37,7 @@ mod prompt;
 mod ready;
 mod reason;
 mod record;
+mod returned;
 mod seen;
 mod show;
 mod stage;
@@ -76,6 +77,7 @@ pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
 };
+pub use returned::Return;
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};
 pub use view::{Decision, ExecutionView, ObligationView, StageState, StageView, State};

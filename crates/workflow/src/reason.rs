@@ -31,6 +31,10 @@ const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
 impl Execution {
     /// Compares the execution with what the daemon observes.
     pub fn observe(&mut self, seen: &Seen, now: Mono) {
+        // A region that serves, or a primary that answers, is no reason to end the execution of a return.
+        if self.returned.is_some() {
+            return;
+        }
         for position in 0..self.stages.len() {
             let answers = self.answers_again(&self.stages[position], seen);
             self.stages[position].obsolete_question = answers.map(|(description, _)| description);

@@ -55,6 +55,9 @@ pub struct Started {
     /// The random part of the id. A lost or restored store reuses journal indices, and a target that remembers
     /// idempotency keys must not confuse this execution with an older one.
     pub tag: String,
+    /// The return that has started it. Earlier releases ignore this, and see an execution that an operator started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returned: Option<super::Return>,
 }
 
 /// What a record is about.

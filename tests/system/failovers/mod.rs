@@ -8,5 +8,6 @@ mod afterwards;
 mod losses;
 mod notes;
 mod obstacles;
+pub mod returns;
 mod stuck;
 pub mod world;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::common::daemon::{command_of, tested};
 use crate::common::postgres::Postgres;
 use crate::common::{Program, Scratch, find_foreign, ports, until};
+use crate::failovers::returns::add_rejoin;
 use crate::failovers::world::{
     DIAL, PATIENCE, Setup, World, disconnect, insert, is_fenced, is_standby, obligations, postgres,
 };
@@ -125,4 +126,22 @@ fn two_obligations_survive_a_downgrade() {
     assert!(is_fenced(&fra) && is_fenced(&ams));
     insert(&lon, 1).unwrap();
     assert_eq!(world.answer(), "lon");
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn the_execution_of_a_return_survives_a_downgrade() {
+    let Some(released) = released() else { return };
+    let Some([fra, ams]) = postgres(&[]) else { return };
+    let mut world = World::postgres(&[&fra, &ams], Setup::default());
+    let planned = world.move_to_ams();
+    let without_trigger = std::fs::read_to_string(world.daemon.config()).unwrap();
+    add_rejoin(&world);
+    let rejoin = world.settled_after(&planned);
+
+    std::fs::write(world.daemon.config(), without_trigger).unwrap();
+    world.restart_as(released);
+    assert_eq!(world.settled()["id"], rejoin["id"]);
+    world.order(&["workflow", "approve", "--even-if-unfit"]);
+    until("the execution to succeed", PATIENCE, || world.execution()["state"] == "succeeded");
 }

@@ -173,6 +173,7 @@ function summary(status, executions) {
   if (bad.length) said.push(bad.map(({ name, health }) => `${name} is ${plain(health)}`).join(", "));
   else said.push(status.regions.length ? `All ${count(status.regions.length, "region")} healthy` : "No region is configured");
   for (const { cluster, kind } of status.database_alerts || []) said.push(`${cluster}: ${plain(kind)}`);
+  for (const one of status.protection || []) if (one.protected === false) said.push(`${one.cluster} is unprotected`);
   for (const { workflow } of status.stalls || []) said.push(`${workflow} is stalled`);
   if (status.store_behind) said.push("etcd has lost shared state");
   if (waits) said.push(`${waits} workflow${waits > 1 ? "s wait" : " waits"} for an operator`);

@@ -14,6 +14,7 @@ mod layers;
 mod listen;
 mod policies;
 mod records;
+mod returns;
 mod schedule;
 mod services;
 mod sites;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Health, RegionId, show_span};
 
 use super::Binder;
+use super::returns::is_return_trigger;
 use crate::model::{Alias, Channel, HeaderValue, Hook, MailServer, MailTls, Trigger, WorkflowUse};
 use crate::read::{Entries, Placed, read};
 use crate::spec;
@@ -30,6 +31,7 @@ impl Binder<'_> {
                     known.activate = known.activate.filter(|region| next.activate == Some(*region));
                     known.deactivate = known.deactivate.filter(|region| next.deactivate == Some(*region));
                     known.when.extend(next.when);
+                    known.returns.extend(next.returns);
                     known.schedules.extend(next.schedules);
                     known.token = next.token.or(known.token.take());
                     for (name, value) in next.parameters {
@@ -44,6 +46,7 @@ impl Binder<'_> {
                 None => bound.push(next),
             }
         }
+        bound.iter().for_each(|workflow| self.refuse_mixed_triggers(workflow));
         bound
     }
 
@@ -67,7 +70,9 @@ impl Binder<'_> {
             }
             Some(trigger) => std::slice::from_ref(trigger),
         };
-        let when = triggers.iter().filter_map(|trigger| self.trigger(trigger, activate, deactivate));
+        let (returns, flips): (Vec<_>, Vec<_>) = triggers.iter().partition(|node| is_return_trigger(node));
+        let returns = returns.into_iter().filter_map(|node| self.return_trigger(node, &workflow)).collect();
+        let when = flips.into_iter().filter_map(|trigger| self.trigger(trigger, activate, deactivate));
         let when = when.collect();
         let mut parameters = BTreeMap::new();
         for (name, node) in &workflow.parameters.0 {
@@ -84,6 +89,7 @@ impl Binder<'_> {
         let schedules = workflow.schedule.iter().filter_map(|schedule| self.scheduled(schedule)).collect();
         WorkflowUse {
             when,
+            returns,
             parameters,
             schedules,
             token: workflow.webhook.map(|webhook| self.secret(webhook.token)),

@@ -1,20 +1,22 @@
 //! Workflow files and what starts them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, Health, RegionId, SecretRef, ServiceId, SourceSpan};
 
-use crate::Calendar;
+use crate::{Calendar, Config};
 
 /// A workflow file and what starts it.
 #[derive(Clone, Debug)]
 pub struct WorkflowUse {
     /// The workflow file.
     pub file: PathBuf,
-    /// The flips that start it; if there are none, only an operator does.
+    /// The flips that start it.
     pub when: Vec<Trigger>,
+    /// The returns of replaced writers that start it. Empty if `when` is not.
+    pub returns: Vec<ReturnTrigger>,
     /// The region to move to. `None`: the one that came back, or after a loss another one that is fit.
     pub activate: Option<RegionId>,
     /// The region to leave. `None`: the one that was lost, or after a return the other one.
@@ -86,6 +88,29 @@ impl Trigger {
     pub fn describe_turns(&self) -> String {
         let turns: Vec<_> = self.turns.iter().map(|health| health.as_str()).collect();
         turns.join(" or ")
+    }
+}
+
+/// Starts a workflow when a region whose writer was replaced answers again, and does not follow the new writer.
+#[derive(Clone, Debug)]
+pub struct ReturnTrigger {
+    /// The region that returns.
+    pub region: RegionId,
+    /// The database whose writer the region had.
+    pub cluster: ClusterId,
+    /// How long the region must have been back before the workflow starts.
+    pub hold: Duration,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
+}
+
+impl ReturnTrigger {
+    /// The regions that can have the writer when this one returns; empty if the cluster has no server in this one.
+    pub fn other_regions(&self, config: &Config) -> BTreeSet<RegionId> {
+        let groups = config.clusters[self.cluster].groups.iter().map(|group| &config.groups[*group]);
+        let members = groups.filter(|group| group.inside.is_none()).flat_map(|group| &group.members);
+        let mut regions: BTreeSet<RegionId> = members.map(|member| member.region).collect();
+        if regions.remove(&self.region) { regions } else { BTreeSet::new() }
     }
 }
 

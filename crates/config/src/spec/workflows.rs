@@ -13,7 +13,7 @@ use crate::yaml::Node;
 #[serde(deny_unknown_fields)]
 pub struct WorkflowUse {
     pub file: Placed<PathBuf>,
-    /// One [`Trigger`], or a list.
+    /// One [`Trigger`] or [`ReturnTrigger`], or a list.
     pub when: Option<Node>,
     pub activate: Option<Placed<String>>,
     pub deactivate: Option<Placed<String>>,
@@ -74,6 +74,15 @@ pub struct Trigger {
     #[serde(rename = "for")]
     pub hold: Span,
     pub cooldown: Option<Placed<Span>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ReturnTrigger {
+    pub region: Placed<String>,
+    pub returns: Placed<String>,
+    #[serde(rename = "for")]
+    pub hold: Span,
 }
 
 #[derive(Deserialize, Debug)]

@@ -50,6 +50,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     services(daemon, config);
     aliases(daemon);
     workflows(daemon, running);
+    protection(daemon);
     readiness(daemon);
     zones(daemon);
     for (outcome, count) in ["told", "failed", "ahead"].into_iter().zip(running.notified) {
@@ -243,6 +244,15 @@ fn workflows(daemon: &Daemon, running: &Running) {
             let labels = [("cluster", cluster), ("kind", kind.as_str())];
             set("pointsman_database_alert", &labels, daemon.has_database_alert(cluster, kind));
         }
+    }
+}
+
+fn protection(daemon: &Daemon) {
+    for view in daemon.protection() {
+        let Some(protected) = view.protected else { continue };
+        set("pointsman_database_protected", &[("cluster", &view.cluster)], protected);
+        let since = view.since.map_or(f64::NAN, |since| since.as_second() as f64);
+        gauge!("pointsman_database_unprotected_timestamp_seconds", "cluster" => view.cluster).set(since);
     }
 }
 

@@ -8,6 +8,7 @@ use pointsman_cluster::{DatabaseFacts, Facts, NodeView, Round};
 use pointsman_workflow::{DatabaseOp, DatabaseRole, NodeRole, Owed, OwedFence, Promotion, databases};
 
 use super::alerts::Alerts;
+use super::replication::Replication;
 use super::{Assessment, Successor};
 use crate::{Setup, seen};
 
@@ -23,6 +24,8 @@ pub(super) struct Database {
     pub(super) alerts: Alerts,
     /// The newest round, in the order of the servers; empty before the first.
     probed: Vec<Probed>,
+    /// What the servers have answered in that round.
+    views: Vec<NodeView>,
     /// When an agent's call to this cluster last ended. Earlier rounds may not show its effect.
     last_call: Option<Mono>,
     /// For each server whose fence was to be restored: when the obligation was opened, and the wait for the next one.
@@ -85,6 +88,7 @@ impl Database {
             scope,
             alerts: Alerts::default(),
             probed: Vec::new(),
+            views: Vec::new(),
             last_call: None,
             restored: BTreeMap::new(),
             superseded_since: None,
@@ -101,6 +105,10 @@ impl Database {
 
     pub(super) fn probed(&self) -> &[Probed] {
         &self.probed
+    }
+
+    pub(super) fn replication(&self) -> Replication<'_> {
+        Replication { op: &self.scope.op, views: &self.views }
     }
 
     pub(super) fn has_hidden_writer(&self) -> bool {
@@ -151,6 +159,7 @@ impl Database {
             }
         }
         self.probed = probed;
+        self.views.clone_from(&round.views);
         Some(news)
     }
 
@@ -239,7 +248,7 @@ impl Database {
     }
 }
 
-fn facts(view: &NodeView) -> Option<&DatabaseFacts> {
+pub(super) fn facts(view: &NodeView) -> Option<&DatabaseFacts> {
     match view {
         NodeView::Answered(Facts::Database(facts)) => Some(facts),
         _ => None,

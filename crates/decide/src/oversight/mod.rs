@@ -3,6 +3,7 @@
 //! ```text
 //!  round of probes ─► Snapshot ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
 //!  journal ─► last promotion ───┘         └─► obligations that restore a fence
+//!  round of probes ─► Replication ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
 //! Every site assesses what it sees. Only the leader site notifies, opens obligations and writes the state.
@@ -13,7 +14,10 @@ mod database;
 mod describe;
 mod history;
 mod losses;
+mod protection;
 mod remedy;
+mod replication;
+mod returned;
 mod rules;
 mod stored;
 mod watch;
@@ -28,6 +32,9 @@ pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
 pub(super) use history::KEY as PROMOTION_KEY;
 pub(super) use losses::KEY as LOSS_KEY;
 pub use losses::add_stored_losses;
+pub use protection::ProtectionView;
+pub use replication::Unprotected;
+pub(super) use returned::AfterPromotion;
 pub use rules::{Assessment, Problem, Route, Server, Snapshot, Successor, assess};
 
 use pointsman_base::Timestamp;
@@ -35,6 +42,7 @@ use pointsman_base::Timestamp;
 use self::database::Database;
 use self::history::History;
 use self::losses::Losses;
+use self::protection::Protection;
 use self::stored::{StateChange, Stored};
 use super::Setup;
 
@@ -83,6 +91,7 @@ pub(super) struct Oversight {
     history: History,
     losses: Losses,
     notified: Stored<Notified>,
+    protection: Protection,
 }
 
 /// An alert that the channels were notified of, and that has not been resolved there.
@@ -94,10 +103,13 @@ struct Notified {
 }
 
 impl Oversight {
-    /// Starts from the stored state.
-    pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
+    /// Starts from the stored state: the one that the sites share, and this site's `own`.
+    pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>, own: &BTreeMap<String, Value>) -> Self {
+        let (databases, mut protection) = (Database::all(setup), Protection::read(own));
+        protection.retain(|cluster| databases.contains_key(cluster));
         Self {
-            databases: Database::all(setup),
+            databases,
+            protection,
             probed: BTreeSet::new(),
             called: BTreeSet::new(),
             role_changes: 0,
@@ -128,6 +140,7 @@ impl Oversight {
             (name, database)
         });
         self.databases = resumed.collect();
+        self.protection.retain(|cluster| self.databases.contains_key(cluster));
         self.probed.clear();
     }
 

@@ -193,6 +193,12 @@ impl Daemon {
         }
         let cluster = &database.scope.op.cluster;
         if let Some(holder) = self.engine.holder(cluster) {
+            if holder.is_for_return && holder.may_be_cancelled {
+                let of = Subject::Execution(holder.id.clone());
+                let cancel = OrderKind::Steer { of, word: OrderVerb::Cancel, even_if: EvenIf::default() };
+                let advice = format!("{} is open and holds the database. First cancel it:", holder.id);
+                return Err(Remedy::order(advice, cancel));
+            }
             return Err(self.steer_open(holder.id, cluster, problem, now));
         }
         let quarantined = |id| {

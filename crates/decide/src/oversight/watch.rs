@@ -48,6 +48,11 @@ impl Daemon {
         }
         for cluster in std::mem::take(&mut self.oversight.probed) {
             self.oversee_database(&cluster, now);
+            self.update_protection(&cluster, now);
+            self.evaluate_returns(&cluster, now);
+        }
+        for (key, value) in self.oversight.protection.unprotected.take_changes() {
+            self.outbox.set(key, value.as_ref());
         }
         if self.decides() {
             self.report_losses(now);
@@ -162,7 +167,7 @@ impl Daemon {
         }
         let is_moving = || {
             let mut watches = scope.workflows.iter().flat_map(|workflow| self.watches_of(*workflow));
-            self.engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs)
+            self.engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs && !holder.is_for_return)
                 || watches.any(|watch| matches!(watch.state, TriggerState::Holding { .. }))
         };
         // The time in which a server may restart, and in which a trigger would notice that it has not.
@@ -225,7 +230,8 @@ impl Daemon {
             return;
         }
         // The question of an open execution has already said that nobody can write.
-        let has_asked = self.engine.holder(cluster).is_some_and(|holder| self.notices.has_asked(holder.id));
+        let holder = self.engine.holder(cluster).filter(|holder| !holder.is_for_return);
+        let has_asked = holder.is_some_and(|holder| self.notices.has_asked(holder.id));
         if kind == AlertKind::NoWriter && has_asked {
             return;
         }

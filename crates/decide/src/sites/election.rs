@@ -22,8 +22,9 @@ impl Offers {
             return Self::default();
         }
         let workflows = setup.workflows.iter().zip(&config.workflows).flat_map(|(workflow, use_)| {
-            let triggers =
-                use_.when.iter().map(|when| trigger_name(&workflow.name, config.regions.name(when.region)));
+            let regions = use_.when.iter().map(|when| when.region);
+            let regions = regions.chain(use_.returns.iter().map(|when| when.region));
+            let triggers = regions.map(|region| trigger_name(&workflow.name, config.regions.name(region)));
             triggers.chain([workflow.name.clone()])
         });
         // The empty name stands for executions that are open, which continue even without their file.

@@ -68,14 +68,15 @@ impl Daemon {
     /// The workflows that wait, with what they wait for, or that have run.
     fn trigger_report(&self) -> BTreeMap<String, (String, String)> {
         let workflows = self.setup.workflows.iter().enumerate();
-        let busy = workflows.filter(|(position, _)| {
+        let busy = workflows.filter(|(position, workflow)| {
             self.watches_of(*position).iter().any(|watch| watch.state != TriggerState::Idle)
+                || self.has_active_return(&workflow.name)
         });
         let each = busy.take(LISTED_MAX);
         each.map(|(position, workflow)| {
             let (state, words) = self.describe_own_triggers(position, Mono::default());
             // The time that is left would make each report a new one.
-            let words = if state == "holding" {
+            let words = if state == "holding" && !self.watches_of(position).is_empty() {
                 "the workflow starts when its hold-down is over".to_owned()
             } else {
                 words

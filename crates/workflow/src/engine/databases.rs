@@ -5,7 +5,7 @@ use super::{Claim, Claimed, Engine};
 use crate::execution::Execution;
 use crate::record::{Owes, Subject};
 use crate::stage::Phase;
-use crate::{DatabaseNode, ExecutionId, ObligationId, Owed, Promotion, Token};
+use crate::{DatabaseNode, ExecutionId, ObligationId, OrderVerb, Owed, Promotion, Token};
 
 /// The open execution that holds a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,6 +16,10 @@ pub struct Holder<'a> {
     pub runs: bool,
     /// A stage is changing roles in the cluster, or its obligations are not recorded yet.
     pub changes_roles: bool,
+    /// A return has started the execution, so it does not move the writer.
+    pub is_for_return: bool,
+    /// The execution accepts the order `cancel`.
+    pub may_be_cancelled: bool,
 }
 
 impl Engine {
@@ -27,6 +31,9 @@ impl Engine {
     pub(super) fn note_promotion(&mut self, cluster: String, promotion: Promotion) {
         let number = promotion.execution.number();
         if self.promotions.get(&cluster).is_none_or(|last| last.execution.number() <= number) {
+            if self.promotions.get(&cluster) != Some(&promotion) {
+                self.end_returns_before(&cluster, &promotion);
+            }
             self.promotions.insert(cluster, promotion);
         }
     }
@@ -47,7 +54,15 @@ impl Engine {
             Phase::Backoff { .. } => proceeds,
             _ => !stage.unfenced.is_empty(),
         });
-        Some(Holder { id, runs: proceeds && !execution.waits_for_operator(), changes_roles })
+        let may_be_cancelled = execution.may(&Subject::Execution(id.clone()), OrderVerb::Cancel).is_ok();
+        let is_for_return = execution.returned.is_some();
+        Some(Holder {
+            id,
+            runs: proceeds && !execution.waits_for_operator(),
+            changes_roles,
+            is_for_return,
+            may_be_cancelled,
+        })
     }
 
     /// Whether role changes are armed.

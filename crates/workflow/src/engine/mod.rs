@@ -20,6 +20,7 @@ mod disarm;
 mod fold;
 mod observe;
 mod queries;
+mod returns;
 mod terms;
 mod waits;
 
@@ -35,7 +36,7 @@ use super::obligation::Obligation;
 use super::record::{Order, Owes, Record, Replayed, Started, Subject};
 use super::seen::Seen;
 use super::view::ExecutionView;
-use super::{Call, ExecutionId, Outcome, Plan, Promotion, Token};
+use super::{Call, ExecutionId, Outcome, Plan, Promotion, Return, Token};
 
 pub use databases::Holder;
 pub use terms::{
@@ -212,11 +213,25 @@ impl Engine {
             return Err(Refusal::AlreadyRan { workflow, region, generation: ran });
         }
         if let Err(refusal) = self.admits(&plan, gate) {
-            if let (Refusal::Busy { .. }, Cause::Flip { region, .. }) = (&refusal, &cause) {
+            if let (Refusal::Busy { .. }, Cause::Flip { region, health, .. }) = (&refusal, &cause) {
                 self.mark_blocking(&plan, region);
+                if health.is_bad() {
+                    self.make_way_for(&plan, region);
+                }
             }
             return Err(refusal);
         }
+        self.accept(plan, cause, None, rng)
+    }
+
+    /// Claims what an admitted plan needs, and queues its first record.
+    fn accept(
+        &mut self,
+        plan: Plan,
+        cause: Cause,
+        returned: Option<Return>,
+        rng: &mut fastrand::Rng,
+    ) -> Result<Receipt, Refusal> {
         if self.executions.len() + self.starting >= EXECUTIONS_MAX {
             return Err(Refusal::Full);
         }
@@ -225,7 +240,7 @@ impl Engine {
         }
         self.starting += 1;
         let tag = (0..4).map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())])).collect();
-        Ok(self.ask(Record::Started(Box::new(Started { cause, plan, tag }))))
+        Ok(self.ask(Record::Started(Box::new(Started { cause, plan, tag, returned }))))
     }
 
     /// Whether an execution of a plan could start now.
@@ -359,7 +374,19 @@ impl Engine {
     /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster, and no obligation
     /// of a region that the plan uses.
     fn free(&self, plan: &Plan) -> Result<(), Refusal> {
-        for what in claimed(plan) {
+        self.unclaimed(claimed(plan))?;
+        for region in plan.uses() {
+            if let Some(open) = self.obligations.values().find(|open| open.owed.quarantines(region)) {
+                let (region, what) = (region.to_owned(), open.owed.what.clone());
+                return Err(Refusal::Owes { region, what, obligation: open.id });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no execution holds any of these workflows and clusters.
+    fn unclaimed(&self, wanted: impl IntoIterator<Item = Claimed>) -> Result<(), Refusal> {
+        for what in wanted {
             let (execution, number) = match self.claims.get(&what) {
                 None => continue,
                 Some(Claim::Starting(workflow)) => (workflow.clone(), None),
@@ -368,12 +395,6 @@ impl Engine {
             let other = number.and_then(|number| self.executions.get(&number));
             let waits = other.is_some_and(Execution::waits_for_operator);
             return Err(Refusal::Busy { what, execution, waits });
-        }
-        for region in plan.uses() {
-            if let Some(open) = self.obligations.values().find(|open| open.owed.quarantines(region)) {
-                let (region, what) = (region.to_owned(), open.owed.what.clone());
-                return Err(Refusal::Owes { region, what, obligation: open.id });
-            }
         }
         Ok(())
     }

@@ -219,6 +219,9 @@ pub struct Implausible {
 }
 
 pub(super) fn mark_of(started: &Started) -> Option<Mark> {
+    if let Some(returned) = &started.returned {
+        return Some(returned.mark(&started.plan.workflow));
+    }
     let Cause::Flip { region, generation, .. } = &started.cause else { return None };
     Some(Mark { workflow: started.plan.workflow.clone(), region: region.clone(), generation: *generation })
 }

@@ -158,7 +158,10 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             }),
         }
     }
-    if use_.when.is_empty() {
+    for trigger in &use_.returns {
+        super::returns::lint(workflow, trigger, config, diagnostics);
+    }
+    if use_.when.is_empty() && use_.returns.is_empty() {
         check_manual_moves(workflow, use_, config, diagnostics);
     }
 }

@@ -9,6 +9,7 @@ mod graph;
 mod hash;
 mod lint;
 mod parameters;
+mod returns;
 mod shape;
 mod spec;
 mod steps;

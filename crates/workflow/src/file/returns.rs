@@ -1,0 +1,52 @@
+//! Checks a workflow that the return of a replaced writer starts.
+//!
+//! Such a start ignores the region's health, cooldown and quarantine. That is safe only because the workflow moves
+//! neither a writer nor clients.
+
+use pointsman_base::Diagnostics;
+use pointsman_config::{Config, ReturnTrigger};
+
+use crate::{Ends, Workflow};
+
+pub(super) fn lint(
+    workflow: &Workflow,
+    trigger: &ReturnTrigger,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
+    let (cluster, region) = (config.clusters.name(trigger.cluster), config.regions.name(trigger.region));
+    if config.clusters[trigger.cluster].kind.is_spanning_patroni() {
+        diagnostics
+            .error(
+                &trigger.place,
+                format!("`returns` does not apply to `{cluster}`, which has `spans_regions: true`"),
+            )
+            .help("remove the trigger: Patroni makes its former leader a standby");
+        return;
+    }
+    let writers = trigger.other_regions(config);
+    if writers.is_empty() {
+        let message = format!("`returns` needs servers of `{cluster}` in {region} and in another region");
+        diagnostics.error(&trigger.place, message).help("list them under the cluster's `across`");
+    }
+    for deactivate in writers {
+        let plan = match workflow.plan(config, Ends { activate: trigger.region, deactivate }) {
+            Ok(plan) => plan,
+            Err(why) => {
+                let place = why.stage.map_or(&trigger.place, |stage| &workflow.stages[stage].place);
+                diagnostics.error(place, why.message).maybe_help(why.help);
+                return;
+            }
+        };
+        if let Some(stage) = plan.moving_stage() {
+            let (name, workflow) = (&stage.name, &workflow.name);
+            let message = format!(
+                "`returns` cannot start `{workflow}`, because its stage `{name}` moves a writer or clients"
+            );
+            diagnostics
+                .error(&trigger.place, message)
+                .help("fail back with a separate workflow, which a `schedule` or an operator starts");
+            return;
+        }
+    }
+}

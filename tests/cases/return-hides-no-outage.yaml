@@ -1,0 +1,26 @@
+about: The open question of a return does not keep the channels from being notified that the database has no writer.
+config: returns/pointsman.yaml
+script:
+  - {at: 5s, order: run move fra ams}
+  - {at: 6s, voters: {db: fws}}
+  - {at: 30s, voters: {db: fxt}}
+until: 70s
+expect: |
+  0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
+  5s         order    run move fra ams
+  5s5ms      reply    move-8-xth3
+  5s10ms     call     promote (database), attempt 1
+  6s         world    db is fws
+  6s10ms     outcome  promote: applied, done
+  6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
+  6s30ms     over     move succeeded
+  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  18s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  18s10ms    call     fence (database), attempt 1
+  19s10ms    outcome  fence: applied, done
+  19s20ms    call     confirm (approval), attempt 1
+  20s20ms    outcome  confirm: asks: Rebuild fra from ams?
+  20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  30s        world    db is fxt
+  30s        trigger  rejoin idle
+  48s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams refuses connections, lon is a standby. rejoin-17-a325 is open and holds the database. First cancel it:

@@ -1,0 +1,47 @@
+about: A failover to the region that is being rebuilt waits until that call has ended.
+config: returns/pointsman.yaml
+script:
+  - {at: 5s, order: run move fra ams}
+  - {at: 6s, voters: {db: fws}}
+  - {at: 25s, order: approve rejoin, agents: {rebuild: [hangs]}}
+  - {at: 28s, order: release fra}
+  - {at: 30s, checks: {ams/reach/tcp: "fail: refused"}, voters: {db: txt}}
+until: 2m
+expect: |
+  0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
+  5s         order    run move fra ams
+  5s5ms      reply    move-8-xth3
+  5s10ms     call     promote (database), attempt 1
+  6s         world    db is fws
+  6s10ms     outcome  promote: applied, done
+  6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
+  6s30ms     over     move succeeded
+  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  18s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  18s10ms    call     fence (database), attempt 1
+  19s10ms    outcome  fence: applied, done
+  19s20ms    call     confirm (approval), attempt 1
+  20s20ms    outcome  confirm: asks: Rebuild fra from ams?
+  20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  25s        order    approve rejoin
+  25s5ms     reply    rejoin-17-a325
+  25s10ms    call     confirm (approval), attempt 2, approved
+  26s10ms    outcome  confirm: applied, it was approved
+  26s20ms    call     rebuild (exec), attempt 1
+  28s        order    release fra
+  28s        reply    fra is released; workflows may move back to it automatically
+  30s        world    ams/reach/tcp finds fail: refused
+  30s        world    db is txt
+  30s        trigger  rejoin idle
+  32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
+  32s        trigger  move holding: ams changed health; the workflow starts in 2s
+  34s        trigger  move blocked: cluster `db` is in use by `rejoin-17-a325`, which is not over
+  42s        stalled  test sees ams lost, and move has not failed over: cluster `db` is in use by `rejoin-17-a325`, which is not over. To override: pointsman workflow run move --from ams --to fra --reason 'ams is lost'
+  48s        tell     on-call: Applications cannot write to `db`: fra is a standby, ams refuses connections, lon is a standby. rejoin-17-a325 is still running: see `pointsman workflow show rejoin-17-a325`.
+  1m31s35ms  over     rejoin cancelled
+  1m31s35ms  tell     on-call: rejoin-17-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+  1m31s45ms  call     promote (database), attempt 1
+  1m32s45ms  outcome  promote: applied, done
+  1m32s55ms  answers  table 4: shop = fra for 5s (dialled by move-39-fbea/dial: a workflow's stage)
+  1m32s65ms  over     move succeeded
+  1m32s65ms  tell     on-call: move-39-fbea (from ams to fra) has ended, succeeded
