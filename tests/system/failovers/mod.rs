@@ -9,5 +9,6 @@ mod losses;
 mod notes;
 mod obstacles;
 mod rejoin;
+pub mod returns;
 mod stuck;
 pub mod world;
