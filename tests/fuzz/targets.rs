@@ -111,7 +111,10 @@ fn ask_for(table: &Table, name: &[u8], rtype: RecordType, has_alias: bool) {
     let query = ask(1, &name, rtype, Some(UDP_MAX as u16));
     let len = answer(&query, &mut whole, table, &asker, &mut worker).expect("a question gets an answer");
     let reply = Message::read(&whole[..len]).unwrap_or_else(|why| panic!("{why}: {name} {rtype}"));
-    assert!((has_alias || reply.rcode() != Rcode::SERVFAIL) && reply.rcode() != Rcode::FORMERR, "{name} {rtype}: {reply}");
+    assert!(
+        (has_alias || reply.rcode() != Rcode::SERVFAIL) && reply.rcode() != Rcode::FORMERR,
+        "{name} {rtype}: {reply}"
+    );
     let over_udp = Asker { transport: Transport::Udp, ..asker };
     let short = answer(&query, &mut cut, table, &over_udp, &mut worker).expect("a question gets an answer");
     let reply = Message::read(&cut[..short]).unwrap_or_else(|why| panic!("{why}: {name} {rtype}"));

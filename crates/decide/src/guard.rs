@@ -153,7 +153,7 @@ impl StateView<'_> {
         let (config, plan) = (&self.setup.config, stages.plan);
         let mut objections = Vec::new();
         // A region that has returned is usually unfit until this very plan has run, and the plan moves nothing there.
-        if self.setup.return_trigger_of(plan).is_some() {
+        if plan.only_rejoins() || self.setup.return_trigger_of(plan).is_some() {
             return objections;
         }
         let promoted =

@@ -131,6 +131,12 @@ impl Plan {
         self.stages.iter().filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))
     }
 
+    /// Whether the plan makes a server a standby, and moves nothing. Its target region is then expected to be unfit.
+    pub fn only_rejoins(&self) -> bool {
+        self.moving_stage().is_none()
+            && self.stages.iter().any(|stage| matches!(stage.op.inner(), Op::Rejoin(_)))
+    }
+
     /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         let by_stage = self.stages.iter().flat_map(|stage| -> Vec<&str> {
@@ -145,7 +151,7 @@ impl Plan {
                 _ => Vec::new(),
             }
         });
-        std::iter::once(self.activate.as_str()).chain(by_stage)
+        (!self.only_rejoins()).then_some(self.activate.as_str()).into_iter().chain(by_stage)
     }
 
     /// Puts the execution's id into the texts that refer to it. The id is known only once the journal has taken the

@@ -24,6 +24,14 @@ fn rejoin_stage(more: &str) -> String {
 
 /// A daemon with the workflows `failover` and `rejoin`, and an agent for each server.
 fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [DatabaseHost; N]) {
+    start_when(servers, "", stage)
+}
+
+fn start_when<const N: usize>(
+    servers: &[Postgres; N],
+    when: &str,
+    stage: &str,
+) -> (World, [DatabaseHost; N]) {
     servers[0].sql(GRANTS);
     servers[1..].iter().for_each(|standby| servers[0].wait_for(standby));
     let hosts = servers.each_ref().map(DatabaseHost::start);
@@ -32,7 +40,7 @@ fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [Datab
     let setup = Setup {
         more: &more,
         stages: &[PROMOTE, DIAL, &DEMOTE.replace("agent:", "needs: [dial], agent:")],
-        other_workflow: Some(("rejoin", stage)),
+        other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
     (World::postgres(&servers.each_ref(), setup), hosts)
@@ -98,7 +106,8 @@ fn saved_orders(host: &DatabaseHost) -> String {
 fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
     let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     set(&servers[1], "autovacuum", "off");
-    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    let when = "when: [{region: fra, returns: db, for: 1s}, {region: ams, returns: db, for: 1s}]";
+    let (world, hosts) = start_when(&servers, when, &rejoin_stage(""));
     world.ready(0);
     let (mut acknowledged, _runtime) = (0, world.runtime.enter());
     for turn in 0..times(2) as usize {
@@ -108,8 +117,9 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         world.until_seen_as_writer(&servers[old]);
         until("the target to be healthy", PATIENCE, || world.daemon.health(REGIONS[new]) == "healthy");
         world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
-        world.succeeds(REGIONS[new]);
-        let execution = rejoin(&world, REGIONS[old], REGIONS[new]);
+        until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+        let execution = world.settled();
+        assert_eq!(world.answer(), REGIONS[new]);
         assert_eq!((output(&execution, "method"), hosts[old].kept()), ("rewind", vec![]));
         acknowledged +=
             world.runtime.block_on(async { before.stop().await.len() + after.stop().await.len() });
@@ -169,6 +179,40 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
     assert_ne!(output(&world.execution(), "saved"), "");
     assert_follows(fra, ams);
     assert_eq!(saved_orders(host), "30|t");
+}
+
+#[test]
+fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    let [fra, ams] = &mut servers;
+    fail_with_loss(&world, fra, ams);
+    let execution = rejoin(&world, "fra", "ams");
+    assert!(names(question(&execution).unwrap(), "3"), "{execution:#}");
+    assert!(is_standby(fra) && orders(fra) == 30);
+    assert_eq!(output(&approve(&world), "saved_transactions"), "3");
+    assert_follows(fra, ams);
+    assert_eq!(saved_orders(&hosts[0]), "30|t");
+    until("the obligation to be met", PATIENCE, || super::world::obligations(&world.daemon).is_empty());
+}
+
+#[test]
+fn a_server_whose_log_the_writer_has_recycled_gets_a_copy_and_keeps_its_old_data() {
+    let Some(servers) = postgres::<2>(&[]) else { return };
+    let [fra, ams] = &servers;
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    insert(fra, 5).unwrap();
+    fra.wait_for(ams);
+    disconnect(ams);
+    set(fra, "wal_keep_size", "0");
+    for _ in 0..4 {
+        insert(fra, 1).unwrap();
+        fra.sql("SELECT pg_switch_wal()");
+        fra.sql("CHECKPOINT");
+    }
+    assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "copy");
+    assert_follows(ams, fra);
+    assert_eq!(saved_orders(&hosts[1]), "5|t");
 }
 
 #[test]

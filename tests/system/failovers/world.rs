@@ -28,8 +28,8 @@ pub struct Setup<'a> {
     pub stages: &'a [&'a str],
     /// Time limit of a stage's only attempt; by default a stage has three attempts of 20 s.
     pub single_attempt: Option<&'a str>,
-    /// The name and the only stage of a second workflow.
-    pub other_workflow: Option<(&'a str, &'a str)>,
+    /// The name, the triggers and the only stage of a second workflow.
+    pub other_workflow: Option<(&'a str, &'a str, &'a str)>,
     /// Further top-level keys of the configuration.
     pub more: &'a str,
     /// The daemon's binary; by default the one under test.
@@ -156,8 +156,10 @@ impl World {
             if triggers.is_empty() { String::new() } else { format!("when: [{}]", triggers.join(", ")) };
         let (order, channel) = (REGIONS[..members.len()].join(", "), shops[0].url("/told"));
         let Setup { options, more, .. } = setup;
-        let other =
-            setup.other_workflow.map(|(name, _)| format!(", {{file: {name}.yaml}}")).unwrap_or_default();
+        let other = setup
+            .other_workflow
+            .map(|(name, when, _)| format!(", {{file: {name}.yaml, {when}}}"))
+            .unwrap_or_default();
         let configuration = format!(
             "\
 mode: act
@@ -189,7 +191,7 @@ stages:
         let daemon = Daemon::prepare("failovers");
         daemon.write("pointsman.yaml", &complete(&configuration));
         daemon.write("failover.yaml", &workflow);
-        if let Some((name, stage)) = setup.other_workflow {
+        if let Some((name, _, stage)) = setup.other_workflow {
             daemon.write(&format!("{name}.yaml"), &format!("version: 1\nstages:\n  {stage}\n"));
         }
         daemon.write("password", "points\n");

@@ -102,14 +102,12 @@ impl Binder<'_> {
         }
         let column = canary.column.map_or_else(|| "id".to_owned(), |column| column.value);
         match canary.table.value.split_once('.') {
-            Some((keyspace, table)) if is_name(keyspace) && is_name(table) => {
-                Some(CassandraCanary {
-                    keyspace: keyspace.to_owned(),
-                    table: table.to_owned(),
-                    column,
-                    level: canary.level,
-                })
-            }
+            Some((keyspace, table)) if is_name(keyspace) && is_name(table) => Some(CassandraCanary {
+                keyspace: keyspace.to_owned(),
+                table: table.to_owned(),
+                column,
+                level: canary.level,
+            }),
             _ => {
                 self.diagnostics
                     .error(&canary.table.place, format!("`{}` is not a valid table name", canary.table.value))
