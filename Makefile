@@ -27,7 +27,7 @@ test-long:
 	$(LONG) --test clusters --test system -- --ignored --test-threads 4 --skip schedule:: || failed=1; \
 	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --test clusters --test system -- --ignored --test-threads 2 database_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
-	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --test clusters --test system -- --test-threads 6 postgres:: database:: || failed=1; \
+	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --test clusters --test system -- --test-threads 6 postgres:: database:: rejoin:: || failed=1; \
 	else echo "ignored: needs PostgreSQL 18 (install micromamba)"; fi; \
 	test -z "$$failed"
 

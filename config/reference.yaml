@@ -1010,7 +1010,7 @@ workflows:                      # default: none
     webhook:                    # enables POST /v1/workflows/petstore-failover/run
                                 # (docs/reference/http-api.md)
       token: {credential: start-failover}    # required; a secret, sent as a bearer token
-  - file: workflows/make-room.yaml
+  - file: workflows/petstore-rejoin.yaml
     when:                       # the other kind of trigger (docs/reference/orders.md). Its workflow must move
                                 # neither a writer nor clients, and takes no `activate` or `deactivate`
       region: eu-west           # required; a region whose writer a promotion has replaced: `${activate}`

@@ -20,12 +20,17 @@ pub const GRANTS: &str = "
     ALTER ROLE repl PASSWORD 'copy'";
 
 /// Runs a program. If the first line of the file `kills` occurs in its arguments, removes that line and kills the agent.
+/// Then waits while the content of the file `hold` occurs in its arguments.
 const WRAPPER: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit
 "PROGRAMS/$(basename "$0")" "$@"
 status=$?
 next=$(head -n 1 kills)
 case "$(basename "$0") $*" in *"$next"*) [ -z "$next" ] || { sed -i 1d kills; kill -9 "$PPID"; } ;; esac
+for _ in $(seq 600); do
+    hold=$(cat hold 2>/dev/null) || break
+    case "$*" in *"$hold"*) touch "held$hold"; sleep 0.1 ;; *) break ;; esac
+done
 exit $status
 "#;
 
@@ -105,6 +110,18 @@ impl DatabaseHost {
     /// Has the agent killed after each of these commands, in this order. Each is a part of a command line.
     pub fn kill_agent_after(&self, commands: &[&str]) {
         fs::write(self.directory.join("kills"), commands.join("\n") + "\n").unwrap();
+    }
+
+    /// Makes a command with these arguments wait before it ends, and releases any other.
+    pub fn hold_after(&self, arguments: Option<&str>) {
+        fs::write(self.directory.join("hold.new"), arguments.unwrap_or("nothing")).unwrap();
+        fs::rename(self.directory.join("hold.new"), self.directory.join("hold")).unwrap();
+    }
+
+    pub fn until_held(&self, arguments: &str) {
+        until(arguments, Duration::from_secs(60), || {
+            self.directory.join(format!("held{arguments}")).exists()
+        });
     }
 
     /// The agent's entry in the daemon's configuration.

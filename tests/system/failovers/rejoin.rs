@@ -1,6 +1,8 @@
 //! `role: standby`: servers follow the new writer, and no commit is destroyed on the way.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use pointsman_test_support::times;
 use serde_json::Value;
@@ -14,6 +16,7 @@ use crate::common::postgres::{Postgres, query};
 use crate::common::{ports, until};
 
 const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
+const ON_RETURN: &str = "when: [{region: fra, returns: db, for: 1s}, {region: ams, returns: db, for: 1s}]";
 
 fn rejoin_stage(more: &str) -> String {
     format!(
@@ -94,20 +97,26 @@ fn return_fenced(world: &World, fra: &mut Postgres) {
     assert!(is_fenced(fra));
 }
 
-/// The number of orders in a saved data directory, read as the manual describes.
-fn saved_orders(host: &DatabaseHost) -> String {
-    let ([saved], port) = (&host.kept()[..], ports::free()) else { panic!("{:?}", host.kept()) };
+/// Queries a saved data directory, as the manual describes.
+fn read_saved(host: &DatabaseHost, saved: &Path, sql: &str) -> String {
+    let port = ports::free();
     assert!(host.control(saved, &["start", "-o", &format!("-p {port}")]));
-    let login = format!("host=127.0.0.1 port={port} user=postgres");
-    query(&login, "SELECT count(*), pg_is_in_recovery() FROM orders").unwrap()
+    let rows = query(&format!("host=127.0.0.1 port={port} user=postgres"), sql).unwrap();
+    assert!(host.control(saved, &["stop"]));
+    rows
+}
+
+/// The number of orders in the only saved data directory, and whether that is read-only.
+fn saved_orders(host: &DatabaseHost) -> String {
+    let [saved] = &host.kept()[..] else { panic!("{:?}", host.kept()) };
+    read_saved(host, saved, "SELECT count(*), pg_is_in_recovery() FROM orders")
 }
 
 #[test]
 fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
     let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     set(&servers[1], "autovacuum", "off");
-    let when = "when: [{region: fra, returns: db, for: 1s}, {region: ams, returns: db, for: 1s}]";
-    let (world, hosts) = start_when(&servers, when, &rejoin_stage(""));
+    let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.ready(0);
     let (mut acknowledged, _runtime) = (0, world.runtime.enter());
     for turn in 0..times(2) as usize {
@@ -127,6 +136,97 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         assert!(orders(&servers[old]) > acknowledged + turn);
     }
     assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "none");
+}
+
+#[test]
+fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_saved() {
+    const NOTES: &str = "SELECT note FROM orders";
+    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    set(&servers[1], "autovacuum", "off");
+    let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
+    let _runtime = world.runtime.enter();
+    for turn in 0..times(2) as usize {
+        let (old, new) = (turn % 2, 1 - turn % 2);
+        // Each load numbers its notes from 1.
+        servers[old].sql("UPDATE orders SET note = NULL");
+        servers[old].wait_for(&servers[new]);
+        world.until_seen_as_writer(&servers[old]);
+        let load = servers[old].writer("app");
+        world.runtime.block_on(load.until_acknowledged(5));
+        if turn % 3 == 0 {
+            disconnect(&servers[new]);
+            world.runtime.block_on(load.until_acknowledged(load.acknowledged() + 5));
+        }
+        assert!(hosts[old].control(servers[old].data(), &["stop", "-m", "immediate"]));
+        let acknowledged = world.runtime.block_on(load.stop());
+        world.order(&[
+            "workflow",
+            "run",
+            "failover",
+            "--from",
+            REGIONS[old],
+            "--to",
+            REGIONS[new],
+            "--even-if-unfit",
+        ]);
+        world.asks();
+        world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap(), "--even-if-unfit"]);
+        until("the failover to end", PATIENCE, || world.execution()["ended"].is_string());
+
+        assert!(hosts[old].control(servers[old].data(), &["start"]));
+        until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+        let execution = world.settled();
+        let saved = match output(&execution, "saved") {
+            "" => String::new(),
+            saved => read_saved(&hosts[old], Path::new(saved), NOTES),
+        };
+        assert_follows(&servers[old], &servers[new]);
+        let live = servers[old].sql(NOTES);
+        let live: BTreeSet<&str> = live.lines().collect();
+        let only_saved: BTreeSet<&str> =
+            saved.lines().filter(|note| !note.is_empty() && !live.contains(note)).collect();
+        assert!(
+            acknowledged.iter().all(|write| live.contains(&*write.note) || only_saved.contains(&*write.note))
+        );
+        assert_eq!(
+            output(&execution, "saved_transactions").parse().unwrap_or(0),
+            only_saved.len(),
+            "{execution:#}"
+        );
+        assert!(turn % 3 != 0 || !only_saved.is_empty());
+    }
+}
+
+#[test]
+fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let stage = rejoin_stage("lost_commits: save").replace("max_attempts: 60", "max_attempts: 1");
+    let (world, hosts) = start(&servers, &stage);
+    let [fra, ams] = &mut servers;
+    fail_with_loss(&world, fra, ams);
+    return_fenced(&world, fra);
+    let order = |verb| world.order(&["workflow", verb, world.execution()["id"].as_str().unwrap()]);
+    let sparse = fra.data().join("base/huge");
+    fs::File::create(&sparse).unwrap().set_len(1 << 43).unwrap();
+    assert!(!has_succeeded(&rejoin(&world, "fra", "ams")));
+    assert!(is_fenced(fra) && !is_standby(fra) && hosts[0].kept().is_empty());
+    fs::remove_file(sparse).unwrap();
+
+    // A promotion needs this lock.
+    let holder =
+        "SELECT application_name FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE locktype = 'advisory'";
+    hosts[0].hold_after(Some("sha256"));
+    order("retry");
+    hosts[0].until_held("sha256");
+    assert_eq!(fra.sql(holder), "pointsman rejoin");
+    // The writer still serves a rewind, but no longer answers Pointsman.
+    let shut_out = "ALTER ROLE pointsman NOLOGIN; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pointsman'";
+    hosts[0].hold_after(Some("--dry-run"));
+    hosts[0].until_held("--dry-run");
+    ams.sql(shut_out);
+    hosts[0].hold_after(None);
+    assert!(!has_succeeded(&world.settled()));
+    assert!(is_standby(fra) && orders(fra) == 30);
 }
 
 #[test]
