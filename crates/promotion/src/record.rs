@@ -79,7 +79,7 @@ pub struct Notes {
     /// The token of the last promotion in the server's history. Unlike other notes, every later record repeats it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoted: Option<Token>,
-    /// PostgreSQL: the transactions that wrote this record.
+    /// PostgreSQL: the transactions that wrote this record, and the fences that it continues.
     #[serde(skip_serializing)]
     pub own: Vec<i64>,
 }

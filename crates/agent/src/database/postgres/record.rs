@@ -109,7 +109,8 @@ pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<
 }
 
 /// Writes the record, unless a newer token was seen there. While one execution continues its fence,
-/// the record keeps the time at which the fence began.
+/// the record keeps the time at which the fence began. A fence that continues any other keeps its transactions, which
+/// would otherwise be counted as lost.
 pub(super) async fn write(node: &Node, task: Task<'_>, stage: Stage, entry: &Entry<'_>) -> CallResult<()> {
     const WRITE: &str = "
         INSERT INTO pointsman.fence AS old (cluster, epoch, index, key, stage, region, timeline, owed, since, notes)
@@ -125,6 +126,9 @@ pub(super) async fn write(node: &Node, task: Task<'_>, stage: Stage, entry: &Ent
                notes = CASE WHEN old.notes ->> 'of' = excluded.notes ->> 'of'
                             THEN old.notes || excluded.notes || jsonb_build_object(
                                      'own', (old.notes -> 'own') || (excluded.notes -> 'own'))
+                            WHEN old.stage <> 'writer' AND excluded.stage <> 'writer'
+                            THEN excluded.notes || jsonb_build_object(
+                                     'own', coalesce(old.notes -> 'own', '[]') || (excluded.notes -> 'own'))
                             ELSE excluded.notes END
          WHERE (old.epoch, old.index) <= (excluded.epoch, excluded.index)
         RETURNING 1";
