@@ -315,8 +315,10 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
     }
     let waits = promotion.as_ref().map_or(Duration::ZERO, |(wait, _)| *wait);
     if let Some((wait, cluster)) = &promotion {
+        let failover = setup.config.clusters.get(cluster).and_then(|cluster| cluster.kind.failover());
+        let setting = failover.map_or("the timeout", |failover| failover.receiver_timeout);
         let note = format!(
-            "if the old writer does not respond: wal_receiver_timeout of the standbys of {cluster}, assuming its default"
+            "if the old writer does not respond: {setting} of the standbys of {cluster}, assuming its default"
         );
         line("the promotion may have to wait", rounded_up_span(*wait), &note);
     }
