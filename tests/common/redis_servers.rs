@@ -125,7 +125,9 @@ impl Server {
     }
 
     pub fn info(&self, field: &str) -> String {
-        let (info, start) = (self.run("INFO"), format!("{field}:"));
+        // A fence that goes up meanwhile closes the connection.
+        let first = Client::open(self.port).and_then(|mut client| client.ask("INFO"));
+        let (info, start) = (first.unwrap_or_else(|_| self.run("INFO")), format!("{field}:"));
         info.lines().find_map(|line| line.strip_prefix(&start)).unwrap_or_default().to_owned()
     }
 

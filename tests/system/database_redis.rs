@@ -3,16 +3,13 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use pointsman_agent::Agents;
 use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
-use pointsman_workflow::{
-    ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Retry, State,
-};
+use pointsman_workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Retry, State};
 use rustix::process::Signal;
 
 use crate::common::daemon::{Daemon, complete};
@@ -25,7 +22,6 @@ use crate::database::{
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
-const SNAPSHOTS: &str = "appendonly no\nsave 3600 1";
 
 fn redis() -> Option<PathBuf> {
     find("redis-server", "redis-server", &[])
@@ -347,7 +343,7 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
     until("the last ping to be read", PATIENCE, || {
         west.info("master_last_io_seconds_ago").parse().unwrap_or(0) > 1
     });
-    let waiting = perform(Call { timeout: Duration::from_secs(6), ..call(PROMOTE, op.clone()) }).await;
+    let waiting = apply(PROMOTE, op.clone()).await;
     assert!(format!("{waiting:?}").contains("west is still connected to the old writer"), "{waiting:?}");
     assert!(!west.accepts_writes());
     west.run("CONFIG SET repl-timeout 2");
@@ -397,8 +393,12 @@ async fn a_replica_whose_offset_says_nothing_is_not_promoted_unasked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_unknown_loss() {
     let Some(program) = redis() else { return };
-    let mut servers: [Server; 2] = Server::cluster(&program, SNAPSHOTS);
-    servers[0].run("SAVE");
+    let mut servers: [Server; 2] = Server::cluster(&program, "appendonly no\nsave 3600 1");
+    is_refused(&servers, &["east has saved no snapshot yet", "west has saved no snapshot yet"]).await;
+    for server in &servers {
+        server.run("SAVE");
+    }
+    assert_eq!(obstacles(writer(&servers, "west")).await, "");
     servers[0].run("SADD orders second");
     servers[0].wait_for(&servers[1]);
     let op = unattended(&servers);

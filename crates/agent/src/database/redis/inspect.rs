@@ -1,6 +1,6 @@
 //! Finds what would keep a server from being fenced or promoted, and what puts its data at risk.
 
-use pointsman_io::redis::{Reply, ServerRole};
+use pointsman_io::redis::{Info, Reply, ServerRole};
 use pointsman_io::{Class, Failure};
 use pointsman_promotion::{Concern, Defect, Role, State};
 
@@ -113,10 +113,10 @@ async fn restart(
     concern: Concern,
 ) -> Result<Vec<Defect>, Failure> {
     let mut defects = Vec::new();
-    if node.setting(task, "appendonly").await? != "yes" && node.setting(task, "save").await?.is_empty() {
+    if let Some(why) = unsaved(node, task).await? {
         let what = format!(
-            "{name} saves no data: as the primary it would restart empty and writable, and its replicas would then \
-             discard their data"
+            "{name} {why}: as the primary it would restart empty and writable, and its replicas would then discard \
+             their data"
         );
         defects.push(Defect::new(concern, what).fix(set("appendonly yes")));
     }
@@ -136,6 +136,22 @@ async fn restart(
         }
     }
     Ok(defects)
+}
+
+/// Why the server would find no data at its next start; `None` if it would.
+async fn unsaved(node: &mut Node, task: Task<'_>) -> Result<Option<&'static str>, Failure> {
+    if node.setting(task, "appendonly").await? == "yes" {
+        return Ok(None);
+    }
+    if node.setting(task, "save").await?.is_empty() {
+        return Ok(Some("saves no data"));
+    }
+    // A replica that loads its first copy directly from the network keeps no file of it.
+    let loads_files = node.setting(task, "repl-diskless-load").await? == "disabled";
+    let text = node.text(task, &["INFO", "persistence"]).await?;
+    let has = |field| Info::new(&text).number(field).is_some_and(|count| count > 0);
+    let has_file = has("rdb_saves") || (loads_files && has("rdb_last_load_keys_loaded"));
+    Ok((!has_file).then_some("has saved no snapshot yet (BGSAVE saves one)"))
 }
 
 /// What only a readiness test reports.
