@@ -285,6 +285,9 @@ clusters:
           user: app             # required; one of the fenced roles
           password: {file: secrets/app}      # a secret; default: none is sent
         database: petstore      # where applications log in; default: the member's dbname
+  invoices-db:
+    postgres:                   # without Patroni, so a stage with `role: standby` can rejoin its servers
+      across: {eu-west: ["host=10.1.0.19 user=pointsman"], us-east: ["host=10.2.0.19 user=pointsman"]}
   reports-db:
     postgres:                   # an independent primary in each region: monitored, but never moved by a
                                 # workflow
@@ -1010,7 +1013,7 @@ workflows:                      # default: none
     webhook:                    # enables POST /v1/workflows/petstore-failover/run
                                 # (docs/reference/http-api.md)
       token: {credential: start-failover}    # required; a secret, sent as a bearer token
-  - file: workflows/petstore-rejoin.yaml
+  - file: workflows/make-room.yaml
     when:                       # the other kind of trigger (docs/reference/orders.md). Its workflow must move
                                 # neither a writer nor clients, and takes no `activate` or `deactivate`
       region: eu-west           # required; a region whose writer a promotion has replaced: `${activate}`

@@ -57,6 +57,10 @@ services:
     switched_by: workflow
     answers: {fra: 192.0.2.13, ams: 198.51.100.13}
 
+agents:                         # on the database hosts; see database-host.yaml
+  db-fra: {url: "https://orders.fra.example.com:8055", token: {credential: db-fra}}
+  db-ams: {url: "https://orders.ams.example.com:8055", token: {credential: db-ams}}
+
 workflows:
   - file: workflows/make-room.yaml
     when:
@@ -75,4 +79,8 @@ workflows:
     when: {region: fra, turns: [no_quorum, unreachable], for: 20s}
   - file: workflows/ledger-failover.yaml
     when: {region: fra, turns: [no_quorum, unreachable], for: 20s}
+  - file: workflows/shop-rejoin.yaml
+    when:
+      - {region: fra, returns: orders-db, for: 10s}
+      - {region: ams, returns: orders-db, for: 10s}
   - file: workflows/shop-failback.yaml       # started manually

@@ -38,7 +38,7 @@ const WORDS: [(&str, &str, &str); 22] = [
     ("crates/base/src/health.rs", "Health", CONFIG),
     ("crates/workflow/src/model.rs", "Jitter", WORKFLOW),
     ("crates/workflow/src/model.rs", "OnFailure", WORKFLOW),
-    ("crates/workflow/src/file/shape.rs", "Role", WORKFLOW),
+    ("crates/workflow/src/model.rs", "StageRole", WORKFLOW),
     ("crates/workflow/src/op/rejoin.rs", "LostCommits", WORKFLOW),
 ];
 

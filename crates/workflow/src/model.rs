@@ -304,6 +304,16 @@ impl Spec {
     }
 }
 
+/// The `role` of a `database` stage, as a file names it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StageRole {
+    Writer,
+    Reader,
+    Standby,
+    Bootstrap,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

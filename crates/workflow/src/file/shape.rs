@@ -9,6 +9,7 @@ use pointsman_config::yaml::Node;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::model::StageRole;
 use crate::{End, Jitter, LostCommits, OnFailure};
 
 /// A file in the full form, with `version: 1`.
@@ -195,18 +196,9 @@ pub(super) struct Hook {
 #[serde(deny_unknown_fields)]
 pub(super) struct Database {
     pub cluster: Placed<String>,
-    pub role: Role,
+    pub role: StageRole,
     pub region: Option<Placed<String>>,
     pub lost_commits: Option<Placed<LostCommits>>,
-}
-
-#[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Role {
-    Writer,
-    Reader,
-    Standby,
-    Bootstrap,
 }
 
 #[derive(Deserialize, Debug)]

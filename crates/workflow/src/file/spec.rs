@@ -18,6 +18,7 @@ use pointsman_config::{Alias, Channel, ClusterKind, Config, HeaderValue, Invalid
 
 use super::shape::{self, Agent};
 use super::template;
+use crate::model::StageRole;
 use crate::{
     ApprovalOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op, PagerdutyService,
     Receiver, Shares, Side, Spec, Text,
@@ -133,10 +134,10 @@ impl Reader<'_> {
         let (cluster, by_alias) = self.cluster(&spec.cluster)?;
         let kind = &self.config.clusters[cluster].kind;
         let role = match spec.role {
-            shape::Role::Standby => return self.rejoin(&spec, cluster),
-            shape::Role::Writer => DatabaseRole::Writer,
-            shape::Role::Reader => DatabaseRole::Reader,
-            shape::Role::Bootstrap => DatabaseRole::Bootstrap,
+            StageRole::Standby => return self.rejoin(&spec, cluster),
+            StageRole::Writer => DatabaseRole::Writer,
+            StageRole::Reader => DatabaseRole::Reader,
+            StageRole::Bootstrap => DatabaseRole::Bootstrap,
         };
         if let Some(policy) = &spec.lost_commits {
             self.diagnostics

@@ -1,0 +1,9 @@
+# Makes the old writer a standby when it is back. See docs/how-to/rejoin-postgresql.md.
+version: 1
+stages:
+  rejoin:
+    agent: database
+    runs_on: "db-${activate}"
+    timeout: 36h
+    attempt_timeout: 6h         # enough for a complete copy
+    spec: {cluster: orders-db, role: standby}
