@@ -91,7 +91,10 @@ fn shapes(path: &str) -> Vec<Shape> {
     let mut open: Option<Shape> = None;
     for line in source.lines() {
         let words = line.trim();
-        let item = words.trim_start_matches("pub(super) ").trim_start_matches("pub ");
+        let item = words
+            .trim_start_matches("pub(super) ")
+            .trim_start_matches("pub(crate) ")
+            .trim_start_matches("pub ");
         match &mut open {
             None if words.starts_with("#[") => {
                 derived |= words.starts_with("#[derive(") && words.contains("Deserialize");

@@ -125,17 +125,21 @@ async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline:
     for value in environment {
         text(value, deadline).await?;
     }
-    let path = std::env::var("PATH").unwrap_or_default();
-    let there = match program.contains('/') {
-        true => is_program(Path::new(program)),
-        false => path.split(':').any(|directory| is_program(&Path::new(directory).join(program))),
-    };
-    match there {
+    match can_run(program) {
         true => Ok(()),
         false => {
             let why = format!("`{program}` is not an executable program on this host");
             Err::<(), Outcome>(not_applied(why, Retry::Never))
         }
+    }
+}
+
+/// Whether a program exists and is executable.
+pub(super) fn can_run(program: &str) -> bool {
+    let path = std::env::var("PATH").unwrap_or_default();
+    match program.contains('/') {
+        true => is_program(Path::new(program)),
+        false => path.split(':').any(|directory| is_program(&Path::new(directory).join(program))),
     }
 }
 

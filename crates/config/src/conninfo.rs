@@ -43,10 +43,15 @@ impl Conninfo {
         self.0.iter().any(|(known, _)| known == keyword)
     }
 
+    /// Removes a keyword, and returns its value.
+    pub fn take(&mut self, keyword: &str) -> Option<String> {
+        self.0.extract_if(.., |(known, _)| known == keyword).last().map(|(_, value)| value)
+    }
+
     /// Sets a keyword.
     #[must_use]
     pub fn with(mut self, keyword: &str, value: &str) -> Self {
-        self.0.retain(|(known, _)| known != keyword);
+        self.take(keyword);
         self.0.push((keyword.to_owned(), value.to_owned()));
         self
     }

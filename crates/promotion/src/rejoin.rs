@@ -23,8 +23,6 @@ pub enum Installation {
     StoppedStandby,
     /// It is stopped, and would start as a primary.
     StoppedPrimary,
-    /// An earlier attempt has taken its data away, and was interrupted.
-    Incomplete,
 }
 
 /// The result of comparing the server's log with the writer's, byte by byte.
@@ -54,9 +52,9 @@ pub struct Comparison {
 /// How the server's data becomes the writer's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
-    /// Copy the blocks that changed after the fork.
+    /// Fetch only the blocks that changed after the fork.
     Rewind,
-    /// Copy everything.
+    /// Fetch everything.
     Copy,
 }
 
@@ -91,8 +89,6 @@ pub enum Next {
     /// Replace the server's data.
     Replace(Replacement),
 }
-
-const NOTHING: Counted = Counted { transactions: 0, bytes: None, exact: true };
 
 /// The writer that the server must follow. The caller asks again after it has stopped the server, immediately before it
 /// changes any data.
@@ -148,9 +144,6 @@ pub fn next(snapshot: &Snapshot, id: ServerId, writer: ServerId, installation: I
     match (installation, snapshot.state(id), snapshot.state(writer)) {
         (Installation::StoppedStandby, ..) => Next::Start,
         (Installation::StoppedPrimary, ..) => Next::StartDetached,
-        (Installation::Incomplete, ..) => {
-            Next::Replace(Replacement { method: Method::Copy, save: false, lost: NOTHING })
-        }
         (Installation::Running, Some(own), Some(state)) => {
             // A standby that has diverged connects too, briefly and again and again, but never replays the promotion.
             let follows = snapshot.chain((id, own)).any(|(upstream, _)| upstream == writer)
@@ -195,7 +188,8 @@ pub fn method(
     };
     let has_only_fallen_behind =
         !own.is_primary() && by_promotion(own, state).is_eq() && surplus(own, state) == Surplus::None;
-    let lost = comparison.counted.unwrap_or(Counted { exact: has_only_fallen_behind, ..NOTHING });
+    let lost =
+        comparison.counted.unwrap_or(Counted { transactions: 0, bytes: None, exact: has_only_fallen_behind });
     // Transaction ids mean nothing across different histories.
     let lost = Counted { exact: lost.exact && comparison.lineage != Lineage::Differs, ..lost };
     let hazards =

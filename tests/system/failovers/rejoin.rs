@@ -221,12 +221,32 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
     assert_eq!(fra.sql(holder), "pointsman rejoin");
     // The writer still serves a rewind, but no longer answers Pointsman.
     let shut_out = "ALTER ROLE pointsman NOLOGIN; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pointsman'";
-    hosts[0].hold_after(Some("--dry-run"));
-    hosts[0].until_held("--dry-run");
+    hosts[0].hold_after(Some("--source-server"));
+    hosts[0].until_held("--source-server");
     ams.sql(shut_out);
     hosts[0].hold_after(None);
     assert!(!has_succeeded(&world.settled()));
     assert!(is_standby(fra) && orders(fra) == 30);
+}
+
+#[test]
+fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_rewind() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let [fra, ams] = &mut servers;
+    insert(fra, 30).unwrap();
+    world.move_to_ams();
+    set(fra, "primary_conninfo", "user=nobody password=wrong");
+    assert!(!has_succeeded(&rejoin(&world, "fra", "ams")) && is_fenced(fra) && !is_standby(fra));
+
+    set(fra, "primary_conninfo", "user=repl password=copy");
+    hosts[0].hold_after(Some("--source-server"));
+    world.order(&["workflow", "retry", world.execution()["id"].as_str().unwrap()]);
+    hosts[0].until_held("--source-server");
+    ams.kill();
+    hosts[0].hold_after(None);
+    assert!(!has_succeeded(&world.settled()));
+    assert_eq!((orders(fra), hosts[0].kept()), (30, vec![]));
 }
 
 #[test]
@@ -259,8 +279,7 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
     fail_with_loss(&world, fra, ams);
     return_fenced(&world, fra);
     let host = &mut hosts[0];
-    let kills =
-        [" stop", " start", " stop", "pg_rewind --dry-run", "pg_rewind -D", "pg_basebackup", " start"];
+    let kills = [" stop", " start", " stop", "pg_rewind", " start"];
     host.kill_agent_after(&kills);
     world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
     for command in kills {
@@ -268,11 +287,7 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
         // The host reboots, and starts the server.
         host.control(fra.data(), &["start"]);
         assert!(insert(fra, 1).is_err(), "after `{command}`");
-        assert_eq!(
-            fra.try_sql("SELECT 1").is_err(),
-            ["pg_rewind -D", "pg_basebackup"].contains(&command),
-            "{command}"
-        );
+        assert!(fra.try_sql("SELECT 1").is_ok(), "after `{command}`");
         host.start_agent();
     }
     until("the rejoin to end", PATIENCE, || world.execution()["ended"].is_string());

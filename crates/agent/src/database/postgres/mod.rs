@@ -166,7 +166,8 @@ impl Server for Node {
             let fork = lsn(record?.notes.took_over.as_ref()?.position);
             return (task.op.patroni.is_none() && !from.is_some_and(|from| state.names.contains(from))).then(|| {
                 format!(
-                    "{name} does not replicate directly from the writer: unless it cascades from it, point its \
+                    "{name} does not replicate directly from the writer: unless it cascades from it, run a stage with \
+                     `role: standby` for it, or point its \
                      primary_conninfo at {address}, and rewind it (pg_rewind) if it has replayed the old log past {fork}"
                 )
             });
@@ -187,7 +188,9 @@ impl Server for Node {
                 "{behind}: to let it follow: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
                 address.host, address.port
             ),
-            None => format!("{behind}: it must be rewound (pg_rewind) before it can follow"),
+            None => format!(
+                "{behind}: it must be rewound (pg_rewind) before it can follow, which a stage with `role: standby` does"
+            ),
         })
     }
 

@@ -1,14 +1,8 @@
 //! The data directory of the server on this host, and the work directory next to it.
 //!
-//! The data directory is changed only by an atomic exchange with another directory. At any instant it holds one of:
-//!
-//! | content | if the server is started |
-//! |---|---|
-//! | the old data | it runs as before |
-//! | a placeholder with the local settings | it fails, and `initdb` refuses the directory |
-//! | the complete new data | it follows the writer |
-//!
-//! Rewinds and copies work on scratch directories, which no later attempt reuses.
+//! New data is prepared in a scratch directory, which no later attempt reuses, and then exchanged with the data directory
+//! atomically. The data directory therefore always holds either the old data or a complete standby. A rewind works on a
+//! copy too: if the writer is lost in the middle of it, the old data may be the only data.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
@@ -21,9 +15,11 @@ use rustix::fs::{CWD, RenameFlags};
 
 const STANDBY_SIGNAL: &str = "standby.signal";
 const SETTINGS: &str = "postgresql.auto.conf";
-/// The file that marks a placeholder.
-const PLACEHOLDER: &str = "POINTSMAN_INCOMPLETE";
+/// Unfinished data, which never has the only copy of a commit.
 const SCRATCH: &str = "scratch-";
+/// Old data without commits of its own. It is kept until the server follows the writer.
+const REPLACED: &str = "replaced-";
+/// Old data that is kept until an operator removes it.
 const SAVED: &str = "saved-";
 
 #[derive(Clone, Copy, Debug)]
@@ -41,12 +37,15 @@ impl<'a> Directory<'a> {
     pub fn check(self) -> io::Result<()> {
         let refuse = |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
         let parent = self.data.parent().unwrap_or(self.data);
-        let [data, work, above] = [self.data, self.work, parent].map(|path| at(path, fs::metadata(path)));
-        let (data, work, above) = (data?, work?, above?);
+        let read = |key: &str, path: &Path| {
+            let hint = format!("create it, or correct `{key}` in the agent's file");
+            fs::metadata(path).map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
+        };
+        let (data, work, above) = (read("data", self.data)?, read("work", self.work)?, read("data", parent)?);
         if self.data.is_symlink() {
             return refuse(self.data, "is a symbolic link: configure the directory that it points to");
         }
-        if !["PG_VERSION", PLACEHOLDER].iter().any(|name| self.data.join(name).exists()) {
+        if !self.data.join("PG_VERSION").exists() {
             return refuse(self.data, "is not a readable data directory of PostgreSQL");
         }
         if data.uid() != rustix::process::geteuid().as_raw() {
@@ -79,12 +78,10 @@ impl<'a> Directory<'a> {
     }
 
     pub fn installation(self) -> Installation {
-        let has = |name| self.data.join(name).exists();
-        match (is_in_use(self.data), has(PLACEHOLDER), has(STANDBY_SIGNAL)) {
-            (true, ..) => Installation::Running,
-            (false, true, _) => Installation::Incomplete,
-            (false, false, true) => Installation::StoppedStandby,
-            (false, false, false) => Installation::StoppedPrimary,
+        match (is_in_use(self.data), self.data.join(STANDBY_SIGNAL).exists()) {
+            (true, _) => Installation::Running,
+            (false, true) => Installation::StoppedStandby,
+            (false, false) => Installation::StoppedPrimary,
         }
     }
 
@@ -105,13 +102,6 @@ impl<'a> Directory<'a> {
         self.work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
     }
 
-    /// The path for a new saved directory of an execution.
-    pub fn next_saved(self, execution: &str) -> PathBuf {
-        self.saved(execution)
-            .find(|path| !path.exists())
-            .unwrap_or_else(|| unreachable!("the list is endless"))
-    }
-
     /// The directories that were saved for an execution.
     pub fn saved_for(self, execution: &str) -> Vec<PathBuf> {
         self.saved(execution).take_while(|path| path.exists()).collect()
@@ -122,34 +112,36 @@ impl<'a> Directory<'a> {
         (1_u32..).map(move |nth| self.work.join(format!("{SAVED}{name}.{nth}")))
     }
 
-    /// Removes all scratch directories. They never hold the only copy of a commit.
     pub async fn remove_scratch(self) {
+        self.remove(SCRATCH).await;
+    }
+
+    pub async fn remove_replaced(self) {
+        self.remove(REPLACED).await;
+    }
+
+    async fn remove(self, prefix: &str) {
         let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(SCRATCH)) {
+        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
             let path = entry.path();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
-                pointsman_log::warn!(%error, path = %entry.path().display(), "a scratch directory was not removed");
+                pointsman_log::warn!(%error, path = %entry.path().display(), "a directory was not removed");
             }
         }
     }
 
-    /// Puts a placeholder in place of the data, and returns where the data is now.
-    pub fn take_out(self) -> io::Result<PathBuf> {
-        let other = self.scratch();
-        at(&other, DirBuilder::new().mode(0o700).create(&other))?;
-        self.copy_local_files(&other)?;
-        // A guard lets only a standby pass, and must not stop waiting for this server.
-        write(&other.join(STANDBY_SIGNAL), "")?;
-        write(
-            &other.join(PLACEHOLDER),
-            "Pointsman is replacing this data directory. Run the stage again.\n",
-        )?;
-        self.exchange(&other)?;
-        Ok(other)
+    /// Puts new data in place of the old data, which is saved for `execution` if that is given.
+    pub fn install(self, new: &Path, execution: Option<&str>) -> io::Result<()> {
+        let saved = execution.and_then(|execution| self.saved(execution).find(|path| !path.exists()));
+        let old = saved.unwrap_or_else(|| self.work.join(format!("{REPLACED}{:016x}", fastrand::u64(..))));
+        // The old data must never have the name of a scratch directory, which the next attempt would remove.
+        at(&old, fs::rename(new, &old))?;
+        sync(self.work)?;
+        self.exchange(&old)
     }
 
     /// Swaps the data directory and `other`, unless a server runs on the data.
-    pub fn exchange(self, other: &Path) -> io::Result<()> {
+    fn exchange(self, other: &Path) -> io::Result<()> {
         let swap = || rustix::fs::renameat_with(CWD, self.data, CWD, other, RenameFlags::EXCHANGE);
         let started = || Err(io::Error::other("the server was started meanwhile"));
         if is_in_use(self.data) {
@@ -180,7 +172,7 @@ impl<'a> Directory<'a> {
 /// Whether an entry of a data directory is not part of the database.
 fn is_local(name: &str) -> bool {
     const DATA: [&str; 5] = ["pg_", "postmaster.", "backup_", "tablespace_map", "current_logfiles"];
-    let is_data = ["base", "global", "log", "PG_VERSION", PLACEHOLDER].contains(&name)
+    let is_data = ["base", "global", "log", "PG_VERSION"].contains(&name)
         || name.ends_with(".signal")
         || DATA.iter().any(|start| name.starts_with(start));
     !is_data || name.ends_with(".conf")
@@ -266,7 +258,7 @@ pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
     sync(path.parent().unwrap_or(path))
 }
 
-pub(super) fn sync(path: &Path) -> io::Result<()> {
+fn sync(path: &Path) -> io::Result<()> {
     at(path, File::open(path).and_then(|file| file.sync_all()))
 }
 

@@ -19,7 +19,7 @@ use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, R
 
 use self::directory::Directory;
 use self::facts::Settings;
-use self::replace::{Connection, Replacer};
+use self::replace::Connection;
 use self::tools::Source;
 use super::commits;
 use super::node::Node;
@@ -44,7 +44,9 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
         let directory = Directory::of(host);
-        directory.check().map_err(failed)?;
+        if let Some(why) = obstacles(host).into_iter().next() {
+            return Err(not_applied(why, Retry::Backoff));
+        }
         let busy =
             || not_applied(format!("another stage is working on {}", host.data.display()), Retry::Backoff);
         let _alone = directory.lock().map_err(failed)?.ok_or_else(busy)?;
@@ -70,29 +72,60 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         Ok(found) => found,
         Err(outcome) => return vec![Finding::stops(outcome.kind_and_text().1)],
     };
-    let directory = Directory::of(host);
-    let mut found: Vec<Finding> =
-        directory.check().err().iter().map(|why| Finding::stops(why.to_string())).collect();
-    let missing =
-        tools::PROGRAMS.map(|name| host.programs.join(name)).into_iter().filter(|path| !path.exists());
-    found.extend(missing.map(|path| Finding::stops(format!("{} does not exist", path.display()))));
-    if directory.has_outside_parts() {
+    let mut found: Vec<Finding> = obstacles(host).into_iter().map(Finding::stops).collect();
+    if Directory::of(host).has_outside_parts() {
         let what =
             "has tablespaces or a link `pg_wal`, so the server can be repointed, but not rewound or copied";
         found.push(Finding::advice(format!("{} {what}", host.data.display())));
     }
+    let observing = inspection("ready", &op.database, deadline);
+    let task = Task { agents, call: &observing, op: &op.database, deadline };
+    let identity = async {
+        let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
+        is_local(host, &facts::settings(&node, task).await.ok()?).err()
+    };
     let others = op.database.nodes.iter().enumerate().filter(|(other, _)| *other != id);
     let logins = others.map(|(_, node)| async move {
-        let name = op.database.name_of(node);
-        match (Source { host, address: &node.target.address, deadline }).missing_privileges().await {
-            Ok(statements) if statements.is_empty() => None,
-            Ok(statements) => Some(Finding::stops(lacks_privileges(&statements))),
-            // That server may be down, which does not prevent a rejoin with another writer.
-            Err(why) => Some(Finding::advice(format!("{} could not follow {name}: {why}", host.server))),
-        }
+        (node, Source { host, address: &node.target.address, deadline }.missing_privileges().await)
     });
-    found.extend(futures_util::future::join_all(logins).await.into_iter().flatten());
+    let (identity, logins) = tokio::join!(identity, futures_util::future::join_all(logins));
+    found.extend(identity.map(Finding::stops));
+    // One server may be down, which does not prevent a rejoin with another writer.
+    let has_login = logins.iter().any(|(_, statements)| statements.is_ok());
+    found.extend(logins.into_iter().filter_map(|(node, statements)| match statements {
+        Ok(statements) => (!statements.is_empty()).then(|| Finding::stops(lacks_privileges(&statements))),
+        Err(why) => {
+            let what =
+                format!("the agent of {} cannot log in at {}: {why}", host.server, op.database.name_of(node));
+            Some(if has_login { Finding::advice(what) } else { Finding::stops(what) })
+        }
+    }));
     found
+}
+
+/// The faults of the agent's file that would stop a rejoin halfway.
+fn obstacles(host: &DatabaseHost) -> Vec<String> {
+    let tools =
+        tools::PROGRAMS.map(|name| ("programs", host.programs.join(name).to_string_lossy().into_owned()));
+    let commands = [("stop", &host.stop), ("start", &host.start)];
+    let commands = commands.into_iter().filter_map(|(key, command)| Some((key, command.first()?.clone())));
+    let missing = commands.chain(tools).filter(|(_, program)| !crate::ready::can_run(program));
+    let missing = missing
+        .map(|(key, program)| format!("`{program}` is not a program: correct `{key}` in the agent's file"));
+    Directory::of(host).check().err().map(|why| why.to_string()).into_iter().chain(missing).collect()
+}
+
+/// Makes sure that the server with these settings is the one on this host.
+fn is_local(host: &DatabaseHost, settings: &Settings) -> Result<(), String> {
+    if directory::has_process(&host.data, settings.backend).unwrap_or(false) {
+        return Ok(());
+    }
+    Err(format!(
+        "the server at {} is not seen to run on {}: correct `server` and `data` in the agent's file, and run the agent \
+         on the server's host, with its user and group",
+        host.server,
+        host.data.display()
+    ))
 }
 
 fn lacks_privileges(statements: &str) -> String {
@@ -223,7 +256,7 @@ impl<'a> Attempt<'a> {
         let has_started = !self.done.is_empty();
         match (rejoin::next(self.survey.snapshot(), self.id, writer, installation), settings) {
             (Next::CatchUp, _) => Ok(self.catch_up(writer, goal)),
-            (Next::Start | Next::StartDetached | Next::Replace(_), _) if has_started => {
+            (Next::Start | Next::StartDetached, _) if has_started => {
                 Ok(wait(format!("{name} does not run although it was started: see the server's log")))
             }
             (Next::Start, _) => self.start(Change::Started).await,
@@ -231,7 +264,6 @@ impl<'a> Attempt<'a> {
                 replace::detach(&self.host.data).map_err(failed)?;
                 self.start(Change::Detached).await
             }
-            (Next::Replace(plan), _) => self.replace(writer, plan).await,
             (Next::Compare, Some(settings)) => self.compare(writer, &settings).await,
             _ => {
                 let absence = self.survey.snapshot().absent().find(|(id, _)| *id == self.id);
@@ -245,14 +277,7 @@ impl<'a> Attempt<'a> {
     /// Reads the settings of the answering server, and makes sure that it is the one on this host.
     async fn settings(&mut self) -> CallResult<Settings> {
         let settings = facts::settings(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
-        if !directory::has_process(&self.host.data, settings.backend).unwrap_or(false) {
-            let (server, data) = (&self.host.server, self.host.data.display());
-            let why = format!(
-                "the server at {server} is not seen to run on {data}: correct `server` and `data` in the agent's file, \
-                 and run the agent on the server's host, with its user and group"
-            );
-            return Err(not_applied(why, Retry::Backoff));
-        }
+        is_local(self.host, &settings).map_err(|why| not_applied(why, Retry::Backoff))?;
         Ok(settings)
     }
 
@@ -327,12 +352,13 @@ impl<'a> Attempt<'a> {
             }
             Next::Detach(plan) => {
                 let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
-                replace::check(self.directory(), plan, files).await.map_err(failed)?;
+                replace::check(self.directory(), plan.method, files).await.map_err(failed)?;
+                Connection::to(source).await.map_err(failed)?;
                 self.stop().await?;
                 replace::detach(&self.host.data).map_err(failed)?;
                 self.start(Change::Detached).await
             }
-            Next::Replace(plan) => self.replace(writer, plan).await,
+            Next::Replace(plan) => self.replace(writer, &timelines, plan).await,
             Next::CatchUp | Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
                 Ok(wait(format!("{name} or the writer has stopped answering")))
             }
@@ -348,10 +374,15 @@ impl<'a> Attempt<'a> {
         facts::writer_timelines(source, timeline).await.map_err(failed)
     }
 
-    async fn replace(&mut self, writer: ServerId, plan: Replacement) -> CallResult<Turn> {
-        let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
+    async fn replace(
+        &mut self,
+        writer: ServerId,
+        timelines: &Timelines,
+        plan: Replacement,
+    ) -> CallResult<Turn> {
+        let (source, directory) = (self.source(writer), self.directory());
         let files = facts::writer_files(self.survey.session(writer)?, self.task).await.map_err(failed)?;
-        replace::check(self.directory(), plan, files).await.map_err(failed)?;
+        replace::check(self.directory(), plan.method, files).await.map_err(failed)?;
         if plan.method == Method::Rewind
             && !files.is_checkpointed
             && let Err(error) = source.checkpoint().await
@@ -362,56 +393,30 @@ impl<'a> Attempt<'a> {
             )));
         }
         let connection = Connection::to(source).await.map_err(failed)?;
-        if self.directory().installation() == Installation::Running {
-            self.stop().await?;
-        }
-        let replacer = Replacer {
-            source,
-            timelines: &timelines,
-            connection: &connection,
-            execution: &self.call.execution.0,
+        self.stop().await?;
+        let replaced = async {
+            let (method, new) = match (plan.method, replace::fetch(source, plan.method).await) {
+                (Method::Rewind, Err(error)) => {
+                    pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
+                    directory.remove_scratch().await;
+                    (Method::Copy, replace::fetch(source, Method::Copy).await)
+                }
+                fetched => fetched,
+            };
+            let new = new.map_err(failed)?;
+            connection.apply(&new, timelines).map_err(failed)?;
+            self.recheck(writer).await?;
+            directory.install(&new, plan.save.then_some(&self.call.execution.0)).map_err(failed)?;
+            Ok(Replacement { method, ..plan })
         };
-        let replaced = self.replace_stopped(writer, &replacer, plan, files).await;
-        self.directory().remove_scratch().await;
-        match replaced {
+        match replaced.await {
             Ok(plan) => self.start(Change::Replaced(plan)).await,
             Err(outcome) => {
-                // The old data is intact, and may be needed if the writer has failed.
-                if self.directory().installation() == Installation::StoppedStandby {
-                    let _ = self.start(Change::Started).await;
-                }
-                Err(outcome)
+                // The old data is intact, and is needed if the writer has failed.
+                directory.remove_scratch().await;
+                self.start(Change::Started).await.and(Err(outcome))
             }
         }
-    }
-
-    /// Returns the plan with the method that has worked.
-    async fn replace_stopped(
-        &mut self,
-        writer: ServerId,
-        replacer: &Replacer<'_>,
-        mut plan: Replacement,
-        files: facts::WriterFiles,
-    ) -> CallResult<Replacement> {
-        let (directory, mut save) = (self.directory(), plan.save);
-        if plan.method == Method::Rewind {
-            let mut rewound = replacer.source.try_rewind(directory.data).await;
-            if rewound.is_ok() {
-                if std::mem::take(&mut save) {
-                    replacer.save().await.map_err(failed)?;
-                }
-                self.recheck(writer).await?;
-                rewound = replacer.rewind().await;
-            }
-            let Err(error) = rewound else { return Ok(plan) };
-            pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
-            plan.method = Method::Copy;
-            directory.remove_scratch().await;
-            replace::check(directory, plan, files).await.map_err(failed)?;
-        }
-        let new = replacer.copy().await.map_err(failed)?;
-        self.recheck(writer).await?;
-        replacer.install(&new, save).map(|()| plan).map_err(failed)
     }
 
     /// Asks the rules again, immediately before the data is changed.
@@ -429,7 +434,7 @@ impl<'a> Attempt<'a> {
 
     async fn stop(&mut self) -> CallResult<()> {
         pointsman_log::info!(server = %self.host.server, "stopping the database server");
-        tools::run(&self.host.stop, self.task.deadline).await.map_err(failed)?;
+        tools::run(&self.host.stop, None, self.task.deadline).await.map_err(failed)?;
         let until = self.task.deadline.within(STALLED_AFTER);
         while self.directory().installation() == Installation::Running {
             let why = || format!("{} still runs after the `stop` command", self.name(self.id));
@@ -441,7 +446,13 @@ impl<'a> Attempt<'a> {
     async fn start(&mut self, change: Change) -> CallResult<Turn> {
         pointsman_log::info!(server = %self.host.server, ?change, "starting the database server");
         self.done.push(change);
-        tools::run(&self.host.start, self.task.deadline).await.map(|_| Turn::Again).map_err(failed)
+        let started = tools::run(&self.host.start, None, self.task.deadline).await;
+        started.map(|_| Turn::Again).map_err(|why| {
+            not_applied(
+                format!("{} may be down, because its `start` command has failed: {why}", self.name(self.id)),
+                Retry::Backoff,
+            )
+        })
     }
 
     async fn finished(mut self, writer: ServerId) -> Outcome {
@@ -452,8 +463,10 @@ impl<'a> Attempt<'a> {
             }
             Some(Change::Replaced(_)) => ("copy", "has a new copy of the data, and follows"),
             Some(Change::Repointed) => ("repoint", "was repointed, and follows"),
+            _ if self.call.attempt > 1 => ("resumed", "follows"),
             Some(Change::Started | Change::Detached) | None => ("none", "follows"),
         };
+        self.directory().remove_replaced().await;
         let mut sentences = vec![format!("{name} {how} {writer}")];
         let mut outputs = BTreeMap::from([("method".to_owned(), method.to_owned())]);
         // An earlier attempt may have saved the data.

@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pointsman_config::{Conninfo, Lag};
 use pointsman_promotion::Timelines;
-use pointsman_promotion::rejoin::{Method, Replacement};
+use pointsman_promotion::rejoin::Method;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{self, Directory, at};
@@ -42,16 +42,20 @@ impl Connection {
         directory::write(&directory.work.join(Self::FILE), &serde_json::to_string(&kept)?)
     }
 
-    /// The settings with which the server follows the writer. Creates the slot that they name.
+    /// The settings with which the server follows the writer. Tests them, and creates the slot that they name.
     pub async fn to(source: Source<'_>) -> io::Result<Self> {
         let Self { conninfo, slot } = Self::read(Directory::of(source.host))?;
         let own = Conninfo::parse(&conninfo).filter(|_| !conninfo.is_empty());
-        let conninfo = own.unwrap_or_else(|| source.host.login.clone()).at(source.address).reveal();
+        let origin = if own.is_some() { "the server's primary_conninfo" } else { "the agent's `login`" };
+        let login = own.unwrap_or_else(|| source.host.login.clone()).at(source.address);
+        source.try_replication(&login).await.map_err(|why| {
+            io::Error::other(format!("{origin} does not allow replication from {}: {why}", source.address))
+        })?;
         let slot = Some(slot).filter(|slot| !slot.is_empty()).or_else(|| source.host.slot.clone());
         if let Some(slot) = &slot {
             source.create_slot(slot).await?;
         }
-        Ok(Self { conninfo, slot: slot.unwrap_or_default() })
+        Ok(Self { conninfo: login.reveal(), slot: slot.unwrap_or_default() })
     }
 
     /// Makes the data in a directory follow the writer.
@@ -79,11 +83,7 @@ pub(super) fn detach(data: &Path) -> io::Result<()> {
 }
 
 /// Tests whether the layout and the free space allow a replacement.
-pub(super) async fn check(
-    directory: Directory<'_>,
-    plan: Replacement,
-    writer: WriterFiles,
-) -> io::Result<()> {
+pub(super) async fn check(directory: Directory<'_>, method: Method, writer: WriterFiles) -> io::Result<()> {
     if directory.has_outside_parts() || writer.has_tablespaces {
         return Err(io::Error::other(
             "data in tablespaces or behind a link `pg_wal` cannot be replaced atomically: rebuild this server by hand",
@@ -91,7 +91,7 @@ pub(super) async fn check(
     }
     let data = directory.data.to_owned();
     let own = tokio::task::spawn_blocking(move || directory::size(&data)).await?;
-    let (needed, free) = (space(plan, own, writer), directory.free_space()?);
+    let (needed, free) = (space(method, own, writer), directory.free_space()?);
     if needed > free {
         let (work, needed, free) = (directory.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
         return Err(io::Error::other(format!(
@@ -101,79 +101,47 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// The disk space that a replacement of `own` bytes needs. A copy saves the old data by renaming it.
-fn space(plan: Replacement, own: u64, writer: WriterFiles) -> u64 {
-    let bytes = match plan.method {
-        Method::Rewind => {
-            writer.data_bytes.saturating_sub(own) + writer.log_bytes + if plan.save { own } else { 0 }
-        }
+/// The disk space for the data that replaces `own` bytes.
+fn space(method: Method, own: u64, writer: WriterFiles) -> u64 {
+    let bytes = match method {
+        Method::Rewind => writer.data_bytes.max(own) + writer.log_bytes,
         Method::Copy => writer.data_bytes,
     };
     bytes + bytes / MARGIN
 }
 
-/// One replacement of the stopped server's data.
-pub(super) struct Replacer<'a> {
-    pub source: Source<'a>,
-    pub timelines: &'a Timelines,
-    pub connection: &'a Connection,
-    pub execution: &'a str,
-}
-
-impl Replacer<'_> {
-    fn directory(&self) -> Directory<'_> {
-        Directory::of(self.source.host)
-    }
-
-    /// Saves a copy of the data.
-    pub async fn save(&self) -> io::Result<()> {
-        let (directory, text) = (self.directory(), |path: &Path| path.to_string_lossy().into_owned());
-        let (scratch, saved) = (directory.scratch(), directory.next_saved(self.execution));
-        let copy = ["cp", "-a", "--reflink=auto", "--", &text(directory.data), &text(&scratch)];
-        tools::run(&copy.map(str::to_owned), self.source.deadline).await?;
-        tools::run(&["sync", "-f", "--", &text(&scratch)].map(str::to_owned), self.source.deadline).await?;
-        at(&saved, fs::rename(&scratch, &saved))?;
-        directory::sync(directory.work)
-    }
-
-    /// Rewinds the data. After a failure, the data directory may be a placeholder.
-    pub async fn rewind(&self) -> io::Result<()> {
-        let directory = self.directory();
-        let data = directory.take_out()?;
-        self.source.rewind(&data).await?;
-        if !has_first_log_file(&data)? {
-            return Err(io::Error::other(
-                "the writer no longer has the log since the last common checkpoint",
-            ));
+/// Makes the writer's data in a new scratch directory, and returns that. The stopped server's data is only read.
+pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<PathBuf> {
+    let directory = Directory::of(source.host);
+    let new = directory.scratch();
+    match method {
+        Method::Copy => source.copy(&new).await?,
+        Method::Rewind => {
+            let copy = [
+                "cp",
+                "-a",
+                "--reflink=auto",
+                "--",
+                &directory.data.to_string_lossy(),
+                &new.to_string_lossy(),
+            ];
+            tools::run(&copy.map(str::to_owned), None, source.deadline).await?;
+            source.rewind(&new).await?;
+            if !has_first_log_file(&new)? {
+                return Err(io::Error::other(
+                    "the writer no longer has the log since the last common checkpoint",
+                ));
+            }
+            // `pg_rewind` flushes nothing if it finds nothing to do.
+            tools::run(
+                &["sync", "-f", "--", &new.to_string_lossy()].map(str::to_owned),
+                None,
+                source.deadline,
+            )
+            .await?;
         }
-        self.complete(&data)?;
-        directory.exchange(&data)
     }
-
-    /// Makes a new copy in a scratch directory, and returns that. The old data is not changed.
-    pub async fn copy(&self) -> io::Result<std::path::PathBuf> {
-        let new = self.directory().scratch();
-        self.source.copy(&new).await?;
-        self.complete(&new).map(|()| new)
-    }
-
-    /// Puts a new copy in place of the old data.
-    pub fn install(&self, new: &Path, save: bool) -> io::Result<()> {
-        let directory = self.directory();
-        if !save {
-            return directory.exchange(new);
-        }
-        // The old data must never have the name of a scratch directory, which the next attempt would remove.
-        let saved = directory.next_saved(self.execution);
-        at(&saved, fs::rename(new, &saved))?;
-        directory::sync(directory.work)?;
-        directory.exchange(&saved)
-    }
-
-    fn complete(&self, data: &Path) -> io::Result<()> {
-        self.directory().copy_local_files(data)?;
-        self.connection.apply(data, self.timelines)
-    }
+    directory.copy_local_files(&new).map(|()| new)
 }
 
 /// Whether rewound data has the log file at which its recovery begins. `pg_rewind` does not check that.
@@ -186,21 +154,4 @@ fn has_first_log_file(data: &Path) -> io::Result<bool> {
     let mut files = at(data, fs::read_dir(data.join("pg_wal")))?.flatten();
     Ok(number
         .is_some_and(|number| files.any(|file| file.file_name().to_string_lossy().get(8..) == Some(number))))
-}
-
-#[cfg(test)]
-mod tests {
-    use pointsman_promotion::Counted;
-
-    use super::*;
-
-    #[test]
-    fn a_saved_rewind_needs_room_for_the_old_data_and_a_copy_for_the_new() {
-        let writer =
-            WriterFiles { data_bytes: 1200, log_bytes: 100, has_tablespaces: false, is_checkpointed: true };
-        let lost = Counted { transactions: 0, bytes: None, exact: true };
-        let needed = |method, save| space(Replacement { method, save, lost }, 1000, writer);
-        assert_eq!([needed(Method::Rewind, false), needed(Method::Rewind, true)], [330, 1430]);
-        assert_eq!([needed(Method::Copy, false), needed(Method::Copy, true)], [1320, 1320]);
-    }
 }

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_config::{DatabaseHost, HostPort};
+use pointsman_config::{Conninfo, DatabaseHost, HostPort};
 use pointsman_io::Deadline;
-use pointsman_io::program::{self, NotRun};
+use pointsman_io::program::{self, Ended, NotRun};
 
 use super::NAME;
 
@@ -25,16 +25,34 @@ const FUNCTIONS: [&str; 4] = [
 ];
 
 /// Runs a command, which must succeed, and returns its output.
-pub(super) async fn run(command: &[String], deadline: Deadline) -> io::Result<String> {
+pub(super) async fn run(
+    command: &[String],
+    password: Option<String>,
+    deadline: Deadline,
+) -> io::Result<String> {
     let Some((name, arguments)) = command.split_first() else { return Ok(String::new()) };
-    let limit = deadline.left();
-    match program::run_for(OUTPUT_BYTES_MAX, name, arguments, [], deadline).await {
+    let (limit, environment) =
+        (deadline.left(), password.map(|password| ("PGPASSWORD".to_owned(), password)));
+    match program::run_for(OUTPUT_BYTES_MAX, name, arguments, environment, deadline).await {
         Ok(ended) if ended.status.is_some_and(|status| status.success()) => Ok(ended.stdout),
-        Ok(ended) => Err(io::Error::other(ended.describe(limit))),
+        Ok(ended) => {
+            let (stdout, stderr) = (last_lines(&ended.stdout), last_lines(&ended.stderr));
+            Err(io::Error::other(Ended { stdout, stderr, ..ended }.describe(limit)))
+        }
         Err(NotRun::Start(why) | NotRun::Wait(why)) => {
             Err(io::Error::other(format!("cannot run `{name}`: {why}")))
         }
     }
+}
+
+/// The end of a program's output as one line, which fits into a table.
+fn last_lines(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().collect();
+    lines[lines.len().saturating_sub(4)..]
+        .iter()
+        .flat_map(|line| line.split_whitespace())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Another server, as the agent's own login sees it.
@@ -47,7 +65,20 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     async fn run(self, name: &str, arguments: &[&str], login_option: &str) -> io::Result<String> {
-        let mut login = self.host.login.clone().at(self.address).with("application_name", NAME);
+        let login = self.host.login.clone().with("application_name", NAME);
+        self.run_as(login, name, arguments, login_option).await
+    }
+
+    async fn run_as(
+        self,
+        login: Conninfo,
+        name: &str,
+        arguments: &[&str],
+        login_option: &str,
+    ) -> io::Result<String> {
+        let mut login = login.at(self.address);
+        // Other users can read the arguments of a program.
+        let password = login.take("password");
         // Without these, a connection to a lost writer would hang until the end of the attempt.
         let defaults = [
             ("dbname", "postgres"),
@@ -64,7 +95,7 @@ impl Source<'_> {
         let arguments = arguments.iter().map(|argument| (*argument).to_owned());
         let command =
             [program].into_iter().chain(arguments).chain([format!("{login_option}={}", login.reveal())]);
-        run(&command.collect::<Vec<_>>(), self.deadline).await
+        run(&command.collect::<Vec<_>>(), password, self.deadline).await
     }
 
     async fn ask(self, sql: &str) -> io::Result<String> {
@@ -108,11 +139,15 @@ impl Source<'_> {
         self.run("pg_receivewal", &arguments, "--dbname").await.map(drop)
     }
 
-    /// Tests whether a rewind of a stopped server would succeed.
-    pub async fn try_rewind(self, data: &Path) -> io::Result<()> {
-        self.run("pg_rewind", &["--dry-run", "-D", &data.to_string_lossy()], "--source-server")
-            .await
-            .map(drop)
+    /// Tests whether a standby could replicate with this login.
+    pub async fn try_replication(self, login: &Conninfo) -> io::Result<()> {
+        // libpq takes the password of a key only as an argument.
+        if login.has("sslpassword") {
+            return Ok(());
+        }
+        let login = login.clone().with("replication", "true").with("application_name", NAME);
+        let briefly = Self { deadline: self.deadline.within(QUESTION_TIME_MAX), ..self };
+        briefly.run_as(login, "psql", &["-Xw", "-c", "IDENTIFY_SYSTEM"], "--dbname").await.map(drop)
     }
 
     pub async fn rewind(self, data: &Path) -> io::Result<()> {
