@@ -42,11 +42,12 @@ pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, positio
         Log::Wal { system, .. } => system,
         Log::Gtids { .. } | Log::Offsets(_) => 0,
     };
+    let is_offset = matches!(candidate.log, Log::Offsets(_));
     let recorded = case.op().writer_log.as_deref().filter(|log| log.system == system);
     if case.is_outdated(candidate) {
         let newer = recorded.filter(|log| log.timeline > timeline);
         return Estimate {
-            at_least: newer.map(|log| Loss::since(log, position, &candidate.log)),
+            at_least: newer.map(|log| Loss::since(log, position, is_offset)),
             doubt: Some(Doubt::NeverFollowed),
         };
     }
@@ -94,5 +95,5 @@ pub(super) fn estimate(case: Case<'_>, candidate: &State, timeline: u32, positio
         true => Some(Doubt::Rewound),
         false => (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved)),
     };
-    Estimate { at_least: Some(Loss::since(&log, position, &candidate.log)), doubt }
+    Estimate { at_least: Some(Loss::since(&log, position, is_offset)), doubt }
 }

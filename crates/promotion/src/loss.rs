@@ -9,8 +9,6 @@ use pointsman_config::{Lag, LagUnit, MaximumLag};
 use pointsman_workflow::TookOver;
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::Log;
-
 /// A lower bound of what the new writer lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Loss {
@@ -25,9 +23,9 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// What a server that has the log up to `received` lacks of it. `own` is that server's log.
-    pub(super) fn since(log: &WriterLog, received: u64, own: &Log) -> Self {
-        let (last, is_offset) = (log.last(), matches!(own, Log::Offsets(_)));
+    /// What a server that has the log up to `received` lacks of it.
+    pub(super) fn since(log: &WriterLog, received: u64, is_offset: bool) -> Self {
+        let last = log.last();
         Self { lack: log.lacked_by(received), known: last.position, at: last.at, is_offset }
     }
 

@@ -81,7 +81,7 @@ fn admit(
     none_of(case.defects(leader, &[Concern::Access]))?;
     let before = case.op().writer_log.as_deref().filter(|log| !asked && log.timeline + 1 == state.timeline());
     let loss = match (before, &state.log) {
-        (Some(log), own @ Log::Wal { forked_at: Some(fork), .. }) => Some(Loss::since(log, *fork, own)),
+        (Some(log), Log::Wal { forked_at: Some(fork), .. }) => Some(Loss::since(log, *fork, false)),
         _ => None,
     };
     let how = if asked { "Patroni has switched over to" } else { "Patroni had chosen" };

@@ -18,6 +18,7 @@ mod engine;
 mod execution;
 mod fence;
 mod file;
+mod give_way;
 mod hazard;
 mod headline;
 mod in_flight;

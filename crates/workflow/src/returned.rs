@@ -10,11 +10,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::cause::{By, OrderVerb};
-use super::execution::Execution;
-use super::record::{Answer, Order, Record, Subject, Then};
-use super::stage::{Phase, Stage};
-use super::{DatabaseRole, Mark, Op, Outcome, Plan, PlannedStage};
+use super::{DatabaseRole, Mark, Op, Plan, PlannedStage};
 
 /// The return of a region whose writer a promotion has replaced.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,50 +50,4 @@ pub(super) struct GivingWay {
     pub why: String,
     /// The failover moves to the region that returned, so it must not start while a call may still change that region.
     pub awaits_calls: bool,
-}
-
-impl Execution {
-    /// Makes the execution end as soon as it can, if a return has started it.
-    pub fn give_way(&mut self, giving_way: GivingWay) {
-        if self.returned.is_some() && self.giving_way.as_ref() != Some(&giving_way) {
-            self.giving_way = Some(giving_way);
-            self.evaluate_at = Default::default();
-        }
-    }
-
-    /// The next record that brings an execution that gives way closer to its end.
-    pub fn giving_way_record(&self) -> Option<Record> {
-        let GivingWay { why, awaits_calls } = self.giving_way.as_ref()?;
-        let order = |of: Subject, what| {
-            self.may(&of, what).is_ok().then(|| Record::Order(Order { of, what, by: By::daemon(why) }))
-        };
-        let give_up = |stage: &Stage| {
-            let intent = match stage.phase {
-                _ if *awaits_calls && !changes_no_server(&stage.plan.op) => return None,
-                Phase::Running { intent } => intent.index,
-                Phase::Uncertain { apply, .. }
-                | Phase::Checking { apply, .. }
-                | Phase::Unresolved { apply } => apply,
-                _ => return None,
-            };
-            let outcome =
-                Outcome::Unknown { reason: "its answer is no longer awaited".to_owned(), shut: None };
-            let then = Then::Fail { why: format!("given up, and may still take effect: {why}") };
-            Some(Record::Answer(Box::new(Answer {
-                of: self.subject(stage),
-                intent,
-                outcome,
-                then,
-                lost: false,
-            })))
-        };
-        let mut active = self.stages.iter().filter(|stage| self.is_in_active_part(stage));
-        order(Subject::Execution(self.id.clone()), OrderVerb::Cancel)
-            .or_else(|| self.stages.iter().find_map(give_up))
-            .or_else(|| active.find_map(|stage| order(self.subject(stage), OrderVerb::Skip)))
-    }
-}
-
-fn changes_no_server(op: &Op) -> bool {
-    matches!(op.inner(), Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_))
 }

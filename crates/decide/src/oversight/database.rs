@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, ServiceId};
-use pointsman_cluster::{DatabaseFacts, Facts, NodeView, Round};
+use pointsman_cluster::{DatabaseFacts, NodeView, Round};
 use pointsman_workflow::{DatabaseOp, DatabaseRole, NodeRole, Owed, OwedFence, Promotion, databases};
 
 use super::alerts::Alerts;
-use super::replication::Replication;
+use super::replication::{Replication, facts};
 use super::{Assessment, Successor};
 use crate::{Setup, seen};
 
@@ -245,12 +245,5 @@ impl Database {
     /// The positions of the servers that have this role.
     pub(super) fn having(&self, role: NodeRole) -> impl Iterator<Item = usize> {
         (0..self.probed.len()).filter(move |at| self.probed[*at].role == role)
-    }
-}
-
-pub(super) fn facts(view: &NodeView) -> Option<&DatabaseFacts> {
-    match view {
-        NodeView::Answered(Facts::Database(facts)) => Some(facts),
-        _ => None,
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Each site judges from its own probes and keeps the time in its own state.
 
+mod daemon;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,7 +13,6 @@ use serde_json::Value;
 
 use super::replication::{Finding, Unprotected};
 use super::stored::Stored;
-use crate::Daemon;
 
 /// Prefix of the state keys that say since when a database is unprotected; the cluster's name follows.
 const KEY: &str = "unprotected/";
@@ -94,23 +95,6 @@ impl Protection {
             reason: finding.and_then(|finding| finding.reason),
             since: self.unprotected.get(cluster).map(|period| period.since),
             why: finding.map_or("not measured yet", |finding| &finding.description).to_owned(),
-        }
-    }
-}
-
-impl Daemon {
-    /// The protection of every database that a workflow moves.
-    pub fn protection(&self) -> Vec<ProtectionView> {
-        self.watched_databases().map(|cluster| self.oversight.protection.view(cluster)).collect()
-    }
-
-    /// Judges the newest round of a database.
-    pub(super) fn update_protection(&mut self, cluster: &str, now: Now) {
-        let Some(database) = self.oversight.databases.get(cluster) else { return };
-        let finding =
-            database.replication().protection(self.positions.of(cluster), database.has_hidden_writer());
-        if let Some(finding) = finding {
-            self.oversight.protection.update(cluster, finding, now);
         }
     }
 }

@@ -1,11 +1,10 @@
 //! Determines from one round of probes which standbys follow the only writer, and whether the database could survive
 //! the loss of the writer's region.
 
-use pointsman_cluster::{DatabaseFacts, NodeView, WriterLog};
+use pointsman_cluster::{DatabaseFacts, Facts, NodeView, WriterLog};
 use pointsman_workflow::{DatabaseOp, NodeRole};
 use serde::{Deserialize, Serialize};
 
-use super::database::facts;
 use crate::seen::role;
 
 /// Why a database could not survive the loss of its writer's region.
@@ -185,6 +184,13 @@ impl<'a> Replication<'a> {
             return Finding { reason: None, description };
         };
         unprotected(Unprotected::Lagging, format!("the standby in {name} is behind by more than {exceeded}"))
+    }
+}
+
+pub(super) fn facts(view: &NodeView) -> Option<&DatabaseFacts> {
+    match view {
+        NodeView::Answered(Facts::Database(facts)) => Some(facts),
+        _ => None,
     }
 }
 

@@ -24,7 +24,7 @@ fn only_the_undisputed_writer_is_followed_and_no_writer_is_touched() {
         Role::Fenced,
         Log::Wal { system: 8, timeline: 1, received: 1, replayed: 1, forked_at: None },
     );
-    for (op, servers) in [
+    for (op, servers) in vec![
         (&op, [Some(writer(5)), fenced(), None]),
         (&op, [Some(wal(Role::Writer, 1, FORK)), Some(writer(5)), None]),
         (&op, [fenced(), None, None]),

@@ -7,8 +7,8 @@ use pointsman_promotion::rejoin::Lineage;
 use pointsman_promotion::{Kinship, Timelines};
 
 use super::super::node::Node;
-use super::tools::Source;
-use super::{NAME, directory};
+use super::directory;
+use super::tools::{NAME, Source};
 use crate::database::postgres::lock;
 use crate::database::task::Task;
 

@@ -29,8 +29,6 @@ use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection};
 use crate::{Agents, CallResult, not_applied};
 
-/// The name of a rejoin's sessions.
-const NAME: &str = "pointsman rejoin";
 /// Time between two observations while the attempt waits.
 const OBSERVE_EVERY: Duration = Duration::from_millis(250);
 /// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.

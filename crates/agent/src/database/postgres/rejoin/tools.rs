@@ -8,8 +8,8 @@ use pointsman_config::{Conninfo, DatabaseHost, HostPort};
 use pointsman_io::Deadline;
 use pointsman_io::program::{self, Ended, NotRun};
 
-use super::NAME;
-
+/// The name of a rejoin's sessions.
+pub(super) const NAME: &str = "pointsman rejoin";
 /// Time limit of a question to the writer.
 const QUESTION_TIME_MAX: Duration = Duration::from_secs(30);
 /// The longest output that is read. A history file grows by 50 bytes with each promotion.
