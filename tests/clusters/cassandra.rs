@@ -132,12 +132,14 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     for region in [0, 1] {
         served.until_health(region, "healthy", PATIENCE);
     }
-    let both_healthy = || {
+    // Around a partition, nodes can take longer than the probe's timeout for a while. Their region is then degraded.
+    let both_serve = || {
         for region in ["r0", "r1"] {
             let health = served.daemon.health(region);
-            assert_eq!(health, "healthy", "{region}: {}", served.group());
+            assert!(matches!(&*health, "healthy" | "degraded"), "{region} is {health}: {}", served.group());
         }
     };
+    let both_healthy = || (0..2).for_each(|region| served.until_health(region, "healthy", PATIENCE));
     let sides = || served.group()["evidence"]["sides"].as_u64();
     assert_eq!(sides(), Some(1));
 
@@ -148,12 +150,12 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         }
     }
     until("the parting to be seen", PATIENCE, || {
-        both_healthy();
+        both_serve();
         sides() == Some(2)
     });
     let seen = now();
     while now() - seen < Duration::from_secs(45) {
-        both_healthy();
+        both_serve();
         std::thread::sleep(Duration::from_millis(200));
     }
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
@@ -184,7 +186,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         net.heal(one);
     }
     until("the datacenters to hear each other", PATIENCE, || {
-        both_healthy();
+        both_serve();
         sides() == Some(1)
     });
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
