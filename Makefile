@@ -100,7 +100,9 @@ install:
 	mv $(DESTDIR)/usr/bin/pointsman.new $(DESTDIR)/usr/bin/pointsman
 
 # Builds Debian packages into target/package. Needs `apt-get install debhelper`.
+# With the stamp of an earlier run, debhelper would package the earlier binary.
 package:
+	rm -f debian/debhelper-build-stamp
 	./debian/rules binary
 
 clean:
