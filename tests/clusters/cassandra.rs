@@ -132,14 +132,12 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     for region in [0, 1] {
         served.until_health(region, "healthy", PATIENCE);
     }
-    // Around a partition, nodes can take longer than the probe's timeout for a while. Their region is then degraded.
-    let both_serve = || {
+    let both_healthy = || {
         for region in ["r0", "r1"] {
             let health = served.daemon.health(region);
-            assert!(matches!(&*health, "healthy" | "degraded"), "{region} is {health}: {}", served.group());
+            assert_eq!(health, "healthy", "{region}: {}", served.group());
         }
     };
-    let both_healthy = || (0..2).for_each(|region| served.until_health(region, "healthy", PATIENCE));
     let sides = || served.group()["evidence"]["sides"].as_u64();
     assert_eq!(sides(), Some(1));
 
@@ -150,12 +148,12 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         }
     }
     until("the parting to be seen", PATIENCE, || {
-        both_serve();
+        both_healthy();
         sides() == Some(2)
     });
     let seen = now();
     while now() - seen < Duration::from_secs(45) {
-        both_serve();
+        both_healthy();
         std::thread::sleep(Duration::from_millis(200));
     }
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
@@ -186,7 +184,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         net.heal(one);
     }
     until("the datacenters to hear each other", PATIENCE, || {
-        both_serve();
+        both_healthy();
         sides() == Some(1)
     });
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
