@@ -90,20 +90,34 @@ pub fn zone_file(input: &[u8]) {
         .flat_map(|owner| owner.sets().map(move |set| (owner.name().to_vec(), set.rtype())))
         .take(ASKED_MAX)
         .collect();
-    let has_alias = zone.owners().any(|owner| owner.sets().any(|set| set.rtype() == RecordType::ALIAS));
+    // A CNAME or DNAME can lead to an alias, and a wildcard alias answers for the names below its parent.
+    let owners_of = |types: &[RecordType]| -> Vec<Vec<u8>> {
+        let owners = zone.owners().filter(|owner| owner.sets().any(|set| types.contains(&set.rtype())));
+        owners.map(|owner| owner.name().to_ascii_lowercase()).collect()
+    };
+    let has_alias = !owners_of(&[RecordType::ALIAS]).is_empty();
+    let (direct, subtrees) =
+        (owners_of(&[RecordType::ALIAS, RecordType::CNAME]), owners_of(&[RecordType::DNAME]));
+    let may_reach_alias = |name: &[u8]| {
+        let name = name.to_ascii_lowercase();
+        let covers = |owner: &Vec<u8>| {
+            *owner == name || owner.strip_prefix(b"\x01*").is_some_and(|parent| name.ends_with(parent))
+        };
+        has_alias && (direct.iter().any(covers) || subtrees.iter().any(|owner| name.ends_with(owner)))
+    };
     let Ok((image, _)) = Image::with_services(&[zone], &Named::default()) else { return };
     let table = Table::new(Generation(1), image, Vec::new());
     for (name, rtype) in names {
         for name in suffixes(&name).take(2) {
-            ask_for(&table, name, rtype, has_alias);
+            ask_for(&table, name, rtype, may_reach_alias(name));
         }
         let below = [b"\x01q", &name[..]].concat();
-        ask_for(&table, &below, rtype, has_alias);
+        ask_for(&table, &below, rtype, may_reach_alias(&below));
     }
 }
 
-/// `has_alias`: SERVFAIL is correct, because no alias has been resolved.
-fn ask_for(table: &Table, name: &[u8], rtype: RecordType, has_alias: bool) {
+/// `may_reach_alias`: SERVFAIL is correct, because no alias has been resolved.
+fn ask_for(table: &Table, name: &[u8], rtype: RecordType, may_reach_alias: bool) {
     let Ok(name) = Name::from_wire(name) else { return };
     let asker = Asker { client: [192, 0, 2, 200].into(), transport: Transport::Tcp };
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
@@ -112,7 +126,7 @@ fn ask_for(table: &Table, name: &[u8], rtype: RecordType, has_alias: bool) {
     let len = answer(&query, &mut whole, table, &asker, &mut worker).expect("a question gets an answer");
     let reply = Message::read(&whole[..len]).unwrap_or_else(|why| panic!("{why}: {name} {rtype}"));
     assert!(
-        (has_alias || reply.rcode() != Rcode::SERVFAIL) && reply.rcode() != Rcode::FORMERR,
+        (may_reach_alias || reply.rcode() != Rcode::SERVFAIL) && reply.rcode() != Rcode::FORMERR,
         "{name} {rtype}: {reply}"
     );
     let over_udp = Asker { transport: Transport::Udp, ..asker };
