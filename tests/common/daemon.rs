@@ -49,9 +49,16 @@ pub fn complete(text: &str) -> String {
     missing.map(|(key, value)| format!("{key}: {value}\n")).collect::<String>() + text
 }
 
+const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
+
+/// Undoes [`without_system_resolver`], for a release that does not know the key. It must run in a network namespace.
+pub fn with_system_resolver(config: &str) -> String {
+    let added = [format!("dns: {{{RESOLVERS}}}\n"), format!("{RESOLVERS}, "), format!("  {RESOLVERS}\n")];
+    added.iter().fold(config.to_owned(), |config, added| config.replace(added, ""))
+}
+
 /// The daemon asks resolvers for the DS records of signed zones, and no test may query the system's resolvers.
 fn without_system_resolver(config: &str) -> String {
-    const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
     if !config.contains("dnssec:") || config.contains("resolvers:") {
         return config.to_owned();
     }

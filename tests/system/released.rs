@@ -13,7 +13,8 @@ use pointsman_workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-use crate::common::daemon::{BINARY, Daemon, Said, at_time, tested};
+use crate::common::daemon::{BINARY, Daemon, Said, at_time, tested, with_system_resolver};
+use crate::common::net::Net;
 use crate::common::{Scratch, find_foreign, ports, until};
 use crate::upgrade::install;
 
@@ -294,6 +295,10 @@ impl Replaceable {
     /// `None`: libfaketime is missing.
     fn start(name: &str, program: &Path) -> Option<Self> {
         let mut daemon = on_the_state(name, "state");
+        if program != Path::new(BINARY) {
+            let config = std::fs::read_to_string(daemon.config()).unwrap();
+            std::fs::write(daemon.config(), with_system_resolver(&config)).unwrap();
+        }
         install(&daemon, program);
         daemon.start_by(at_that_time(&daemon.directory().join("pointsman"))?);
         let group = Pid::from_raw(daemon.pid() as i32).unwrap();
@@ -320,10 +325,10 @@ fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     install(daemon, BINARY.as_ref());
     // The successor cannot create its control socket, which it does last.
     let nowhere = config.replace("control: control.sock", "control: pointsman.yaml/control.sock");
-    daemon.write("pointsman.yaml", &nowhere);
+    std::fs::write(daemon.config(), nowhere).unwrap();
     let control = daemon.control();
     let said = daemon.cli(&["upgrade", "--control", control.to_str().unwrap()]);
-    daemon.write("pointsman.yaml", &config);
+    std::fs::write(daemon.config(), config).unwrap();
     assert!(said.code == Some(1) && said.err.contains("ended before it was serving"), "{said}");
     is_whole(daemon);
     assert!(daemon.status().automation.enabled, "{:?}", daemon.status().automation);
@@ -350,8 +355,16 @@ fn a_successor_that_fails_with_the_store_open_leaves_it_as_it_was() {
 #[ignore = "long: make test-long builds the released version"]
 fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
     let Some(released) = find_foreign("pointsman-90f9a3a", "the released version") else { return };
-    goes_on_after_a_failed_upgrade("released-program", &released);
-    let Some(mut it) = Replaceable::start("released-upgrade", &released) else { return };
+    // That release cannot be kept from asking the system's resolver.
+    let Some(net) = Net::start(1) else { return };
+    net.host(0).run(|| {
+        goes_on_after_a_failed_upgrade("released-program", &released);
+        is_upgraded(&released);
+    });
+}
+
+fn is_upgraded(released: &Path) {
+    let Some(mut it) = Replaceable::start("released-upgrade", released) else { return };
     install(&it.daemon, BINARY.as_ref());
     let said = it.daemon.cli(&["upgrade"]);
     assert!(said.succeeded(), "{said}");
