@@ -17,9 +17,12 @@ pub(super) fn after_run(common: &Common, reply: &str) {
         Ok(view) => {
             let stages: Vec<&str> = view.stages.iter().map(|stage| stage.name.as_str()).collect();
             let (from, to) = (&view.deactivate, &view.activate);
-            format!("The move from {from} to {to} runs in the background. Stages: {}.", stages.join(", "))
+            format!(
+                "The workflow runs in the background, from {from} to {to}. Stages: {}.",
+                stages.join(", ")
+            )
         }
-        Err(_) => "The move runs in the background.".to_owned(),
+        Err(_) => "The workflow runs in the background.".to_owned(),
     };
     print(common, &next, &format!("show {id}"));
 }

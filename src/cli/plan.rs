@@ -186,7 +186,7 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
         None => "The total time is unknown, because not every stage has run before.".to_owned(),
     };
     let mut text = format!(
-        "{} would move from {} to {}. Nothing was changed.\n\n{}\n",
+        "{} would run from {} to {}. Nothing was changed.\n\n{}\n",
         plan.workflow,
         plan.deactivate,
         plan.activate,
