@@ -1016,10 +1016,11 @@ workflows:                      # default: none
   - file: workflows/make-room.yaml
     when:                       # the other kind of trigger (docs/reference/orders.md). Its workflow must move
                                 # neither a writer nor clients, and takes no `activate` or `deactivate`
-      region: eu-west           # required; a region whose writer a promotion has replaced: `${activate}`
+      region: eu-west           # required; a region that has to follow a new writer: `${activate}`
       returns: petstore-db      # required; the database. The trigger fires once for each promotion, when the
                                 # region answers, is fenced, and does not follow the writer in `${deactivate}`
       for: 10s                  # required; how long that must last (the hold-down)
+      even_if_stopped: false    # true: also if the server is stopped, as under a guard; default: false
   - file: workflows/catalogue-away.yaml
     parameters: {service: storefront}
     schedule:                   # one schedule or a list, used in mode `act`; all of its conditions must match
@@ -1030,6 +1031,8 @@ workflows:                      # default: none
       weekdays: [mon, tue, wed, thu, fri, sat, sun]      # default: every day
       days: [1-7]               # days of the month; with [mon] it is the first Monday; default: all
       except: [2026-12-20/2027-01-06, 2027-11-26]     # dates on which it does not start; default: none
+      if_writer_of: petstore-db # skip the run unless `from` has this database's writer, as for a failback;
+                                # default: always run
       drill:                    # runs a drill with `percent` of the clients; default: a real run
         percent: 1              # default: 1; 1 to 50
         whole: false            # true, instead of `percent`: runs the whole workflow, and reverses it at the

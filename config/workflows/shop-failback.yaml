@@ -1,4 +1,4 @@
-# A planned failback. It needs a recent backup and an approval, and rolls back if the database cannot be moved.
+# A planned failback. It needs a recent backup, and rolls back if the database cannot be moved.
 #
 #     pointsman workflow run shop-failback --from ams --reason "fra is repaired"
 version: 1
@@ -9,10 +9,6 @@ stages:
     agent: http
     retry: {max_attempts: 1}
     spec: {url: "https://backups.example.com/orders-db/verified?within=24h", method: GET}
-  agreed:
-    agent: approval
-    timeout: 1h
-    spec: {question: "Move the shop from ${deactivate} back to ${activate}?"}
   # Payments are paused while the database moves; the queue keeps the orders.
   hold-payments:
     agent: http

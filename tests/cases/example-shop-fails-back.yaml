@@ -1,8 +1,7 @@
 about: The planned way back of the example shop. The payments are held while its database cannot be moved, and released when it is given up.
 config: ../../config/shop.yaml
 script:
-  - {at: 30s, order: "run shop-failback fra"}
-  - {at: 40s, order: "approve shop-failback agreed", agents: {orders-db: [never]}}
+  - {at: 30s, order: "run shop-failback fra", agents: {orders-db: [never]}}
 until: 2m
 expect: |
   0s         answers  table 1: catalogue = fra 70 + ams 30 for 10s (policy weighted); cart = fra for 10s (not dialled yet: the policy's first choice); checkout = fra for 10s (not dialled yet: the policy's first choice); ledger = fra for 10s (not dialled yet: the policy's first choice)
@@ -11,17 +10,11 @@ expect: |
   30s5ms     reply    shop-failback-11-xth3
   30s10ms    call     backup (http), attempt 1
   31s10ms    outcome  backup: applied, done
-  31s20ms    call     agreed (approval), attempt 1
-  32s20ms    outcome  agreed: asks: Move the shop from fra back to ams?
-  40s        order    approve shop-failback agreed
-  40s5ms     reply    shop-failback-11-xth3
-  40s10ms    call     agreed (approval), attempt 2, approved
-  41s10ms    outcome  agreed: applied, it was approved
-  41s20ms    call     hold-payments (http), attempt 1
-  42s20ms    outcome  hold-payments: applied, done
-  42s30ms    call     orders-db (database), attempt 1
-  43s30ms    outcome  orders-db: not applied, it cannot be done
-  43s40ms    call     hold-payments.rollback (http), attempt 1
-  44s40ms    outcome  hold-payments.rollback: applied, done
-  44s50ms    over     shop-failback failed
-  44s50ms    answers  table 3: cart = fra for 10s (not dialled yet: the policy's first choice); checkout = fra for 10s (not dialled yet: the policy's first choice)
+  31s20ms    call     hold-payments (http), attempt 1
+  32s20ms    outcome  hold-payments: applied, done
+  32s30ms    call     orders-db (database), attempt 1
+  33s30ms    outcome  orders-db: not applied, it cannot be done
+  33s40ms    call     hold-payments.rollback (http), attempt 1
+  34s40ms    outcome  hold-payments.rollback: applied, done
+  34s50ms    over     shop-failback failed
+  34s50ms    answers  table 3: cart = fra for 10s (not dialled yet: the policy's first choice); checkout = fra for 10s (not dialled yet: the policy's first choice)

@@ -13,7 +13,9 @@ fn a_trigger_that_could_not_work_or_would_move_something_is_refused() {
     let file = std::env::temp_dir().join(format!("pointsman-returns-{}.yaml", std::process::id()));
     let trigger = "{region: fra, returns: db, for: 10s}";
     let flip = "{region: lon, turns: [unreachable], for: 1s}";
-    let changes: [(&[(&str, &str)], &str); 8] = [
+    let when = format!("when: {trigger}");
+    let schedule = "schedule: {from: fra, to: ams, at: '03:00', if_writer_of: other}";
+    let changes: [(&[(&str, &str)], &str); 9] = [
         (&[("returns: db", "returns: bd")], "`bd`"),
         (&[("returns: db", "returns: db, turns: [healthy]")], "takes no `turns`"),
         (&[("returns: db", "returns: db, cooldown: 1h")], "takes no `cooldown`"),
@@ -21,6 +23,7 @@ fn a_trigger_that_could_not_work_or_would_move_something_is_refused() {
         (&[(trigger, &format!("[{trigger}, {flip}]"))], "both `turns` and `returns`"),
         (&[("fra, returns: db", "lon, returns: other")], "needs servers of `other` in lon"),
         (&[("other.yaml", "rejoin.yaml"), ("returns: db", "returns: other")], "no workflow moves `other`"),
+        (&[("other.yaml", "rejoin.yaml"), (&when, schedule)], "schedule never fires"),
         (&[("other.yaml", "rejoin.yaml"), ("script.yaml", "other.yaml")], "moves a writer or clients"),
     ];
     for (replacements, expected) in changes {

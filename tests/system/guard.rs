@@ -15,6 +15,7 @@ use pointsman_io::Clock;
 use pointsman_workflow::{Call, DatabaseOp, Retry, State};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
+use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::etcd::Etcd;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
@@ -73,6 +74,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let Some(mut eu) = Postgres::primary_on("eu", &net.host(EU)) else { return };
     let us = eu.standby_on("us", &net.host(US));
     let Some(mut etcd) = Etcd::start_on(&[net.host(SITE)]) else { return };
+    eu.sql(GRANTS);
     eu.wait_for(&us);
     us.sql("ALTER SYSTEM SET wal_receiver_timeout = '5s'");
     us.sql("SELECT pg_reload_conf()");
@@ -160,17 +162,48 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     assert!(!runs());
     assert_eq!(commits(&old).into_iter().max().unwrap(), last, "nobody has written there since");
     drop(applications);
-    systemd.ctl(&["stop", SERVER]);
-    eu.start();
-    eu.shut_down();
-    eu.rewind_to_follow(&us);
-    until("it to run as a standby", PATIENCE, || {
-        systemd.ctl(&["start", "--no-block", SERVER]);
-        eu.try_sql("SELECT pg_is_in_recovery()").is_ok_and(|standby| standby == "t")
-    });
+    let _host = rejoins_by_trigger(&daemon, &net, &systemd, &eu);
+    assert_eq!(eu.sql("SELECT pg_is_in_recovery()"), "t");
+    assert_eq!(systemd.state(SERVER), "active");
     // A standby needs no lease, and `workflow ready` does not report a missing one.
     let ready = daemon.cli(&["workflow", "ready"]);
     assert!(!ready.out.contains("has no lease"), "{ready}");
+}
+
+/// Adds an agent and a trigger, and waits until they have made the stopped server a standby.
+fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Postgres) -> DatabaseHost {
+    let mut host = net.host(SITE).run(|| DatabaseHost::start(server));
+    // The server's user cannot reach the test's systemd, so the commands ask this thread through a file.
+    let request = host.file().with_file_name("request");
+    let command = |verb: &str| {
+        let script = format!("ln -s {verb} {0}; while [ -L {0} ]; do sleep 0.1; done", request.display());
+        format!("{verb}: [/bin/sh, -c, {script:?}]\n")
+    };
+    let file = std::fs::read_to_string(host.file()).unwrap().replace("cluster: db", "cluster: shop-db");
+    let kept = file.split_inclusive('\n').filter(|line| !line.starts_with("st")).collect::<String>();
+    std::fs::write(host.file(), kept + &command("stop") + &command("start")).unwrap();
+    host.stop_agent();
+    net.host(SITE).run(|| host.start_agent());
+
+    let stage = "{agent: database, runs_on: db-eu, attempt_timeout: 2m, \
+                 spec: {cluster: shop-db, role: standby, lost_commits: save}}";
+    daemon.write("rejoin.yaml", &format!("version: 1\nstages:\n  rejoin: {stage}\n"));
+    let entry = "{file: rejoin.yaml, when: {region: eu, returns: shop-db, for: 1s, even_if_stopped: true}}";
+    let workflows = format!("agents: {{db-eu: {}}}\nworkflows: [{entry}, ", host.entry());
+    let configuration = std::fs::read_to_string(daemon.config()).unwrap();
+    daemon.write("pointsman.yaml", &configuration.replace("workflows: [", &workflows));
+    let reload = daemon.cli(&["reload"]);
+    assert!(reload.succeeded(), "{reload}");
+    until("the rejoin to succeed", PATIENCE * 2, || {
+        if let Ok(verb) = std::fs::read_link(&request) {
+            let (is_done, said) = systemd.ctl(&[verb.to_str().unwrap(), SERVER]);
+            assert!(is_done, "{said}");
+            std::fs::remove_file(&request).unwrap();
+        }
+        daemon.executions().iter().any(|view| view.workflow == "rejoin" && view.state == State::Succeeded)
+    });
+    assert_eq!(host.kept().len(), 1, "the commits after the cut are saved");
+    host
 }
 
 #[test]

@@ -28,7 +28,11 @@ impl Daemon {
         for (workflow, use_) in self.setup.workflows.iter().zip(&config.workflows) {
             for scheduled in &use_.schedules {
                 let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else { continue };
-                if Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX) {
+                let is_in_time =
+                    Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX);
+                let has_writer =
+                    |id| self.has_writer(config.clusters.name(id), config.regions.name(scheduled.from));
+                if is_in_time && scheduled.if_writer_of.is_none_or(has_writer) {
                     let what = self.scheduled(&workflow.name, scheduled, now);
                     let (owner, reason) =
                         (SCHEDULE.to_owned(), format!("its schedule says {}", scheduled.when));

@@ -159,7 +159,7 @@ fn load_with(
             })?;
             let setup = setup.with_dns_runtime(dns_runtime).with_refused(refused);
             diagnostics.extend(setup.broken_objectives());
-            diagnostics.extend(setup.returns_without_promotion());
+            diagnostics.extend(setup.starts_without_promotion());
             diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
         }
         None => Err(diagnostics.sorted()),

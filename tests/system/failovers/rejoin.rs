@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use pointsman_test_support::times;
 use serde_json::Value;
@@ -312,6 +313,51 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
 }
 
 #[test]
+fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
+    let [fra, ams] = &mut servers;
+    fail_with_loss(&world, fra, ams);
+    std::thread::sleep(Duration::from_secs(4));
+    assert_eq!(world.execution()["workflow"], "failover");
+    world.reload(|text| text.replace("returns: db,", "returns: db, even_if_stopped: true,"));
+    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    assert_eq!(output(&world.settled(), "saved_transactions"), "3");
+    assert_follows(fra, ams);
+}
+
+#[test]
+fn a_schedule_fails_back_only_while_the_writer_is_away() {
+    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    set(&servers[1], "autovacuum", "off");
+    let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
+    world.move_to_ams();
+    let minutes = (0..24 * 60).map(|minute| format!("'{:02}:{:02}'", minute / 60, minute % 60));
+    let every_minute = format!("if_writer_of: db, at: [{}]", minutes.collect::<Vec<_>>().join(", "));
+    until("fra to rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin" && has_succeeded(&world.execution())
+    });
+    // Only the first schedule is for the region that has the writer.
+    let entries = format!(
+        "{{file: back.yaml, schedule: {{from: ams, to: fra, {every_minute}}}}}, \
+         {{file: never.yaml, schedule: {{from: fra, to: ams, {every_minute}}}}}, "
+    );
+    world.daemon.write("back.yaml", &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"));
+    world
+        .daemon
+        .write("never.yaml", "version: 1\nstages:\n  it: {agent: exec, spec: {command: [/bin/true]}}\n");
+    world.reload(|text| text.replace("workflows: [", &format!("workflows: [{entries}")));
+    let workflows = || world.daemon.executions().into_iter().map(|it| it.workflow).collect::<Vec<_>>();
+    until("the failback and its rejoin", Duration::from_secs(60) + PATIENCE, || {
+        workflows().iter().filter(|name| *name == "rejoin").count() == 2
+    });
+    assert!(has_succeeded(&world.settled()));
+    assert_follows(&servers[1], &servers[0]);
+    assert_eq!(world.daemon.log().matches("schedule.started").count(), 1, "{:?}", workflows());
+    assert!(!world.daemon.log().contains("schedule.refused"));
+}
+
+#[test]
 fn a_server_whose_log_the_writer_has_recycled_gets_a_copy_and_keeps_its_old_data() {
     let Some(servers) = postgres::<2>(&[]) else { return };
     let [fra, ams] = &servers;
@@ -336,11 +382,12 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
     let [fra, ams, lon] = &servers;
     fra.sql("SELECT pg_create_physical_replication_slot('london')");
     set(lon, "primary_slot_name", "london");
-    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    let (world, hosts) = start_when(&servers, "when: {region: lon, returns: db, for: 3s}", &rejoin_stage(""));
     // It stops before the fork, whatever the old writer logs later.
     set(lon, "primary_conninfo", "host=127.0.0.1 port=1 user=repl application_name=lon");
     world.move_to_ams();
-    assert_eq!((output(&rejoin(&world, "lon", "ams"), "method"), hosts[2].kept()), ("repoint", vec![]));
+    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    assert_eq!((output(&world.settled(), "method"), hosts[2].kept()), ("repoint", vec![]));
     assert_follows(lon, ams);
     let senders = "SELECT application_name, slot_name FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid";
     assert_eq!(ams.sql(senders), "lon|london");

@@ -21,11 +21,8 @@ stages:
 "
     );
     world.daemon.write("rejoin.yaml", &workflow);
-    let configuration = std::fs::read_to_string(world.daemon.config()).unwrap();
     let entry = "workflows: [{file: rejoin.yaml, when: {region: fra, returns: db, for: 1s}}, ";
-    std::fs::write(world.daemon.config(), configuration.replace("workflows: [", entry)).unwrap();
-    let reload = world.cli(&["reload"]);
-    assert!(reload.succeeded(), "{reload}");
+    world.reload(|text| text.replace("workflows: [", entry));
 }
 
 #[track_caller]

@@ -218,6 +218,15 @@ stages:
         command.arg("--config").arg(self.daemon.config()).args(arguments).output().unwrap().into()
     }
 
+    /// Changes the text of the configuration, and reloads it.
+    #[track_caller]
+    pub fn reload(&self, change: impl FnOnce(&str) -> String) {
+        let file = self.daemon.config();
+        std::fs::write(&file, change(&std::fs::read_to_string(&file).unwrap())).unwrap();
+        let reload = self.cli(&["reload"]);
+        assert!(reload.succeeded(), "{reload}");
+    }
+
     /// Gives an order, which must be accepted.
     #[track_caller]
     pub fn order(&self, arguments: &[&str]) {

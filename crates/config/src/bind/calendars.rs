@@ -52,7 +52,9 @@ impl Binder<'_> {
             whole,
             lasts: drill.lasts.map_or(std::time::Duration::from_secs(900), |lasts| lasts.0),
         });
-        Some(Scheduled { when: Calendar { at, weekdays, days, except, zone }, from, to, drill })
+        let if_writer_of = schedule.if_writer_of.as_ref().and_then(|name| self.cluster(name));
+        let (when, place) = (Calendar { at, weekdays, days, except, zone }, schedule.from.place.clone());
+        Some(Scheduled { when, from, to, if_writer_of, drill, place })
     }
 
     fn each<T>(

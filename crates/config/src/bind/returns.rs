@@ -35,6 +35,7 @@ impl Binder<'_> {
             region: region?,
             cluster: cluster?,
             hold: trigger.hold.0,
+            even_if_stopped: trigger.even_if_stopped,
             place: node.place.clone(),
         })
     }

@@ -40,8 +40,12 @@ pub struct Scheduled {
     pub from: RegionId,
     /// The region to move to. `None`: the workflow chooses one.
     pub to: Option<RegionId>,
+    /// The run is skipped unless `from` has the writer of this database.
+    pub if_writer_of: Option<ClusterId>,
     /// Only a drill.
     pub drill: Option<ScheduledDrill>,
+    /// Where the configuration names it.
+    pub place: SourceSpan,
 }
 
 /// The largest share of clients that a drill may move, in percent. To move more, run the workflow itself.
@@ -91,15 +95,17 @@ impl Trigger {
     }
 }
 
-/// Starts a workflow when a region whose writer was replaced answers again, and does not follow the new writer.
+/// Starts a workflow when a region answers after a promotion elsewhere, and does not follow the new writer.
 #[derive(Clone, Debug)]
 pub struct ReturnTrigger {
     /// The region that returns.
     pub region: RegionId,
-    /// The database whose writer the region had.
+    /// The database.
     pub cluster: ClusterId,
     /// How long the region must have been back before the workflow starts.
     pub hold: Duration,
+    /// A server that refuses connections counts as back, because a guard keeps a replaced writer from starting.
+    pub even_if_stopped: bool,
     /// Where the configuration names it.
     pub place: SourceSpan,
 }

@@ -43,6 +43,7 @@ pub struct Scheduled {
     #[serde(default)]
     pub except: Vec<Placed<String>>,
     pub zone: Option<Placed<String>>,
+    pub if_writer_of: Option<Placed<String>>,
     pub drill: Option<ScheduledDrill>,
 }
 
@@ -83,6 +84,8 @@ pub struct ReturnTrigger {
     pub returns: Placed<String>,
     #[serde(rename = "for")]
     pub hold: Span,
+    #[serde(default)]
+    pub even_if_stopped: bool,
 }
 
 #[derive(Deserialize, Debug)]

@@ -1,4 +1,4 @@
-//! Determines whether a region whose writer was replaced has returned, and still has to follow the new writer.
+//! Determines whether a region is reachable after a promotion elsewhere, and still has to follow the new writer.
 
 use pointsman_workflow::{NodeRole, ObligationId, Plan, Return};
 
@@ -9,12 +9,12 @@ use crate::Daemon;
 pub(crate) enum AfterPromotion {
     /// All of its servers follow the writer.
     Follows(Return),
-    /// One of its servers answers and does not follow the writer.
+    /// One of its servers is back and does not follow the writer.
     Returned {
         returned: Return,
         /// The region of the only writer.
         writer: String,
-        /// An obligation to fence one of its servers.
+        /// An obligation to fence one of its servers that may run.
         unfenced: Option<ObligationId>,
     },
 }
@@ -29,9 +29,23 @@ impl Daemon {
         Some(Return { cluster, region: plan.activate.clone(), promotion })
     }
 
+    /// Whether the newest round shows the only writer of a database in this region.
+    pub(crate) fn has_writer(&self, cluster: &str, region: &str) -> bool {
+        self.oversight
+            .databases
+            .get(cluster)
+            .map(|database| database.replication())
+            .is_some_and(|round| round.only_writer().is_some_and(|writer| round.region(writer) == region))
+    }
+
     /// What the newest round says about a region; `None` if it has not returned, or the promoted region does not have
     /// the only writer.
-    pub(crate) fn after_promotion(&self, cluster: &str, region: &str) -> Option<AfterPromotion> {
+    pub(crate) fn after_promotion(
+        &self,
+        cluster: &str,
+        region: &str,
+        even_if_stopped: bool,
+    ) -> Option<AfterPromotion> {
         let database = self.oversight.databases.get(cluster)?;
         let last = self.oversight.history.last(&self.engine, cluster).filter(|last| last.region != region)?;
         let round = database.replication();
@@ -43,13 +57,14 @@ impl Daemon {
             return Some(AfterPromotion::Follows(returned));
         }
         let has = |role| detached.iter().any(|at| round.role(*at) == role);
-        let unfenced =
-            round.in_region(region).find_map(|at| self.engine.fence_owed(cluster, &round.op.nodes[at]));
-        // A fenced primary was a writer. A standby may be a former writer too, but while an obligation is open it is
-        // more likely the neighbour of a writer that is still down.
-        let was_left = || self.engine.source_of(&last.execution) == Some(region);
-        let has_returned =
-            has(NodeRole::Fenced) || (has(NodeRole::Standby) && unfenced.is_none() && was_left());
+        // A stopped server cannot be fenced. The rejoin starts it as a standby, which meets the obligation.
+        let counts_as_back = |at: &usize| even_if_stopped && round.role(*at) == NodeRole::Refuses;
+        let mut running = round.in_region(region).filter(|at| !counts_as_back(at));
+        let unfenced = running.find_map(|at| self.engine.fence_owed(cluster, &round.op.nodes[at]));
+        // While an obligation is open, a standby is probably the neighbour of a writer that is still down.
+        let has_returned = has(NodeRole::Fenced)
+            || (has(NodeRole::Standby) && unfenced.is_none())
+            || detached.iter().any(counts_as_back);
         has_returned.then(|| AfterPromotion::Returned { returned, writer: last.region.clone(), unfenced })
     }
 }

@@ -117,14 +117,18 @@ impl Setup {
         plan.moving_stage().is_none().then_some(trigger)
     }
 
-    /// Errors for triggers that wait for a return to a cluster whose writer no workflow moves.
-    pub fn returns_without_promotion(&self) -> Diagnostics {
+    /// Errors for triggers and schedules that depend on the writer of a cluster which no workflow moves. Only moved
+    /// clusters are watched.
+    pub fn starts_without_promotion(&self) -> Diagnostics {
+        let returns = triggers(self).map(|(_, trigger)| ("trigger", trigger.cluster, &trigger.place));
+        let schedules = self.config.workflows.iter().flat_map(|use_| &use_.schedules);
+        let schedules = schedules.filter_map(|it| Some(("schedule", it.if_writer_of?, &it.place)));
         let mut diagnostics = Diagnostics::default();
-        for (_, trigger) in triggers(self) {
-            if !self.workflows.iter().any(|workflow| workflow.clusters().contains(&trigger.cluster)) {
-                let cluster = self.config.clusters.name(trigger.cluster);
+        for (what, cluster, place) in returns.chain(schedules) {
+            if !self.workflows.iter().any(|workflow| workflow.clusters().contains(&cluster)) {
+                let cluster = self.config.clusters.name(cluster);
                 diagnostics
-                    .error(&trigger.place, format!("this trigger never fires: no workflow moves `{cluster}`"))
+                    .error(place, format!("this {what} never fires: no workflow moves `{cluster}`"))
                     .help("add a workflow that has a `database` stage for this cluster");
             }
         }
@@ -163,14 +167,15 @@ impl Daemon {
         now: Now,
     ) -> State {
         let before = seen.take();
-        let (returned, writer, unfenced) = match self.after_promotion(&key.cluster, &key.region) {
-            None => return State::Idle,
-            Some(AfterPromotion::Follows(returned)) => {
-                self.skip_return(&workflow.name, &returned);
-                return State::Idle;
-            }
-            Some(AfterPromotion::Returned { returned, writer, unfenced }) => (returned, writer, unfenced),
-        };
+        let (returned, writer, unfenced) =
+            match self.after_promotion(&key.cluster, &key.region, trigger.even_if_stopped) {
+                None => return State::Idle,
+                Some(AfterPromotion::Follows(returned)) => {
+                    self.skip_return(&workflow.name, &returned);
+                    return State::Idle;
+                }
+                Some(AfterPromotion::Returned { returned, writer, unfenced }) => (returned, writer, unfenced),
+            };
         let before = before.filter(|(promotion, _)| *promotion == returned.promotion);
         let (_, since) = *seen.insert(before.unwrap_or((returned.promotion, now.mono)));
         if self.engine.has_handled(&workflow.name, &returned) {

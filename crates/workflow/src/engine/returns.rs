@@ -2,7 +2,7 @@
 
 use super::{Claim, Claimed, Engine, Gate, Receipt, Refusal, claimed};
 use crate::returned::GivingWay;
-use crate::{By, Cause, ExecutionId, Plan, Promotion, Return};
+use crate::{By, Cause, Plan, Promotion, Return};
 
 /// The owner that an execution of a return shows.
 const TRIGGER: &str = "trigger";
@@ -58,13 +58,6 @@ impl Engine {
     ) -> Result<Receipt, Refusal> {
         self.admits(&plan, gate)?;
         self.accept(plan, Cause::Person(by), Some(returned), rng)
-    }
-
-    /// The source region of an execution; `None` if the journal no longer has it.
-    pub fn source_of(&self, id: &ExecutionId) -> Option<&str> {
-        let settled =
-            || self.settled.get(&id.number()?).filter(|view| view.id == *id).map(|view| &view.deactivate);
-        self.plan(id).map(|plan| &plan.deactivate).or_else(settled).map(String::as_str)
     }
 
     /// Ends the executions of returns that keep the failover of a lost region from starting.
