@@ -20,7 +20,7 @@ use super::args::{AgentCommand, Common};
 use super::exit::{Done, Exit};
 use super::text::{colour, complain};
 
-pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
+pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -42,7 +42,7 @@ pub(super) fn run(_common: &Common, command: AgentCommand) -> Done {
                     Reached::Bus { bus: Box::new(load(&bus.expect("it is required unless there is a URL"))?) }
                 }
             };
-            runtime.block_on(agent_test::run(reached, op.as_deref(), restart.as_deref()))
+            runtime.block_on(agent_test::run(common.output, reached, op.as_deref(), restart.as_deref()))
         }
     }
 }
@@ -79,8 +79,7 @@ fn load(bus: &Path) -> Result<Bus, Exit> {
 }
 
 fn loaded<T>(file: Result<(T, Diagnostics), Diagnostics>) -> Result<T, Exit> {
-    let (content, warnings) =
-        file.map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
+    let (content, warnings) = file?;
     complain(&warnings.render(colour(true)));
     Ok(content)
 }

@@ -9,9 +9,11 @@ use pointsman_base::{SecretRef, Token};
 use pointsman_config::Reached;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, ExecOp, ExecutionId, Op, Outcome, RemoteOp};
+use serde_json::json;
 
+use super::args::Output;
 use super::exit::{Done, Exit};
-use super::text::print;
+use super::text::{print, print_json};
 
 /// How long one call of the test may take.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -23,15 +25,17 @@ const BEGINS_WITHIN: Duration = Duration::from_secs(1);
 /// What was expected of an agent, its answer, and whether the answer is acceptable.
 type Checked = (&'static str, Outcome, bool);
 
-pub(super) async fn run(reached: Reached, op: Option<&Path>, restart: Option<&str>) -> Done {
+pub(super) async fn run(output: Output, reached: Reached, op: Option<&Path>, restart: Option<&str>) -> Done {
     let op = operation(op)?;
     let restart = restart.map(|command| move || shell(command));
     let restart = restart.as_ref().map(|restart| restart as Restart<'_>);
     match reached {
-        Reached::Http { url, token, ca } => test(&url, token, ca, op, restart).await,
+        Reached::Http { url, token, ca } => {
+            print_results(output, &url, &test(&url, token, ca, op, restart).await?)
+        }
         Reached::Bus { bus } => {
             let tried = try_agents(&bus, op, restart).await.map_err(Exit::Missing)?;
-            print_results(&format!("topic {}", bus.kafka.topic), &tried)
+            print_results(output, &format!("topic {}", bus.kafka.topic), &tried)
         }
     }
 }
@@ -126,7 +130,7 @@ async fn test(
     ca: Option<std::path::PathBuf>,
     op: Op,
     restart: Option<Restart<'_>>,
-) -> Done {
+) -> Result<Tried, Exit> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
     let reached = Reached::Http { url: url.to_owned(), token, ca: ca.clone() };
     let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op) };
@@ -179,22 +183,25 @@ async fn test(
             (what, if holds { Ok(()) } else { Err(format!("it answers `{word}`, {words}")) })
         })
         .collect();
-    print_results(url, &tried)
+    Ok(tried)
 }
 
-fn print_results(who: &str, tried: &Tried) -> Done {
-    let mut failed = 0;
-    for (what, found) in tried {
-        match found {
-            Ok(()) => print(&format!("ok      {what}\n")),
-            Err(why) => {
-                failed += 1;
-                print(&format!("FAILED  {what}: {why}\n"));
-            }
-        }
+fn print_results(output: Output, who: &str, tried: &Tried) -> Done {
+    let lines = tried.iter().map(|(what, found)| match found {
+        Ok(()) => format!("ok      {what}\n"),
+        Err(why) => format!("FAILED  {what}: {why}\n"),
+    });
+    let tests = tried.iter().map(|(what, found)| json!({"test": what, "failure": found.as_ref().err()}));
+    let (tests, failed) = (tests.collect(), tried.iter().filter(|(_, found)| found.is_err()).count());
+    if output == Output::Text {
+        print(&lines.collect::<String>());
     }
-    match failed {
-        0 => Ok(()),
-        n => Err(Exit::No(format!("{who} cannot be relied on: {n} of {} tests failed", tried.len()))),
+    if failed > 0 {
+        let message = format!("{who} cannot be relied on: {failed} of {} tests failed", tried.len());
+        return Err(Exit::No(message).with_field("tests", tests));
     }
+    if output == Output::Json {
+        print_json(&json!({"tests": tests}));
+    }
+    Ok(())
 }

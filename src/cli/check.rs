@@ -25,12 +25,10 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, al
     let loaded = sys::load(file);
     let (setup, warnings) = match loaded {
         Ok(loaded) => loaded,
-        Err(diagnostics) if diagnostics.is_unreadable() => {
-            return Err(Exit::Missing(diagnostics.render(colour(true))));
-        }
+        Err(diagnostics) if diagnostics.is_unreadable() => return Err(diagnostics.into()),
         Err(diagnostics) => {
             let count = count(diagnostics.errors(), "error");
-            return Err(Exit::No(format!("{}{}: {count}", diagnostics.render(colour(true)), file.display())));
+            return Err(Exit::unusable(&diagnostics, format!("{}: {count}", file.display())));
         }
     };
     complain(&warnings.render(colour(true)));
@@ -38,7 +36,8 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, al
     if secrets {
         read_secrets(&setup.config)?;
         // `serve` also checks their content, for example that a TSIG secret is Base64.
-        sys::load_to_serve(file, None).map_err(|diagnostics| Exit::No(diagnostics.render(colour(true))))?;
+        sys::load_to_serve(file, None)
+            .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
     let guarantees = setup.guarantees();

@@ -33,10 +33,10 @@ fn socket(common: &Common) -> Result<PathBuf, Exit> {
     sys::control_socket(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
         Exit::Missing(format!(
-            "{}the control socket is named in {config}, which cannot be read; name another \
-             configuration with -c or in {CONFIG_VARIABLE}, or the socket with --control",
-            diagnostics.render(super::text::colour(true))
+            "the control socket is named in {config}, which cannot be read; name another \
+             configuration with -c or in {CONFIG_VARIABLE}, or the socket with --control"
         ))
+        .caused_by(&diagnostics)
     })
 }
 
@@ -121,9 +121,10 @@ fn ask_for<T: DeserializeOwned>(
             Some(detail) => detail.to_owned(),
             None => String::from_utf8_lossy(&answer).into_owned(),
         };
-        return Err(match status.is_client_error() {
-            true => Exit::No(detail),
-            false => Exit::Missing(detail),
+        let exit = if status.is_client_error() { Exit::No(detail) } else { Exit::Missing(detail) };
+        return Err(match problem.get("diagnostics") {
+            Some(diagnostics) => exit.with_field("diagnostics", diagnostics.clone()),
+            None => exit,
         });
     }
     serde_json::from_slice(&answer).map_err(|why| {

@@ -11,7 +11,7 @@ use pointsman_sys as sys;
 
 use super::args::{Common, ConvertCommand};
 use super::exit::{Done, Exit};
-use super::text::{colour, complain, count, print};
+use super::text::{complain, count, print_message};
 
 /// The site, unless `--site` names it.
 const SITE: &str = "ns1";
@@ -54,7 +54,8 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
         return Err(Exit::No(format!("{} is not empty: name a new directory", to.display())));
     }
     let site = common.site.as_deref().unwrap_or(SITE);
-    let converted = convert::gdnsd(&Disk, &home, site).map_err(|why| Exit::No(why.render(colour(true))))?;
+    let converted =
+        convert::gdnsd(&Disk, &home, site).map_err(|why| Exit::No(String::new()).caused_by(&why))?;
     let Converted { files, notes, counts: [services, zones, left_out] } = converted;
     for (path, text) in &files {
         let path = to.join(path);
@@ -67,7 +68,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     // gdnsd serves some zones with errors that Pointsman refuses.
     if let Err(diagnostics) = sys::load(&config) {
         let words = "was written, but has errors: correct them there, or in gdnsd's files and convert again";
-        return Err(Exit::No(format!("{}{} {words}", diagnostics.render(colour(true)), config.display())));
+        return Err(Exit::No(format!("{} {words}", config.display())).caused_by(&diagnostics));
     }
 
     let gone = if left_out == 0 {
@@ -75,8 +76,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     } else {
         format!("; {} left out, see above", count(left_out, "name"))
     };
-    print(
-        &format!("{}: {}, {}{gone}\n", config.display(), count(zones, "zone"), count(services, "service"),),
-    );
+    let (zones, services) = (count(zones, "zone"), count(services, "service"));
+    print_message(common.output, &format!("{}: {zones}, {services}{gone}", config.display()));
     Ok(())
 }

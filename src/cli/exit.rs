@@ -1,15 +1,31 @@
 //! How a command ends.
 
-use pointsman_base::Diagnostics;
+use std::process::ExitCode;
 
-/// Why a command fails.
+use pointsman_base::Diagnostics;
+use serde_json::{Value, json};
+
+use super::args::{Common, Output};
+use super::paste::pasted;
+use super::text::{colour, complain, print_json};
+
+/// Why a command fails. The text is empty if the result was already printed.
 #[derive(Debug)]
 pub(super) enum Exit {
-    /// A negative result, such as an invalid file or a refused order: exit code 1. The text goes to standard error; it
-    /// is empty if everything was already printed.
+    /// A negative result, such as an invalid file or a refused order: exit code 1.
     No(String),
     /// Something that the command needs is missing: exit code 3.
     Missing(String),
+    /// One of these, with more facts.
+    Detailed(Box<Self>, Box<Details>),
+}
+
+#[derive(Debug)]
+pub(super) struct Details {
+    /// Printed before the message on standard error.
+    text: String,
+    /// A field of the error in JSON.
+    field: (&'static str, Value),
 }
 
 pub(super) type Done = Result<(), Exit>;
@@ -17,9 +33,50 @@ pub(super) type Done = Result<(), Exit>;
 impl Exit {
     /// The exit for a file that has errors or cannot be read.
     pub(super) fn unusable(diagnostics: &Diagnostics, message: String) -> Self {
-        match diagnostics.is_unreadable() {
-            true => Self::Missing(message),
-            false => Self::No(message),
+        let exit = if diagnostics.is_unreadable() { Self::Missing(message) } else { Self::No(message) };
+        exit.caused_by(diagnostics)
+    }
+
+    /// Adds the errors in files. They need no message.
+    pub(super) fn caused_by(self, diagnostics: &Diagnostics) -> Self {
+        let field = ("diagnostics", json!(diagnostics.located()));
+        Self::Detailed(Box::new(self), Box::new(Details { text: diagnostics.render(colour(true)), field }))
+    }
+
+    /// Adds facts that the text output has already shown.
+    pub(super) fn with_field(self, name: &'static str, value: Value) -> Self {
+        Self::Detailed(Box::new(self), Box::new(Details { text: String::new(), field: (name, value) }))
+    }
+
+    /// Prints the failure. The text goes to standard error in both formats, because people read the logs of scripts.
+    pub(super) fn report(self, common: &Common) -> ExitCode {
+        let (code, message, details) = self.into_parts(common);
+        complain(&(details.iter().map(|it| it.text.as_str()).collect::<String>() + &message));
+        if common.output == Output::Json && !(message.is_empty() && details.is_none()) {
+            let message = if message.is_empty() { "a file has errors or cannot be read" } else { &message };
+            let mut error = json!({"error": message.trim_end()});
+            if let Some(Details { field: (name, value), .. }) = details {
+                error[name] = value;
+            }
+            print_json(&error);
         }
+        ExitCode::from(code)
+    }
+
+    fn into_parts(self, common: &Common) -> (u8, String, Option<Details>) {
+        match self {
+            Self::No(message) => (1, pasted(common, &message), None),
+            Self::Missing(message) => (3, message, None),
+            Self::Detailed(exit, details) => {
+                let (code, message, _) = exit.into_parts(common);
+                (code, message, Some(*details))
+            }
+        }
+    }
+}
+
+impl From<Diagnostics> for Exit {
+    fn from(diagnostics: Diagnostics) -> Self {
+        Self::unusable(&diagnostics, String::new())
     }
 }

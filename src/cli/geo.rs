@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use pointsman_base::Diagnostics;
 use pointsman_geo::{Facts, Known, World};
 use pointsman_sys as sys;
 use serde_json::{Value, json};
@@ -12,9 +11,8 @@ use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json};
 
 pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
-    let no = |diagnostics: Diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true)));
-    let (config, _) = sys::load_config(&common.config).map_err(no)?;
-    let (world, warnings) = sys::load_world(&config.geo).map_err(no)?;
+    let (config, _) = sys::load_config(&common.config)?;
+    let (world, warnings) = sys::load_world(&config.geo)?;
     complain(&warnings.render(colour(true)));
     if world.databases().is_empty() {
         return Err(Exit::No(format!(

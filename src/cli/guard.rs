@@ -13,11 +13,10 @@ use pointsman_sys::{self as sys, Systemd};
 
 use super::args::{Common, GuardArguments};
 use super::exit::{Done, Exit};
-use super::text::{colour, print};
+use super::text::print_message;
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
-    let (config, _) = sys::load_config(&common.config)
-        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
+    let (config, _) = sys::load_config(&common.config)?;
     let GuardArguments { cluster, region, data, name, lease, stops_within, sites, log, .. } = arguments;
     let no = |why: String| Exit::No(why);
     let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));
@@ -33,7 +32,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if arguments.forget {
         let done = runtime.block_on(forget(&store, &cluster, &region)).map_err(Exit::Missing)?;
-        print(&format!("{done}\n"));
+        print_message(common.output, &done);
         return Ok(());
     }
     let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;

@@ -10,15 +10,12 @@ use pointsman_wire::{Name, RecordType, ShowRdata};
 
 use super::args::{Common, KeyRole, KeysCommand, Output};
 use super::exit::{Done, Exit};
-use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json, table};
+use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json, print_message, table};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
     let (config, warnings) = sys::load_config(&common.config).map_err(|diagnostics| {
-        let shown = diagnostics.render(colour(true));
-        match diagnostics.is_unreadable() {
-            true => Exit::Missing(shown),
-            false => Exit::No(format!("{shown}{} has errors", common.config.display())),
-        }
+        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
+        Exit::unusable(&diagnostics, format!("{} {what}", common.config.display()))
     })?;
     complain(&warnings.render(colour(true)));
     let context = KeyContext { config, now: Clock.now().wall, output: common.output };
@@ -40,7 +37,7 @@ pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
         }),
         KeysCommand::Advance { zone } => context.advance(&zone),
         KeysCommand::Unsign { zone, ds_gone: true, .. } if context.forgets(&zone)? => {
-            print(&format!("{zone} now counts as a zone that never had keys\n"));
+            print_message(common.output, &format!("{zone} now counts as a zone that never had keys"));
             Ok(())
         }
         KeysCommand::Unsign { zone, ds_gone, cancel } => context.change(&zone, |_, ring, dnssec| {

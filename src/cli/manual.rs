@@ -4,9 +4,9 @@ use std::path::Path;
 
 use clap_complete::Shell;
 
-use super::args;
+use super::args::{self, Common, Output};
 use super::exit::{Done, Exit};
-use super::text::print;
+use super::text::{print, print_json};
 
 /// Prints the completions for a shell.
 pub(super) fn completions(shell: Shell) -> Done {
@@ -17,8 +17,12 @@ pub(super) fn completions(shell: Shell) -> Done {
 }
 
 /// Writes a man page for each command into a directory.
-pub(super) fn manual(directory: &Path) -> Done {
+pub(super) fn manual(common: &Common, directory: &Path) -> Done {
     std::fs::create_dir_all(directory)
         .and_then(|()| clap_mangen::generate_to(args::command(), directory))
-        .map_err(|why| Exit::Missing(format!("cannot write to {}: {why}", directory.display())))
+        .map_err(|why| Exit::Missing(format!("cannot write to {}: {why}", directory.display())))?;
+    if common.output == Output::Json {
+        print_json(&serde_json::json!({"directory": directory.display().to_string()}));
+    }
+    Ok(())
 }

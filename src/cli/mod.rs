@@ -77,21 +77,11 @@ pub fn run() -> ExitCode {
         Command::Reload { zone } => order::reload(&common, zone.as_deref()),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Completions { shell } => manual::completions(shell),
-        Command::Manual { directory } => manual::manual(&directory),
+        Command::Manual { directory } => manual::manual(&common, &directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {
             demo::Failed::Missing(message) => Exit::Missing(message),
             demo::Failed::Wrong(message) => Exit::No(message),
         }),
     };
-    match done.map_err(|exit| exit.pasted(&common)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(Exit::No(message)) => {
-            text::complain(&message);
-            ExitCode::from(1)
-        }
-        Err(Exit::Missing(message)) => {
-            text::complain(&message);
-            ExitCode::from(3)
-        }
-    }
+    done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS)
 }

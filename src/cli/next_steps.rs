@@ -65,7 +65,7 @@ pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Order
     print(common, next, &format!("show {id}"));
 }
 
-fn execution_id(reply: &str) -> &str {
+pub(super) fn execution_id(reply: &str) -> &str {
     reply.split_whitespace().next().unwrap_or_default()
 }
 

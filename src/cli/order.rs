@@ -42,13 +42,13 @@ pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done
 
 pub(super) fn reload(common: &Common, zone: Option<&str>) -> Done {
     let said = client::reload(common, zone)?;
-    text::print(&format!("{said}\n"));
+    text::print_message(common.output, &said);
     Ok(())
 }
 
 /// Gives an order, and prints the daemon's answer.
 pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
-    text::print(&format!("{}\n", ask(common, why, what)?));
+    text::print_message(common.output, &ask(common, why, what)?);
     Ok(())
 }
 

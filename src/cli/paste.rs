@@ -5,7 +5,6 @@ use std::path::Path;
 use pointsman_workflow::{quoted, with_options};
 
 use super::args::{CONFIG, Common};
-use super::exit::Exit;
 
 /// The text, with the options that led this command to the daemon added to the commands in it.
 pub(super) fn pasted(common: &Common, text: &str) -> String {
@@ -17,14 +16,4 @@ pub(super) fn pasted(common: &Common, text: &str) -> String {
         options.push_str(&format!("--control {} ", quoted(&control.to_string_lossy())));
     }
     with_options(text, &options)
-}
-
-impl Exit {
-    /// The same exit, with commands that can be pasted.
-    pub(super) fn pasted(self, common: &Common) -> Self {
-        match self {
-            Self::No(text) => Self::No(pasted(common, &text)),
-            Self::Missing(text) => Self::Missing(text),
-        }
-    }
 }

@@ -30,8 +30,7 @@ pub(super) fn run(
     to: Option<&str>,
     parameters: &BTreeMap<String, String>,
 ) -> Done {
-    let (setup, warnings) = sys::load(&common.config)
-        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
+    let (setup, warnings) = sys::load(&common.config)?;
     complain(&warnings.render(colour(true)));
     let (config, known) = (&setup.config, &setup.workflows);
     let mut uses = known.iter().zip(&config.workflows);

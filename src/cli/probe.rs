@@ -40,7 +40,7 @@ enum End {
 
 pub(super) fn run(common: &Common, names: &[String]) -> Done {
     let (config, warnings) = sys::load_config(&common.config)
-        .map_err(|diagnostics| Exit::Missing(diagnostics.render(colour(true))))?;
+        .map_err(|diagnostics| Exit::Missing(String::new()).caused_by(&diagnostics))?;
     complain(&warnings.render(colour(true)));
     let mut wanted = Vec::new();
     for name in names {

@@ -171,8 +171,7 @@ impl Answered {
 /// The table that the configuration gives while nothing is known about its regions, and whether the name
 /// belongs to a service.
 fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
-    let (setup, _) = sys::load(path)
-        .map_err(|diagnostics| Exit::unusable(&diagnostics, diagnostics.render(colour(true))))?;
+    let (setup, _) = sys::load(path)?;
     let storeless = Some("a query needs no store".to_owned());
     let dynamic = setup.service_of(name).is_some();
     let lookups = resolve_aliases(&setup, name)?;
@@ -236,21 +235,20 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
             Ok((zone, warnings)) => {
                 complain(&warnings.render(colour(true)));
                 let (image, _) = Image::with_services(&[zone], &Named::default())
-                    .map_err(|diagnostics| Exit::No(diagnostics.render(colour(true))))?;
+                    .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
                 return Ok(Arc::new(Table::new(pointsman_base::Generation(1), image, Vec::new())));
             }
             Err(diagnostics) => troubles.push(diagnostics),
         }
     }
     let first = troubles.first().cloned().unwrap_or_default();
-    let trouble = first.render(colour(true));
     // If the errors are the same under every candidate, the apex is not the cause.
     let depends = troubles.iter().any(|other| *other != first);
     let words = match is_open && depends {
-        true => format!("{trouble}the file does not say which zone it is: name its apex with --origin"),
-        false => trouble.trim_end().to_owned(),
+        true => "the file does not say which zone it is: name its apex with --origin",
+        false => "",
     };
-    Err(Exit::unusable(&first, words))
+    Err(Exit::unusable(&first, words.to_owned()))
 }
 
 /// The apex that a file states by `$ORIGIN` before any record, or by the owner of its SOA.

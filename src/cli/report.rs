@@ -13,7 +13,7 @@ use pointsman_workflow::ExecutionView;
 use super::args::{Common, Output};
 use super::client;
 use super::exit::{Done, Exit};
-use super::text::{complain, print, print_json, table};
+use super::text::{complain, print, print_json, print_message, table};
 
 pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>) -> Done {
     let report = match read(common, execution) {
@@ -23,7 +23,7 @@ pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>)
     if let Some(file) = html {
         std::fs::write(file, page(&report))
             .map_err(|why| Exit::Missing(format!("cannot write {}: {why}", file.display())))?;
-        print(&format!("{} is written\n", file.display()));
+        print_message(common.output, &format!("{} is written", file.display()));
     } else if common.output == Output::Json {
         print_json(&report);
     } else {

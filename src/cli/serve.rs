@@ -26,8 +26,7 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
     let refused = |diagnostics: Diagnostics| {
         let config = common.config.display();
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
-        let shown = diagnostics.render(colour(true));
-        Exit::unusable(&diagnostics, format!("{shown}{config} {what}; nothing was started"))
+        Exit::unusable(&diagnostics, format!("{config} {what}; nothing was started"))
     };
     let starting = Systemd::new().starting();
     let runtime = tokio::runtime::Builder::new_multi_thread()

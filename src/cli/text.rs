@@ -7,6 +7,8 @@ use pointsman_base::{Timestamp, rounded_span};
 use pointsman_wire::{Name, to_unicode};
 use serde::Serialize;
 
+use super::args::Output;
+
 /// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`) causes no
 /// panic.
 pub(super) fn print(text: &str) {
@@ -22,6 +24,14 @@ pub(super) fn print_raw(text: &str) {
 pub(super) fn print_json(value: &impl Serialize) {
     let text = serde_json::to_string_pretty(value).expect("all keys of a view are strings");
     print_raw(&format!("{text}\n"));
+}
+
+/// Prints a result that is only a message.
+pub(super) fn print_message(output: Output, message: &str) {
+    match output {
+        Output::Json => print_json(&serde_json::json!({"message": message})),
+        Output::Text => print(&format!("{message}\n")),
+    }
 }
 
 /// The text with all control characters written out, except line breaks, tabs and, if they are wanted, colours. Much of

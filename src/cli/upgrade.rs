@@ -33,7 +33,7 @@ pub(super) fn run(common: &Common, wait: Duration) -> Done {
         }
         Err(other) => return Err(other),
     };
-    text::print(&format!("{said}\n"));
+    text::print_message(common.output, &said);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! `workflow`: checks, lists, shows, runs and steers workflows.
 
 use pointsman_admin::SETTLED_MAX;
-use pointsman_base::{SourceText, Timestamp, rounded_span};
+use pointsman_base::{Diagnostics, SourceText, Timestamp, rounded_span};
 use pointsman_config::WorkflowUse;
 use pointsman_control as control;
 use pointsman_decide::view::Status;
@@ -12,6 +12,7 @@ use pointsman_workflow::{
     Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, OrderVerb, State, Subject,
     Workflow, parse,
 };
+use serde_json::json;
 
 use super::args::{Common, Guarded, Output, Resolution, Steered, Why, WorkflowCommand};
 use super::exit::{Done, Exit};
@@ -66,7 +67,10 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 /// Starts an execution, and prints and returns the daemon's reply.
 fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
     let reply = order::ask(common, why, what)?;
-    print(&format!("{reply}\n"));
+    match common.output {
+        Output::Json => print_json(&json!({"execution": next_steps::execution_id(&reply), "message": reply})),
+        Output::Text => print(&format!("{reply}\n")),
+    }
     Ok(reply)
 }
 
@@ -75,8 +79,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     let (config, _) = sys::load_config(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
-        let shown = diagnostics.render(colour(true));
-        Exit::unusable(&diagnostics, format!("{shown}workflows are checked against {config}, which {what}"))
+        Exit::unusable(&diagnostics, format!("workflows are checked against {config}, which {what}"))
     })?;
     let uses: Vec<WorkflowUse> = match files.is_empty() {
         true => config.workflows.clone(),
@@ -102,7 +105,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
             })
             .collect(),
     };
-    let mut bad = 0;
+    let (mut bad, mut found) = (0, Diagnostics::default());
     for use_ in &uses {
         let name = use_.file.display().to_string();
         let octets =
@@ -110,18 +113,28 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         match parse(&SourceText::from_octets(name.clone(), octets), use_, &config) {
             Ok((workflow, warnings)) => {
                 complain(&warnings.render(colour(true)));
-                print(&format!("{name} is valid: {}\n", describe(&workflow)));
+                if common.output == Output::Text {
+                    print(&format!("{name} is valid: {}\n", describe(&workflow)));
+                }
+                found.extend(warnings);
             }
             Err(diagnostics) => {
                 complain(&diagnostics.render(colour(true)));
+                found.extend(diagnostics);
                 bad += 1;
             }
         }
     }
-    match bad {
-        0 => Ok(()),
-        n => Err(Exit::No(format!("{n} of {} workflow files have errors", uses.len()))),
+    let found = json!(found.located());
+    if bad > 0 {
+        let message = format!("{bad} of {} workflow files have errors", uses.len());
+        return Err(Exit::No(message).with_field("diagnostics", found));
     }
+    if common.output == Output::Json {
+        let files: Vec<String> = uses.iter().map(|use_| use_.file.display().to_string()).collect();
+        print_json(&json!({"files": files, "diagnostics": found}));
+    }
+    Ok(())
 }
 
 fn describe(workflow: &Workflow) -> String {

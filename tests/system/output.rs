@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use pointsman_decide::view::Status;
+use serde_json::{Value, json};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::{ports, until};
@@ -107,4 +108,38 @@ fn starting_and_steering_say_what_happens_next() {
     }
     let drill = daemon.cli(&["workflow", "drill", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
     assert!(drill.err.contains("moves 1 % of the clients, and moves them back after 15 min"), "{drill}");
+}
+
+#[test]
+fn results_and_errors_are_json_on_request() {
+    let (_target, port) = target();
+    let mut daemon = prepare("output-json", [port, port], 1);
+    let json = |daemon: &Daemon, line: &str, code: i32| -> Value {
+        let said = daemon.cli(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>());
+        assert_eq!(said.code, Some(code), "{said}");
+        serde_json::from_str(&said.out).unwrap_or_else(|why| panic!("{line}: {why}: {said}"))
+    };
+    assert!(json(&daemon, "status", 3)["error"].is_string());
+    daemon.start();
+    until("us to be healthy", Duration::from_secs(20), || daemon.health("us") == "healthy");
+    for order in
+        ["dial s0 us=100", "region hold eu --expires 1h", "automation off --expires 1h", "automation on"]
+    {
+        assert!(json(&daemon, &format!("{order} --reason test"), 0)["message"].is_string());
+    }
+    let id = json(&daemon, "workflow run idle --from eu --to us --reason test", 0)["execution"].clone();
+    assert_eq!(id, daemon.executions()[0].id.to_string());
+    assert!(json(&daemon, "reload", 0)["message"].is_string());
+    assert_eq!(json(&daemon, "workflow lint", 0)["files"].as_array().unwrap().len(), 2);
+    assert!(json(&daemon, "region release nowhere --reason test", 1)["error"].is_string());
+
+    let place = |error: &Value| {
+        let mut all = error["diagnostics"].as_array().unwrap().iter();
+        let first = all.find(|it| it["severity"] == "error").unwrap();
+        json!([first["file"].as_str().unwrap().rsplit('/').next(), first["line"], first["column"]])
+    };
+    daemon.write("idle.yaml", "version: 1\nstages:\n  rest: {agent: sleep}\n");
+    for command in ["check", "workflow lint", "reload"] {
+        assert_eq!(place(&json(&daemon, command, 1)), json!(["idle.yaml", 3, 17]), "{command}");
+    }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use pointsman_base::Diagnostics;
 use pointsman_control::DaemonStopped;
 use serde_json::json;
 use tokio::time::timeout;
@@ -42,11 +43,19 @@ impl IntoResponse for Problem {
 
 /// An error response (RFC 9457).
 pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
-    let body = json!({
+    problem_in_files(status, detail, &Diagnostics::default())
+}
+
+/// A problem with the locations of its causes.
+pub(super) fn problem_in_files(status: StatusCode, detail: &str, diagnostics: &Diagnostics) -> Response {
+    let mut body = json!({
         "title": status.canonical_reason().unwrap_or("error"),
         "status": status.as_u16(),
         "detail": detail,
     });
+    if !diagnostics.is_empty() {
+        body["diagnostics"] = json!(diagnostics.located());
+    }
     (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
 }
 

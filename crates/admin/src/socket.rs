@@ -24,7 +24,7 @@ use super::api::routes;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::order::{OrderAnswer, carry_out};
-use super::problem::{Problem, problem, within};
+use super::problem::{Problem, problem, problem_in_files, within};
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
@@ -188,7 +188,7 @@ async fn reload(Extension(reloader): Extension<Arc<Reloader>>, Query(what): Quer
     };
     match said {
         Ok(said) => Json(OrderAnswer { said }).into_response(),
-        Err(why) => problem(StatusCode::CONFLICT, &why),
+        Err(why) => problem_in_files(StatusCode::CONFLICT, &why.message, &why.diagnostics),
     }
 }
 

@@ -8,12 +8,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
+use serde::Serialize;
 
 use super::redact::{MASK, written_secrets};
 use super::{SourceSpan, SourceText, shortened};
 
 /// The severity of a diagnostic.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// The file loads, but needs the operator's attention.
     Warning,
@@ -34,6 +36,17 @@ pub struct Diagnostic {
     pub help: Option<String>,
     /// The location holds a secret, so no snippet is shown.
     secret: bool,
+}
+
+/// A diagnostic for programs. It quotes no source line.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Located {
+    severity: Severity,
+    file: String,
+    line: usize,
+    column: usize,
+    message: String,
+    help: Option<String>,
 }
 
 /// The diagnostics collected so far.
@@ -135,6 +148,15 @@ impl Diagnostics {
     pub fn brief(&self) -> String {
         let errors = self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
         errors.take(BRIEF_MAX).map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    }
+
+    /// All diagnostics, for output as JSON.
+    pub fn located(&self) -> Vec<Located> {
+        let locate = |Diagnostic { severity, place, message, help, .. }: Diagnostic| {
+            let (line, column) = place.source().line_column(place.span().start);
+            Located { severity, file: place.source().name().to_owned(), line, column, message, help }
+        };
+        self.all.iter().cloned().map(locate).collect()
     }
 
     /// Renders each diagnostic with its `file:line:column`, snippet, message and hint.

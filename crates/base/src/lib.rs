@@ -18,7 +18,7 @@ mod secret;
 mod time;
 mod token;
 
-pub use diagnostic::{Diagnostic, Diagnostics, Severity};
+pub use diagnostic::{Diagnostic, Diagnostics, Located, Severity};
 pub use encoding::{base64, from_base64, hex, percent_encoded};
 pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};

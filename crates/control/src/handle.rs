@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Now, Timestamp};
+use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
@@ -65,16 +65,18 @@ pub(super) struct TestRequest {
 
 /// Why a reload was refused.
 #[derive(Clone, Debug)]
-pub(super) struct ReloadRefused {
+pub struct ReloadRefused {
     /// All errors in full, for the log and for the operator who asked.
     pub message: String,
     /// One line, for `pointsman status` and the like.
     pub brief: String,
+    /// The errors in files, if those are the reason.
+    pub diagnostics: Diagnostics,
 }
 
 impl From<String> for ReloadRefused {
     fn from(message: String) -> Self {
-        Self { brief: message.clone(), message }
+        Self { brief: message.clone(), message, diagnostics: Diagnostics::default() }
     }
 }
 

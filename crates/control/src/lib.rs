@@ -51,7 +51,7 @@ mod zone_files;
 pub mod telemetry;
 
 pub use aliases::resolve;
-pub use handle::{DaemonStopped, Handle, Running, TraceEvent};
+pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
 pub use reload::Reloader;
 pub use reports::{report_on, report_on_disk};

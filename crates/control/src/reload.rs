@@ -49,7 +49,7 @@ impl Reloader {
     /// # Errors
     /// All errors in the files, rendered for a person, and what happens now: the old configuration stays, or
     /// the old version of some zones does.
-    pub async fn reload(&self) -> Result<String, String> {
+    pub async fn reload(&self) -> Result<String, ReloadRefused> {
         let path = self.path.clone();
         if let Ok((config, _)) = sys::load_config(&path)
             && let Err(why) = fetch_keys(&config).await
@@ -61,7 +61,10 @@ impl Reloader {
         let said = self.apply(None, read, "the running configuration is unchanged").await?;
         match self.settle().await? {
             None => Ok(said),
-            Some(refused) => Err(format!("{refused}; everything else: {said}")),
+            Some(refused) => Err(ReloadRefused {
+                message: format!("{}; everything else: {said}", refused.message),
+                ..refused
+            }),
         }
     }
 
@@ -70,14 +73,13 @@ impl Reloader {
     ///
     /// # Errors
     /// The daemon has ended.
-    pub async fn settle(&self) -> Result<Option<String>, String> {
+    pub async fn settle(&self) -> Result<Option<ReloadRefused>, String> {
         let (setup, _) = self.keep_zones(None).await.map_err(|gone| gone.to_string())?;
         for (zone, diagnostics) in &setup.refused {
             let why = diagnostics.brief();
             error!(event = "zone.refused", %zone, "{zone} {}: {why}", setup.in_place_of(zone));
         }
-        let each = setup.refused.keys().map(|zone| refused(&setup, zone));
-        Ok(each.reduce(|all, more| all + "\n" + &more))
+        Ok(refused(&setup, |_| true))
     }
 
     /// Hands over to a new process. The served version of each zone is saved first: if the new process finds
@@ -132,14 +134,14 @@ impl Reloader {
     ///
     /// # Errors
     /// There is no such zone, or all errors in its file, rendered for a person.
-    pub async fn reload_zone(&self, zone: &str) -> Result<String, String> {
+    pub async fn reload_zone(&self, zone: &str) -> Result<String, ReloadRefused> {
         let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
         info!(event = "daemon.reloading", zone = %name, "reading the zone {name}");
         let known = self.handle.query(|daemon, _| daemon.setup().config.zones.clone()).await;
         let known = known.map_err(|gone| gone.to_string())?;
         if known.iter().all(|zone| zone.name != name) {
             let names: Vec<_> = known.iter().map(|zone| zone.name.to_string()).collect();
-            return Err(format!("there is no zone {name}; there are {}", names.join(", ")));
+            return Err(format!("there is no zone {name}; there are {}", names.join(", ")).into());
         }
         let itself = name.clone();
         let read = move |before: &Setup| {
@@ -149,10 +151,7 @@ impl Reloader {
         let said = self.apply(Some(name.clone()), read, "the served zone is unchanged").await?;
         // Errors in other zones were reported when those were read.
         let (setup, _) = self.keep_zones(Some(name.clone())).await.map_err(|gone| gone.to_string())?;
-        match setup.refused.contains_key(&name) {
-            true => Err(refused(&setup, &name)),
-            false => Ok(said),
-        }
+        refused(&setup, |zone| *zone == name).map_or(Ok(said), Err)
     }
 
     /// Reads and applies one zone, or everything if `zone` is `None`. `on_error` ends the error message.
@@ -161,12 +160,12 @@ impl Reloader {
         zone: Option<Name>,
         read: impl FnOnce(&Setup) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
         on_error: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, ReloadRefused> {
         let _turn = self.turn.lock().await;
         let said = self.replace(read, on_error).await;
         // An error means that the daemon has ended, and its records with it.
         let _ = self.handle.reloaded(zone, said.as_ref().map(drop).map_err(Clone::clone)).await;
-        said.map_err(|why| why.message)
+        said
     }
 
     async fn replace(
@@ -258,10 +257,15 @@ impl Reloader {
     }
 }
 
-/// Lists the errors in a zone, and what is served instead.
-fn refused(setup: &Setup, zone: &Name) -> String {
-    let shown = setup.refused.get(zone).map_or_else(String::new, |diagnostics| diagnostics.render(false));
-    format!("{shown}{zone} {}", setup.in_place_of(zone))
+/// Lists the errors in these zones, and what is served instead; `None` if they have none.
+fn refused(setup: &Setup, is_wanted: impl Fn(&Name) -> bool) -> Option<ReloadRefused> {
+    let (mut messages, mut diagnostics) = (Vec::new(), Diagnostics::default());
+    for (zone, errors) in setup.refused.iter().filter(|(zone, _)| is_wanted(zone)) {
+        messages.push(format!("{}{zone} {}", errors.render(false), setup.in_place_of(zone)));
+        diagnostics.extend(errors.clone());
+    }
+    let (message, brief) = (messages.join("\n"), diagnostics.brief());
+    (!messages.is_empty()).then_some(ReloadRefused { message, brief, diagnostics })
 }
 
 /// Runs blocking work on another thread, logs its warnings, and renders its errors for a person.
@@ -280,7 +284,7 @@ async fn load_blocking(
             let errors = diagnostics.errors();
             let plural = if errors == 1 { "" } else { "s" };
             let message = format!("{}{errors} error{plural}; {on_error}", diagnostics.render(false));
-            Err(ReloadRefused { message, brief: diagnostics.brief() })
+            Err(ReloadRefused { message, brief: diagnostics.brief(), diagnostics })
         }
     }
 }

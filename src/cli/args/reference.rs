@@ -14,6 +14,18 @@ const INTRODUCTION: &str = "\
 
 `pointsman -V` prints the version. `pointsman --version` adds the commit and its date for a release build, or the value
 that `POINTSMAN_BUILD` had at build time.
+
+With `-o json`, a command prints one JSON value on standard output, also when it fails. Standard error and the exit code
+are the same as without it. Usage errors, `completions`, `demo`, `top` and the logs of daemons are always text.
+
+| Result | JSON |
+|---|---|
+| an order, a reload or an upgrade was accepted | `message`; also `execution` for `workflow run` and `workflow drill` |
+| the command has failed | `error`; also `diagnostics` if files have errors, and `tests` for `agent test` |
+| `status`, `probe` or `workflow ready` finds a problem | their usual output |
+
+Each of the `diagnostics` has `severity` (`error` or `warning`), `file`, `line`, `column`, `message` and `help`. The
+wording of messages can change in any release.
 ";
 
 fn page() -> String {
