@@ -10,6 +10,7 @@ listen:
   http: "127.0.0.1:8053"                     # read-only: status, /metrics, /healthz
   # The control socket and the state directory are created next to this file; under systemd, in /run and /var/lib.
 
+reload_guard: {enforce: true}   # refuse a zone file that has lost over 30 % of its names
 zones:
   - {name: gtm.example.com, file: zones/gtm.example.com.zone}
 

@@ -106,6 +106,11 @@ dns:                            # DNS server settings
   signatures_per_second: 10000  # online signatures per thread, for nonexistent names and wildcard matches;
                                 # above that, clients are sent to TCP; default: 10000; 1 to 1000000
 
+reload_guard:                   # limits the names that one change of a zone file removes
+  enforce: true                 # true: refuse a larger removal; default: false, which warns and alerts
+  max_removed_percent: 30       # share of the zone's names; default: 30; 0 to 100
+  min_names: 10                 # zones with fewer names are not guarded; default: 10
+
 zones:                          # zone files (RFC 1035) with the static records; default: none
   - name: gtm.example.com       # required; the apex
     file: zones/gtm.example.com.zone         # required; at most 1 GiB, each line at most 1 MiB

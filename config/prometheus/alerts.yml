@@ -285,9 +285,16 @@ groups:
         expr: max by (instance, zone) (pointsman_zone_refused) == 1 unless max by (instance, zone) (pointsman_zone_records) == 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} serves an older version of {{ $labels.zone }}: the zone file has errors"
-          description: "Run `pointsman check`, fix the file, and run `pointsman reload`."
+          summary: "{{ $labels.instance }} serves an older version of {{ $labels.zone }}: the zone file was refused"
+          description: "Run `pointsman status` to see why, fix the file, and run `pointsman reload`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonerefused"
+      - alert: PointsmanZoneShrunk
+        expr: time() - max by (instance, zone) (pointsman_zone_shrunk_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} no longer serves a large share of the names of {{ $labels.zone }}"
+          description: "If the change was not intended, restore the zone file and run `pointsman reload`."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzoneshrunk"
       - alert: PointsmanUpdatesInConflict
         expr: max by (instance, zone) (pointsman_zone_update_conflicts) > 0
         labels: {severity: warning}

@@ -62,8 +62,9 @@ pub(super) fn order(
 }
 
 /// Asks the daemon to reload everything or one zone, and returns its description of the changes.
-pub(super) fn reload(common: &Common, zone: Option<&str>) -> Result<String, Exit> {
-    let query: Vec<_> = zone.iter().map(|zone| ("zone", *zone)).collect();
+pub(super) fn reload(common: &Common, zone: Option<&str>, accepted: &[String]) -> Result<String, Exit> {
+    let accepted = accepted.join(",");
+    let query: Vec<_> = zone.iter().map(|zone| ("zone", *zone)).chain([("accept", &*accepted)]).collect();
     let answer: OrderAnswer = ask(common, Method::POST, "/v1/reload", &query, None::<&()>)?;
     Ok(answer.said)
 }

@@ -48,6 +48,14 @@ impl Exit {
         Self::Detailed(Box::new(self), Box::new(Details { text: String::new(), field: (name, value) }))
     }
 
+    /// The message, for a command that continues.
+    pub(super) fn message(&self) -> &str {
+        match self {
+            Self::No(message) | Self::Missing(message) => message,
+            Self::Detailed(exit, _) => exit.message(),
+        }
+    }
+
     /// Prints the failure. The text goes to standard error in both formats, because people read the logs of scripts.
     pub(super) fn report(self, common: &Common) -> ExitCode {
         let (code, message, details) = self.into_parts(common);

@@ -74,7 +74,7 @@ pub fn run() -> ExitCode {
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
         Command::Store(command) => store::run(&common, command),
-        Command::Reload { zone } => order::reload(&common, zone.as_deref()),
+        Command::Reload { zone, accept } => order::reload(&common, zone.as_deref(), &accept),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),

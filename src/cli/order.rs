@@ -40,8 +40,8 @@ pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done
     }
 }
 
-pub(super) fn reload(common: &Common, zone: Option<&str>) -> Done {
-    let said = client::reload(common, zone)?;
+pub(super) fn reload(common: &Common, zone: Option<&str>, accepted: &[String]) -> Done {
+    let said = client::reload(common, zone, accepted)?;
     text::print_message(common.output, &said);
     Ok(())
 }

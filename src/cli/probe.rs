@@ -169,7 +169,7 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
     let (verdict, words) = match view {
         Ok(Some(view)) => (view.verdict, view.newest.unwrap_or(view.reason)),
         Ok(None) => (Verdict::Unknown, "the running daemon has a different configuration".to_owned()),
-        Err(Exit::No(why) | Exit::Missing(why)) => (Verdict::Unknown, why.replace('\n', "; ")),
+        Err(exit) => (Verdict::Unknown, exit.message().replace('\n', "; ")),
     };
     let (end, colours) = match verdict {
         Verdict::Pass => (End::Passed, Paint::Good),

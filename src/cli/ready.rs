@@ -19,7 +19,7 @@ pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
             complain("this daemon cannot test on request; this is the result of its last test")
         }
         // The next request reports a daemon that cannot be reached.
-        Ok(true) | Err(Exit::Missing(_)) => {}
+        Ok(true) | Err(_) => {}
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
     {
         complain(&format!("{why}\n"));
     }
-    let (setup, warnings) = sys::load_to_serve(&common.config, None).map_err(refused)?;
+    let (setup, warnings) = sys::load_to_serve(&common.config, None, &[]).map_err(refused)?;
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
     complain(&warnings.render(colour(true)));
     for (zone, diagnostics) in &setup.refused {
@@ -246,7 +246,7 @@ async fn serve(
                 let reloader = Arc::clone(&reloader);
                 tokio::spawn(async move {
                     // Errors are logged where the reload is refused.
-                    if let Ok(said) = reloader.reload().await {
+                    if let Ok(said) = reloader.reload(Vec::new()).await {
                         info!("reloaded: {said}");
                     }
                 });

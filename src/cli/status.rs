@@ -54,7 +54,7 @@ pub(super) fn top(common: &Common) -> Done {
                 common,
                 &show_status(&status, &unfinished(common, &status).unwrap_or_default(), &Filter::default()),
             ),
-            Err(Exit::No(why) | Exit::Missing(why)) => format!("{why}\n"),
+            Err(exit) => format!("{}\n", exit.message()),
         };
         let text = super::text::harmless(&text, super::text::colour(false));
         let lines: Vec<&str> = text.lines().collect();

@@ -281,9 +281,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: fra1, zone: a.test.}
             exp_annotations:
-              summary: "fra1 serves an older version of a.test.: the zone file has errors"
-              description: "Run `pointsman check`, fix the file, and run `pointsman reload`."
+              summary: "fra1 serves an older version of a.test.: the zone file was refused"
+              description: "Run `pointsman status` to see why, fix the file, and run `pointsman reload`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonerefused"
+
+  - name: a large removal from a zone warns for an hour
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_zone_shrunk_timestamp_seconds{instance="fra1", zone="a.test."}', values: '0x70'}
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: PointsmanZoneShrunk
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1, zone: a.test.}
+            exp_annotations:
+              summary: "fra1 no longer serves a large share of the names of a.test."
+              description: "If the change was not intended, restore the zone file and run `pointsman reload`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzoneshrunk"
+      - {eval_time: 61m, alertname: PointsmanZoneShrunk, exp_alerts: []}
 
   - name: a certificate that nobody renews warns a week before it expires
     interval: 1m

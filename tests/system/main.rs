@@ -52,6 +52,7 @@ mod questions;
 mod readiness;
 mod released;
 mod released_databases;
+mod reload_guard;
 mod remote_agents;
 mod route53;
 mod schedule;

@@ -179,12 +179,16 @@ async fn upgrade(Extension(reloader): Extension<Arc<Reloader>>, Query(asked): Qu
 #[derive(Deserialize)]
 struct Reload {
     zone: Option<String>,
+    /// Hashes that the reload guard has printed, separated by commas.
+    #[serde(default)]
+    accept: String,
 }
 
 async fn reload(Extension(reloader): Extension<Arc<Reloader>>, Query(what): Query<Reload>) -> Response {
+    let accepted = what.accept.split(',').map(str::to_owned).collect();
     let said = match &what.zone {
-        None => reloader.reload().await,
-        Some(zone) => reloader.reload_zone(zone).await,
+        None => reloader.reload(accepted).await,
+        Some(zone) => reloader.reload_zone(zone, accepted).await,
     };
     match said {
         Ok(said) => Json(OrderAnswer { said }).into_response(),

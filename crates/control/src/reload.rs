@@ -44,12 +44,13 @@ impl Reloader {
         Self { path, handle, turn: Mutex::new(()) }
     }
 
-    /// Reads all files and applies them if they are valid. Returns the changes.
+    /// Reads all files and applies them if they are valid. Returns the changes. `accepted`: hashes that the reload guard
+    /// has printed.
     ///
     /// # Errors
     /// All errors in the files, rendered for a person, and what happens now: the old configuration stays, or
     /// the old version of some zones does.
-    pub async fn reload(&self) -> Result<String, ReloadRefused> {
+    pub async fn reload(&self, accepted: Vec<String>) -> Result<String, ReloadRefused> {
         let path = self.path.clone();
         if let Ok((config, _)) = sys::load_config(&path)
             && let Err(why) = fetch_keys(&config).await
@@ -57,7 +58,7 @@ impl Reloader {
             warn!("{why}");
         }
         info!(event = "daemon.reloading", path = %path.display(), "reading {}", path.display());
-        let read = move |before: &Setup| sys::load_to_serve(&path, Some(before));
+        let read = move |before: &Setup| sys::load_to_serve(&path, Some(before), &accepted);
         let said = self.apply(None, read, "the running configuration is unchanged").await?;
         match self.settle().await? {
             None => Ok(said),
@@ -134,7 +135,7 @@ impl Reloader {
     ///
     /// # Errors
     /// There is no such zone, or all errors in its file, rendered for a person.
-    pub async fn reload_zone(&self, zone: &str) -> Result<String, ReloadRefused> {
+    pub async fn reload_zone(&self, zone: &str, accepted: Vec<String>) -> Result<String, ReloadRefused> {
         let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
         info!(event = "daemon.reloading", zone = %name, "reading the zone {name}");
         let known = self.handle.query(|daemon, _| daemon.setup().config.zones.clone()).await;
@@ -145,7 +146,7 @@ impl Reloader {
         }
         let itself = name.clone();
         let read = move |before: &Setup| {
-            let (setup, warnings) = sys::reload_zone(before, &itself)?;
+            let (setup, warnings) = sys::reload_zone(before, &itself, &accepted)?;
             Ok((setup.armed(Arc::clone(&before.tsig), Some(before)), warnings))
         };
         let said = self.apply(Some(name.clone()), read, "the served zone is unchanged").await?;
@@ -177,6 +178,8 @@ impl Reloader {
         let before = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await.map_err(gone)?;
         let reads = Arc::clone(&before);
         let setup = load_blocking(move || read(&reads), on_error).await?;
+        let shrunk = setup.shrunk.iter().filter(|(zone, now)| before.shrunk.get(*zone) != Some(*now));
+        let shrunk: Vec<String> = shrunk.map(|(_, it)| format!("warning: {}", it.description)).collect();
         let next = Arc::clone(&setup);
         let query = self.handle.query(move |daemon, _| {
             let in_force = daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned();
@@ -209,7 +212,7 @@ impl Reloader {
         self.handle.resolved(found).await.map_err(gone)?;
         let compiled = self.catch_up(compiled, &setup).await?;
         let said = self.handle.reconfigure(setup, compiled).await.map_err(gone)??;
-        Ok(std::iter::once(said).chain(notes).collect::<Vec<_>>().join("\n"))
+        Ok(std::iter::once(said).chain(shrunk).chain(notes).collect::<Vec<_>>().join("\n"))
     }
 
     /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know

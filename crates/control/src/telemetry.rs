@@ -110,6 +110,10 @@ pub(super) fn describe() {
         "1 while a zone's file has errors. The previous version is served if there is one."
     );
     describe_gauge!(
+        "pointsman_zone_shrunk_timestamp_seconds",
+        "Time of the last change that removed more names from a zone than reload_guard allows, and was served."
+    );
+    describe_gauge!(
         "pointsman_zone_history_steps",
         "Older versions of a zone from which an incremental transfer (IXFR) is possible."
     );

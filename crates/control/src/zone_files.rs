@@ -143,7 +143,7 @@ impl Reloader {
         *files = polled;
         for (zone, seen) in due {
             // Errors are logged where the reload is refused.
-            let said = self.reload_zone(&zone.to_string()).await;
+            let said = self.reload_zone(&zone.to_string(), Vec::new()).await;
             if let Ok(said) = &said {
                 info!("reloaded: {said}");
             }

@@ -73,7 +73,7 @@ pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
-pub use setup::{Setup, in_place_of_refused};
+pub use setup::{Setup, Shrinkage, Shrunk, in_place_of_refused};
 pub use sites::{
     Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
     LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, rounded_up_span, show_span};
+use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, Timestamp, rounded_up_span, show_span};
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
@@ -44,15 +44,29 @@ pub struct Setup {
     pub keys: Vec<Arc<ZoneKeys>>,
     /// Zones whose files or keys have errors. They are served as before, or are vacant.
     pub refused: BTreeMap<Name, Diagnostics>,
+    /// The last removal from each zone that the reload guard has reported without refusing it.
+    pub shrunk: Shrunk,
     pub(super) evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
+}
+
+/// See [`Setup::shrunk`].
+pub type Shrunk = BTreeMap<Name, Shrinkage>;
+
+/// A change that has removed a large share of a zone's names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Shrinkage {
+    /// When the file was read.
+    pub at: Timestamp,
+    /// What was removed.
+    pub description: String,
 }
 
 /// What is served in place of a refused zone, as text that precedes its errors.
 pub fn in_place_of_refused(vacant: bool) -> &'static str {
     match vacant {
         true => "cannot be loaded, and queries for it get SERVFAIL",
-        false => "is served as it was before, because its file has errors",
+        false => "is served as it was before, because its file was refused",
     }
 }
 
@@ -100,6 +114,7 @@ impl Setup {
             workflows,
             keys,
             refused: BTreeMap::new(),
+            shrunk: Shrunk::new(),
             world: Arc::default(),
             viewers: None,
             audiences,
@@ -179,10 +194,10 @@ impl Setup {
         Arc::new(Self { keys, ..self.clone() })
     }
 
-    /// A copy of the setup, with these zones marked as refused.
+    /// A copy of the setup, with these zones marked as refused or as shrunk.
     #[must_use]
-    pub fn with_refused(&self, refused: BTreeMap<Name, Diagnostics>) -> Arc<Self> {
-        Arc::new(Self { refused, ..self.clone() })
+    pub fn with_findings(&self, refused: BTreeMap<Name, Diagnostics>, shrunk: Shrunk) -> Arc<Self> {
+        Arc::new(Self { refused, shrunk, ..self.clone() })
     }
 
     /// A copy of the setup with these DNS options.

@@ -17,13 +17,15 @@ use super::aliases::check_aliases;
 use super::cuts::check_cuts;
 use super::geo::load_world;
 use super::keys::{check_dropped, load_keys, prepare_keys};
+use super::older::Older;
 use super::read::{ZONE_BYTES_MAX, named, read};
+use super::removals::Guard;
 use super::secrets::cookie_secrets;
 use super::signing::check_signing;
 use super::targets::check_targets;
 use super::tsig::load_transfer_keys;
 use super::zone_files::{parse_zone, read_zone};
-use super::zones::{Older, Refused, all_of, load_image};
+use super::zones::{Refused, all_of, load_image};
 
 /// Largest configuration file that is read.
 const CONFIG_BYTES_MAX: u64 = 64 << 20;
@@ -42,12 +44,12 @@ pub fn name_site(site: String) {
 /// # Errors
 /// Every error in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
 pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
-    load_with(path, Older::Nowhere, |_, _| Vec::new())
+    load_with(path, Older::Nowhere, &[], |_, _| Vec::new())
 }
 
 /// Reads a configuration in order to serve it, and changes nothing either. Unlike [`load`] it also reads
 /// secrets, which need not exist where a configuration is only checked. `before`: the setup that is being
-/// served, if there is one. [`make_keys`] has to follow.
+/// served, if there is one. `accepted`: hashes that the reload guard has printed. [`make_keys`] has to follow.
 ///
 /// A zone whose file has errors keeps its previous version, from `before` or from when it was last served,
 /// and [`Setup::refused`] says why. Without such a version it becomes vacant, so that its queries get
@@ -55,7 +57,11 @@ pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
 /// Otherwise the whole configuration is refused, as it is if all zones would be vacant.
 /// # Errors
 /// As for [`load`]; also secrets that cannot be read or are invalid.
-pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
+pub fn load_to_serve(
+    path: &Path,
+    before: Option<&Setup>,
+    accepted: &[String],
+) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let mut transfer_keys = Arc::default();
     let secrets = |config: &Config, diagnostics: &mut Diagnostics| {
         match load_transfer_keys(config) {
@@ -64,7 +70,7 @@ pub fn load_to_serve(path: &Path, before: Option<&Setup>) -> Result<(Arc<Setup>,
         }
         cookie_secrets(config, diagnostics)
     };
-    let (setup, warnings) = load_with(path, Older::for_successor_of(before), secrets)?;
+    let (setup, warnings) = load_with(path, Older::for_successor_of(before), accepted, secrets)?;
     Ok((setup.armed(transfer_keys, before), warnings))
 }
 
@@ -118,12 +124,15 @@ fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<S
 fn load_with(
     path: &Path,
     older: Older<'_>,
+    accepted: &[String],
     secrets: impl FnOnce(&Config, &mut Diagnostics) -> Vec<CookieSecret>,
 ) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let (config, mut diagnostics) = load_config(path)?;
     check_certificate(&config, &mut diagnostics);
     let cookie_secrets = secrets(&config, &mut diagnostics);
-    let image = load_image(&config, older, &mut diagnostics);
+    let mut guard = Guard::new(&config, older, accepted);
+    let image = load_image(&config, older, &mut guard, &mut diagnostics);
+    let shrunk = guard.into_shrunk();
     let workflows = load_workflows(&config, &mut diagnostics);
     let world = load_world(&config.geo).map(|(world, warnings)| {
         diagnostics.extend(warnings);
@@ -157,7 +166,7 @@ fn load_with(
                 diagnostics.extend(more);
                 std::mem::take(&mut diagnostics).sorted()
             })?;
-            let setup = setup.with_dns_runtime(dns_runtime).with_refused(refused);
+            let setup = setup.with_dns_runtime(dns_runtime).with_findings(refused, shrunk);
             diagnostics.extend(setup.broken_objectives());
             diagnostics.extend(setup.starts_without_promotion());
             diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
@@ -211,12 +220,18 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diag
 ///
 /// # Errors
 /// There is no such zone, or every error in its file.
-pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Diagnostics), Diagnostics> {
+pub fn reload_zone(
+    setup: &Setup,
+    name: &Name,
+    accepted: &[String],
+) -> Result<(Setup, Diagnostics), Diagnostics> {
     let config = &setup.config;
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
         return Ok((setup.clone(), Diagnostics::default()));
     };
-    let (zone, mut diagnostics) = read_zone(file).map_err(Diagnostics::sorted)?;
+    let mut guard = Guard::new(config, Older::Served(setup), accepted);
+    let (zone, mut diagnostics) =
+        read_zone(file).and_then(|read| guard.admit(file, read)).map_err(Diagnostics::sorted)?;
     let mut zones = vec![zone];
     check_signing(&zones, config, &mut diagnostics);
     check_targets(&zones, config, &mut diagnostics);
@@ -230,6 +245,7 @@ pub fn reload_zone(setup: &Setup, name: &Name) -> Result<(Setup, Diagnostics), D
     diagnostics.extend(more);
     let mut setup = setup.with_image(image);
     setup.refused.remove(name);
+    setup.shrunk = guard.into_shrunk();
     Ok((setup, diagnostics.sorted()))
 }
 

@@ -19,13 +19,15 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{Diagnostic, Diagnostics, Severity, SourceText};
+use pointsman_base::{Diagnostic, Diagnostics, Severity};
 use pointsman_config::{Config, ZoneFile};
 use pointsman_decide::Setup;
 use pointsman_table::Image;
 use pointsman_wire::{Name, RecordType, is_at_or_under, parent, suffixes};
-use pointsman_zone::{self as zone, Zone, ZoneView};
+use pointsman_zone::{self as zone, Zone};
 
+use super::older::Older;
+use super::removals::Guard;
 use super::zone_files::{check_zones, read_zone};
 
 /// Temporary name under which a file is written. No zone has this name.
@@ -42,80 +44,12 @@ pub(super) fn all_of(refused: Refused) -> Diagnostics {
     })
 }
 
-/// Where to find the previous version of a zone whose file has errors.
-#[derive(Clone, Copy)]
-pub(super) enum Older<'s> {
-    /// Nowhere: errors are only reported, and no other version takes the zone's place.
-    Nowhere,
-    /// In the setup that is being served.
-    Served(&'s Setup),
-    /// In the state directory.
-    Kept,
-}
-
-impl<'s> Older<'s> {
-    /// For a setup that is to be served after `before`: its zones are the previous versions. Without `before`
-    /// the daemon starts, and uses those in the state directory.
-    pub(super) fn for_successor_of(before: Option<&'s Setup>) -> Self {
-        before.map_or(Self::Kept, Self::Served)
-    }
-
-    /// The setup that is being served, if there is one.
-    pub(super) fn served(self) -> Option<&'s Setup> {
-        match self {
-            Self::Served(setup) => Some(setup),
-            Self::Nowhere | Self::Kept => None,
-        }
-    }
-
-    /// Whether a zone may become vacant: only if nobody gets answers from it now, so that none are lost.
-    pub(super) fn may_vacate(self, name: &Name) -> bool {
-        match self {
-            Self::Nowhere => false,
-            Self::Served(setup) => setup.image.is_vacant(name.as_wire()),
-            Self::Kept => true,
-        }
-    }
-
-    /// Whether there is a previous version of a zone.
-    fn has(self, config: &Config, name: &Name) -> bool {
-        match self {
-            Self::Nowhere => false,
-            Self::Served(setup) => setup.image.zone(name.as_wire()).is_some(),
-            Self::Kept => config.store.kept_zone(name).is_file(),
-        }
-    }
-
-    fn version(self, config: &Config, name: &Name) -> Option<Zone> {
-        match self {
-            Self::Nowhere => None,
-            Self::Served(setup) => setup.image.zone(name.as_wire()).map(|_| setup.image.restored(name)),
-            Self::Kept => {
-                let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
-                let read = |path: &Path| {
-                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(path).ok()?))
-                };
-                // Its warnings were reported when it was first served.
-                let (zone, _) =
-                    zone::parse(&read(&config.store.kept_zone(name))?, name, &mut no_files).ok()?;
-                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views);
-                let views = views.into_iter().flatten().filter_map(|view| {
-                    let source = read(&config.store.kept_view(name, &view.label))?;
-                    let (records, _) = zone::parse_view(&source, name, &mut no_files).ok()?;
-                    Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
-                });
-                let views = views.collect();
-                Some(zone.with_views(views))
-            }
-        }
-    }
-}
-
 /// Reads all zones and compiles them. `None` if there are errors that no previous version resolves;
 /// `diagnostics` then holds them.
 pub(super) fn load_image(
     config: &Config,
     older: Older<'_>,
+    guard: &mut Guard<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<(Arc<Image>, Refused)> {
     let vacant = |name: &Name| older.may_vacate(name).then(|| zone::vacant(name));
@@ -123,7 +57,7 @@ pub(super) fn load_image(
     // Errors of the files themselves, without those of the versions that take their place.
     let mut wrong = Diagnostics::default();
     for file in &config.zones {
-        match read_zone(file) {
+        match read_zone(file).and_then(|read| guard.admit(file, read)) {
             Ok((zone, warnings)) => {
                 diagnostics.extend(warnings);
                 zones.push(zone);

@@ -204,6 +204,9 @@ pub enum Command {
         /// Reloads only this zone's file, even if other files have errors.
         #[arg(long, value_name = "NAME")]
         zone: Option<String>,
+        /// Allows the removal of names for which the reload guard has printed this hash. Repeat it for several zones.
+        #[arg(long, value_name = "HASH")]
+        accept: Vec<String>,
     },
     /// Replaces the daemon with a new process of the binary on disk, without losing a query. If the new process fails
     /// to start, the running daemon continues.

@@ -15,6 +15,7 @@ mod layers;
 mod listen;
 mod policies;
 mod records;
+mod reload_guard;
 mod returns;
 mod schedule;
 mod services;
@@ -235,6 +236,7 @@ impl<'a> Binder<'a> {
         let alertmanagers = self.alertmanagers(file.alertmanagers);
         self.region_layers(file.regions);
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
+        let reload_guard = self.reload_guard(&file.reload_guard);
         self.services(file.services, &zones);
         self.warn_of_unused_lag_bounds();
         self.warn_of_unused_alertmanagers(&alertmanagers);
@@ -269,6 +271,7 @@ impl<'a> Binder<'a> {
             regions: std::mem::take(&mut self.regions),
             checks: std::mem::take(&mut self.checks),
             self_check,
+            reload_guard,
             services: std::mem::take(&mut self.services),
             workflows,
             agents,

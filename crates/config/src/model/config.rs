@@ -8,8 +8,8 @@ use pointsman_wire::Name;
 
 use super::{
     Alertmanager, Alias, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group, Hook,
-    LayerChecks, Listen, Region, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey, WorkflowUse,
-    ZoneFile,
+    LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey,
+    WorkflowUse, ZoneFile,
 };
 use crate::DnsOptions;
 
@@ -58,6 +58,8 @@ pub struct Config {
     pub checks: Named<CheckId, Check>,
     /// Anchors, which show whether this site itself is blind. Without them only its regions are compared.
     pub self_check: Option<SelfCheck>,
+    /// How much of a zone one change may remove.
+    pub reload_guard: ReloadGuard,
     /// Services: dynamic names and the regions that serve them.
     pub services: Named<ServiceId, Service>,
     /// Workflow files and their triggers.

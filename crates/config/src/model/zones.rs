@@ -35,6 +35,17 @@ pub struct ZoneFile {
     pub place: SourceSpan,
 }
 
+/// How much of a zone one change of its file may remove.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReloadGuard {
+    /// A larger removal is refused. Otherwise it is only reported.
+    pub enforce: bool,
+    /// The largest share of the names.
+    pub max_removed_percent: usize,
+    /// Zones with fewer names are not guarded.
+    pub min_names: usize,
+}
+
 /// The records of a zone that clients in some networks get in place of the common ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ViewFile {

@@ -4,8 +4,8 @@ use serde::Deserialize;
 
 use super::values::not_empty;
 use super::{
-    Alertmanager, Alias, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, RemoteAgent,
-    Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook, WorkflowUse, Zone,
+    Alertmanager, Alias, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, ReloadGuard,
+    RemoteAgent, Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook, WorkflowUse, Zone,
 };
 use crate::model::Mode;
 use crate::read::{Entries, Placed};
@@ -43,6 +43,8 @@ pub struct File {
     pub regions: Entries<Region>,
     #[serde(default, deserialize_with = "not_empty")]
     pub self_check: Option<Placed<SelfCheck>>,
+    #[serde(default)]
+    pub reload_guard: ReloadGuard,
     #[serde(default)]
     pub services: Entries<Service>,
     #[serde(default)]

@@ -121,3 +121,11 @@ pub struct TsigKey {
     pub algorithm: TsigAlgorithm,
     pub secret: SecretRef,
 }
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct ReloadGuard {
+    pub enforce: bool,
+    pub max_removed_percent: Option<Placed<usize>>,
+    pub min_names: Option<Placed<usize>>,
+}

@@ -263,6 +263,10 @@ fn readiness(daemon: &Daemon) {
 }
 
 fn zones(daemon: &Daemon) {
+    for (zone, shrinkage) in &daemon.setup().shrunk {
+        gauge!("pointsman_zone_shrunk_timestamp_seconds", "zone" => zone.to_string())
+            .set(shrinkage.at.as_second() as f64);
+    }
     for zone in daemon.zones() {
         let name = zone.name;
         gauge!("pointsman_zone_serial", "zone" => name.clone()).set(f64::from(zone.serial));

@@ -11,7 +11,8 @@ use pointsman_wire::Name;
 use super::directory::{KeyDirectory, zone_keys};
 use super::known::Known;
 use crate::handover::Predecessor;
-use crate::zones::{Older, Refused, all_of};
+use crate::older::Older;
+use crate::zones::{Refused, all_of};
 
 /// Result of [`step_keys`].
 #[derive(Debug)]

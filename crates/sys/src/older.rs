@@ -1,0 +1,105 @@
+//! The version of a zone that was served last: in the running daemon, or in the state directory.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::sync::Arc;
+
+use pointsman_base::SourceText;
+use pointsman_config::Config;
+use pointsman_decide::Setup;
+use pointsman_transfer::Records;
+use pointsman_wire::Name;
+use pointsman_zone::{self as zone, Zone, ZoneView};
+
+/// Where to find the previous version of a zone.
+#[derive(Clone, Copy)]
+pub(super) enum Older<'s> {
+    /// Nowhere: errors are only reported, and no other version takes the zone's place.
+    Nowhere,
+    /// In the setup that is being served.
+    Served(&'s Setup),
+    /// In the state directory.
+    Kept,
+}
+
+impl<'s> Older<'s> {
+    /// For a setup that is to be served after `before`: its zones are the previous versions. Without `before`
+    /// the daemon starts, and uses those in the state directory.
+    pub(super) fn for_successor_of(before: Option<&'s Setup>) -> Self {
+        before.map_or(Self::Kept, Self::Served)
+    }
+
+    /// The setup that is being served, if there is one.
+    pub(super) fn served(self) -> Option<&'s Setup> {
+        match self {
+            Self::Served(setup) => Some(setup),
+            Self::Nowhere | Self::Kept => None,
+        }
+    }
+
+    /// Whether a zone may become vacant: only if nobody gets answers from it now, so that none are lost.
+    pub(super) fn may_vacate(self, name: &Name) -> bool {
+        match self {
+            Self::Nowhere => false,
+            Self::Served(setup) => setup.image.is_vacant(name.as_wire()),
+            Self::Kept => true,
+        }
+    }
+
+    /// Whether there is a previous version of a zone.
+    pub(super) fn has(self, config: &Config, name: &Name) -> bool {
+        match self {
+            Self::Nowhere => false,
+            Self::Served(setup) => setup.image.zone(name.as_wire()).is_some(),
+            Self::Kept => config.store.kept_zone(name).is_file(),
+        }
+    }
+
+    /// Visits the names in the previous version of a zone, some of them repeatedly. Unlike [`Self::version`] it builds no
+    /// zone, because every load of every zone calls it.
+    pub(super) fn each_name(self, config: &Config, apex: &Name, visit: &mut dyn FnMut(&[u8])) {
+        match self {
+            Self::Nowhere => {}
+            Self::Served(Setup { image, .. }) => {
+                let Some(zone) = image.zone(apex.as_wire()) else { return };
+                let mut walk = image.contents(zone);
+                std::iter::from_fn(|| walk.next(image)).for_each(|node| visit(node.name()));
+                Records(&image.alias_records(zone)).for_each(|record| visit(record.owner()));
+            }
+            Self::Kept => {
+                let file = File::open(config.store.kept_zone(apex)).into_iter();
+                // Each line is one record, and begins with its absolute name.
+                for line in file.flat_map(|file| BufReader::new(file).lines().map_while(Result::ok)) {
+                    if let Some(Ok(name)) = line.split(' ').next().map(Name::parse) {
+                        visit(name.as_wire());
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn version(self, config: &Config, name: &Name) -> Option<Zone> {
+        match self {
+            Self::Nowhere => None,
+            Self::Served(setup) => setup.image.zone(name.as_wire()).map(|_| setup.image.restored(name)),
+            Self::Kept => {
+                let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
+                let read = |path: &Path| {
+                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(path).ok()?))
+                };
+                // Its warnings were reported when it was first served.
+                let (zone, _) =
+                    zone::parse(&read(&config.store.kept_zone(name))?, name, &mut no_files).ok()?;
+                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views);
+                let views = views.into_iter().flatten().filter_map(|view| {
+                    let source = read(&config.store.kept_view(name, &view.label))?;
+                    let (records, _) = zone::parse_view(&source, name, &mut no_files).ok()?;
+                    Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
+                });
+                let views = views.collect();
+                Some(zone.with_views(views))
+            }
+        }
+    }
+}
