@@ -20,7 +20,7 @@ expect: |
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
   8s         order    run other fra ams
-  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  8s         trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
   8s5ms      reply    other-16-a325
   8s10ms     call     promote-other (database), attempt 1
   9s         world    other is xw
@@ -31,10 +31,10 @@ expect: |
   12s        order    automation off 80s
   12s        reply    automation is off until 1970-01-01T00:01:32Z: no workflow starts or continues; answers still follow health
   12s        automation off: scenario
-  18s        trigger  rejoin blocked: fra has returned to `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
-  1m18s      tell     on-call: rejoin cannot start automatically: fra has returned to `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
+  18s        trigger  rejoin blocked: fra has to follow the writer of `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
+  1m18s      tell     on-call: rejoin cannot start automatically: fra has to follow the writer of `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
   1m32s      automation on: expired: scenario
-  1m32s      trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  1m32s      trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   1m32s      tell     on-call: rejoin is no longer blocked for the return of fra to `db`
   1m32s5ms   look     promote-other/owed-19 (database), attempt 1
   1m32s10ms  call     fence (database), attempt 1
@@ -50,11 +50,11 @@ expect: |
   1m41s      world    db is sws
   1m41s10ms  outcome  confirm: applied, it was approved
   1m41s20ms  call     rebuild (exec), attempt 1
-  1m42s      trigger  rejoin idle
   1m42s20ms  outcome  rebuild: applied, done
   1m42s30ms  call     tidy (exec), attempt 1
   1m43s30ms  outcome  tidy: applied, done
   1m43s40ms  over     rejoin succeeded
   1m43s40ms  tell     on-call: rejoin-27-fbea (from ams to fra) has ended, succeeded
+  1m44s      trigger  rejoin idle
   2m         world    db is tws
   2m         trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from ams --to fra --reason rejoin`

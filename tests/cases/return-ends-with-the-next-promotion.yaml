@@ -16,19 +16,19 @@ expect: |
   6s10ms     outcome  promote: applied, done
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
-  8s         trigger  script holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  18s        trigger  script ran: fra has returned to `db`; the workflow has started
+  8s         trigger  script holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  18s        trigger  script ran: fra has to follow the writer of `db`; the workflow has started
   18s10ms    call     confirm (approval), attempt 1
   19s10ms    outcome  confirm: asks: Rebuild fra from ams?
   19s15ms    tell     on-call: script-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   25s        world    db is sws
-  26s        trigger  script idle
   30s        order    run move ams fra
-  30s5ms     reply    move-22-vfbe
+  30s5ms     reply    move-21-vfbe
   30s10ms    call     promote (database), attempt 1
   31s        world    db is wss
   31s10ms    outcome  promote: applied, done
-  31s20ms    answers  table 3: shop = fra for 5s (dialled by move-22-vfbe/dial: a workflow's stage)
+  31s20ms    answers  table 3: shop = fra for 5s (dialled by move-21-vfbe/dial: a workflow's stage)
   31s25ms    over     script cancelled
   31s25ms    tell     on-call: script-17-a325 (from ams to fra) has ended, cancelled: pointsman: fra has become the writer of `db`
   31s35ms    over     move succeeded
+  32s        trigger  script idle

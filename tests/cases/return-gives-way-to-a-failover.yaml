@@ -23,8 +23,8 @@ expect: |
   6s10ms     outcome  promote: applied, done
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
-  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  18s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  8s         trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  18s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   18s10ms    call     fence (database), attempt 1
   19s10ms    outcome  fence: applied, done
   19s20ms    call     confirm (approval), attempt 1
@@ -32,7 +32,6 @@ expect: |
   20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   30s        world    ams/reach/tcp finds fail: refused
   30s        world    db is fxt
-  30s        trigger  rejoin idle
   32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
   32s        trigger  move holding: ams changed health; the workflow starts in 2s
   34s        trigger  move blocked: cluster `db` is in use by `rejoin-17-a325`, which waits for an operator's decision
@@ -41,46 +40,46 @@ expect: |
   34s15ms    tell     on-call: rejoin-17-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
   34s25ms    call     promote (database), attempt 1
   35s25ms    outcome  promote: applied, done
-  35s35ms    answers  table 4: shop = lon for 5s (dialled by move-33-vfbe/dial: a workflow's stage)
+  35s35ms    answers  table 4: shop = lon for 5s (dialled by move-32-vfbe/dial: a workflow's stage)
   35s45ms    over     move succeeded
-  35s45ms    tell     on-call: move-33-vfbe (from ams to lon) has ended, succeeded
+  35s45ms    tell     on-call: move-32-vfbe (from ams to lon) has ended, succeeded
   36s        world    db is fxw
-  36s        trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  36s        trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
   40s        world    ams/reach/tcp finds pass
   40s        world    db is fsw
   42s        flip     ams unreachable -> healthy (generation 2): every layer passes
   42s        trigger  move idle
   42s        duty     ams active -> held
-  46s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  46s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   46s10ms    call     fence (database), attempt 1
   47s10ms    outcome  fence: applied, done
   47s20ms    call     confirm (approval), attempt 1
   48s20ms    outcome  confirm: asks: Rebuild fra from lon?
-  48s25ms    tell     on-call: rejoin-48-a5dp (from lon to fra) waits for an operator: confirm is asking: Rebuild fra from lon?
+  48s25ms    tell     on-call: rejoin-47-a5dp (from lon to fra) waits for an operator: confirm is asking: Rebuild fra from lon?
   55s        order    cancel rejoin
-  55s5ms     reply    rejoin-48-a5dp
+  55s5ms     reply    rejoin-47-a5dp
   55s10ms    call     tidy (exec), attempt 1
   56s10ms    outcome  tidy: applied, done
   56s20ms    over     rejoin cancelled
-  56s20ms    tell     on-call: rejoin-48-a5dp (from lon to fra) has ended, cancelled: alice: scenario
+  56s20ms    tell     on-call: rejoin-47-a5dp (from lon to fra) has ended, cancelled: alice: scenario
   58s        trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from lon --to fra --reason rejoin`
   1m         order    run move lon ams
-  1m5ms      reply    move-59-utux
+  1m5ms      reply    move-58-utux
   1m10ms     call     promote (database), attempt 1
   1m1s       world    db is fws
   1m1s10ms   outcome  promote: applied, done
-  1m1s20ms   answers  table 5: shop = ams for 5s (dialled by move-59-utux/dial: a workflow's stage)
+  1m1s20ms   answers  table 5: shop = ams for 5s (dialled by move-58-utux/dial: a workflow's stage)
   1m1s20ms   duty     ams held -> active
   1m1s30ms   over     move succeeded
-  1m2s       trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  1m12s      trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  1m2s       trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  1m12s      trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   1m12s10ms  call     fence (database), attempt 1
   1m13s10ms  outcome  fence: applied, done
   1m13s20ms  call     confirm (approval), attempt 1
   1m14s20ms  outcome  confirm: asks: Rebuild fra from ams?
-  1m14s25ms  tell     on-call: rejoin-69-w257 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  1m14s25ms  tell     on-call: rejoin-68-w257 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   1m20s      order    approve rejoin
-  1m20s5ms   reply    rejoin-69-w257
+  1m20s5ms   reply    rejoin-68-w257
   1m20s10ms  call     confirm (approval), attempt 2, approved
   1m21s10ms  outcome  confirm: applied, it was approved
   1m21s20ms  call     rebuild (exec), attempt 1
@@ -88,16 +87,15 @@ expect: |
   1m23s      reply    lon is released; workflows may move back to it automatically
   1m26s      world    ams/reach/tcp finds fail: refused
   1m26s      world    db is fxt
-  1m26s      trigger  rejoin idle
   1m28s      flip     ams healthy -> unreachable (generation 3): ams/reach/tcp: refused
   1m28s      trigger  move holding: ams changed health; the workflow starts in 2s
-  1m30s      trigger  move blocked: cluster `db` is in use by `rejoin-69-w257`, which is not over
+  1m30s      trigger  move blocked: cluster `db` is in use by `rejoin-68-w257`, which is not over
   1m30s20ms  over     rejoin cancelled
-  1m30s20ms  tell     on-call: rejoin-69-w257 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+  1m30s20ms  tell     on-call: rejoin-68-w257 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
   1m30s30ms  call     promote (database), attempt 1
   1m31s30ms  outcome  promote: applied, done
-  1m31s40ms  answers  table 7: shop = lon for 5s (dialled by move-90-sqcd/dial: a workflow's stage)
+  1m31s40ms  answers  table 7: shop = lon for 5s (dialled by move-88-sqcd/dial: a workflow's stage)
   1m31s50ms  over     move succeeded
-  1m31s50ms  tell     on-call: move-90-sqcd (from ams to lon) has ended, succeeded
+  1m31s50ms  tell     on-call: move-88-sqcd (from ams to lon) has ended, succeeded
   1m32s      world    db is fxw
-  1m32s      trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  1m32s      trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over

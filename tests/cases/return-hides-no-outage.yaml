@@ -14,13 +14,12 @@ expect: |
   6s10ms     outcome  promote: applied, done
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
-  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  18s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  8s         trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  18s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   18s10ms    call     fence (database), attempt 1
   19s10ms    outcome  fence: applied, done
   19s20ms    call     confirm (approval), attempt 1
   20s20ms    outcome  confirm: asks: Rebuild fra from ams?
   20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   30s        world    db is fxt
-  30s        trigger  rejoin idle
   48s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams refuses connections, lon is a standby. rejoin-17-a325 is open and holds the database. First cancel it:

@@ -16,8 +16,8 @@ expect: |
   6s10ms     outcome  promote: applied, done
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
-  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  18s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  8s         trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  18s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   18s10ms    call     fence (database), attempt 1
   19s10ms    outcome  fence: applied, done
   19s20ms    call     confirm (approval), attempt 1
@@ -32,7 +32,6 @@ expect: |
   28s        reply    fra is released; workflows may move back to it automatically
   30s        world    ams/reach/tcp finds fail: refused
   30s        world    db is txt
-  30s        trigger  rejoin idle
   32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
   32s        trigger  move holding: ams changed health; the workflow starts in 2s
   34s        trigger  move blocked: cluster `db` is in use by `rejoin-17-a325`, which is not over
@@ -41,7 +40,8 @@ expect: |
   1m31s35ms  over     rejoin cancelled
   1m31s35ms  tell     on-call: rejoin-17-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
   1m31s45ms  call     promote (database), attempt 1
+  1m32s      trigger  rejoin idle
   1m32s45ms  outcome  promote: applied, done
-  1m32s55ms  answers  table 4: shop = fra for 5s (dialled by move-39-fbea/dial: a workflow's stage)
+  1m32s55ms  answers  table 4: shop = fra for 5s (dialled by move-38-fbea/dial: a workflow's stage)
   1m32s65ms  over     move succeeded
-  1m32s65ms  tell     on-call: move-39-fbea (from ams to fra) has ended, succeeded
+  1m32s65ms  tell     on-call: move-38-fbea (from ams to fra) has ended, succeeded

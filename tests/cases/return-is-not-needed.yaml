@@ -46,8 +46,8 @@ expect: |
   2m1s10ms   outcome  promote: applied, done
   2m1s20ms   answers  table 4: shop = ams for 5s (dialled by move-28-vfbe/dial: a workflow's stage)
   2m1s30ms   over     move succeeded
-  2m2s       trigger  script holding: fra has returned to `db`; the workflow starts when its hold-down is over
-  2m12s      trigger  script ran: fra has returned to `db`; the workflow has started
+  2m2s       trigger  script holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
+  2m12s      trigger  script ran: fra has to follow the writer of `db`; the workflow has started
   2m12s10ms  call     confirm (approval), attempt 1
   2m13s10ms  outcome  confirm: asks: Rebuild fra from ams?
   2m13s15ms  tell     on-call: script-37-a5dp (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?

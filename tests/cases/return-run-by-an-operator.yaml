@@ -20,13 +20,13 @@ expect: |
   6s20ms     answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   6s30ms     over     move succeeded
   8s         flip     fra healthy -> unreachable (generation 1): fra/reach/tcp: refused
-  8s         trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  8s         trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
   12s        order    run rejoin ams fra
   12s5ms     reply    rejoin-19-a325
   12s10ms    call     fence (database), attempt 1
   13s10ms    outcome  fence: applied, done
   13s20ms    call     confirm (approval), attempt 1
-  14s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  14s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   14s20ms    outcome  confirm: asks: Rebuild fra from ams?
   14s25ms    tell     on-call: rejoin-19-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   20s        order    approve rejoin
@@ -37,12 +37,11 @@ expect: |
   22s20ms    outcome  rebuild: unknown, the connection broke
   22s631ms   call     rebuild (exec), attempt 2
   30s        world    the process is killed and started again
-  30s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  30s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   30s        answers  table 1001: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   30s10ms    call     rebuild (exec), attempt 3
   40s        world    ams/reach/tcp finds fail: refused
   40s        world    db is fxt
-  40s        trigger  rejoin idle
   42s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
   42s        trigger  move holding: ams changed health; the workflow starts in 2s
   44s        trigger  move blocked: cluster `db` is in use by `rejoin-19-a325`, which is not over
@@ -50,8 +49,8 @@ expect: |
   44s20ms    tell     on-call: rejoin-19-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
   44s30ms    call     promote (database), attempt 1
   45s30ms    outcome  promote: applied, done
-  45s40ms    answers  table 1003: shop = lon for 5s (dialled by move-51-g7zp/dial: a workflow's stage)
+  45s40ms    answers  table 1003: shop = lon for 5s (dialled by move-50-g7zp/dial: a workflow's stage)
   45s50ms    over     move succeeded
-  45s50ms    tell     on-call: move-51-g7zp (from ams to lon) has ended, succeeded
+  45s50ms    tell     on-call: move-50-g7zp (from ams to lon) has ended, succeeded
   46s        world    db is fxw
-  46s        trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  46s        trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over

@@ -41,11 +41,11 @@ expect: |
   21s        world    db is fws
   21s5ms     outcome  promote/owed-13: applied, done
   21s10ms    duty     fra quarantined -> active
-  22s        trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  22s        trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
   30s        world    the process is killed and started again
-  30s        trigger  rejoin holding: fra has returned to `db`; the workflow starts when its hold-down is over
+  30s        trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over
   30s        answers  table 1001: shop = ams for 5s (dialled by move-11-xth3/dial: a workflow's stage)
-  40s        trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  40s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   40s10ms    call     fence (database), attempt 1
   41s10ms    outcome  fence: applied, done
   41s20ms    call     confirm (approval), attempt 1
@@ -55,13 +55,11 @@ expect: |
   52s        flip     fra unreachable -> healthy (generation 2): every layer passes
   52s        duty     fra active -> held
   1m         world    the process is killed and started again
-  1m         trigger  rejoin ran: fra has returned to `db`; the workflow has started
+  1m         trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   1m         answers  table 2001: shop = ams for 5s (dialled by move-11-xth3/dial: a workflow's stage)
   1m         duty     fra active -> held
   1m10s      world    db is f-s
-  1m10s      trigger  rejoin idle
   1m15s      world    db is fws
-  1m16s      trigger  rejoin ran: fra has returned to `db`; the workflow has started
   2m         order    decline rejoin
   2m5ms      reply    rejoin-43-g7zp
   2m5ms      tell     on-call: rejoin-43-g7zp (from ams to fra) waits for an operator: confirm is declined: declined by alice: scenario

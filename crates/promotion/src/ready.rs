@@ -170,7 +170,7 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
     (!is_repointed && names.len() > 1).then(|| {
         format!(
             "{} replicate from {}: after a move to one of them the other standbys cannot follow the new writer until \
-             you repoint them{}",
+             you or a `role: standby` stage repoint them{}",
             names.join(" and "),
             case.name(writer),
             if op.mysql.is_some() { "" } else { ", and may need pg_rewind" }

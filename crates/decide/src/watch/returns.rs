@@ -82,7 +82,7 @@ impl State {
     }
 
     fn describe(&self, Key { cluster, region, .. }: &Key) -> String {
-        let returned = format!("{region} has returned to `{cluster}`");
+        let returned = format!("{region} has to follow the writer of `{cluster}`");
         match self {
             Self::Idle => String::new(),
             Self::Holding => format!("{returned}; the workflow starts when its hold-down is over"),
@@ -144,7 +144,13 @@ impl Daemon {
         for (workflow, trigger) in triggers(&setup).filter(|(_, trigger)| Some(trigger.cluster) == cluster) {
             let key = Key::of(workflow, trigger, &setup.config);
             let mut watch = self.triggers.returns.watches.remove(&key).unwrap_or_default();
-            let state = self.step_return(workflow, trigger, &key, &mut watch.seen, now);
+            let state = match self.step_return(workflow, trigger, &key, &mut watch.seen, now) {
+                // The execution restarts the server.
+                State::Idle if watch.state == State::Started && self.engine.runs(&workflow.name) => {
+                    State::Started
+                }
+                state => state,
+            };
             let has_changed = state != watch.state;
             watch.state = state;
             if self.decides() {

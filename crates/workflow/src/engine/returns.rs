@@ -36,10 +36,7 @@ impl Engine {
         }
         self.unclaimed(claimed(&plan).into_iter().chain([Claimed::Cluster(returned.cluster.clone())]))?;
         let Return { cluster, region, .. } = &returned;
-        let why = format!(
-            "{region} has returned, and does not follow the writer of `{cluster}` in {}",
-            plan.deactivate
-        );
+        let why = format!("{region} does not follow the writer of `{cluster}` in {}", plan.deactivate);
         // Earlier releases could not read another kind of cause.
         let cause = Cause::Person(By { who: TRIGGER.to_owned(), why });
         self.accept(plan, cause, Some(returned), rng)
