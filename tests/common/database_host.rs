@@ -55,7 +55,7 @@ impl DatabaseHost {
             fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o700)).unwrap();
             give_away(&directory.join(name));
         };
-        for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal"] {
+        for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"] {
             write(name, &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()));
         }
         let (address, here) = (server.target().address, directory.display());

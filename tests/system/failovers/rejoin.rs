@@ -313,6 +313,29 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
 }
 
 #[test]
+fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
+    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let [fra, ams] = &servers;
+    set(ams, "autovacuum", "off");
+    let (world, hosts) = start(&servers, &rejoin_stage(""));
+    insert(fra, 50).unwrap();
+    world.move_to_ams();
+    fra.sql("ANALYZE orders");
+    fra.sql("VACUUM ANALYZE");
+    assert_eq!((output(&rejoin(&world, "fra", "ams"), "method"), hosts[0].kept()), ("rewind", vec![]));
+
+    world.until_seen_as_writer(ams);
+    until("fra to be healthy", PATIENCE, || world.daemon.health("fra") == "healthy");
+    let earlier = world.execution();
+    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    assert!(has_succeeded(&world.settled_after(&earlier)));
+    ams.sql("ANALYZE orders");
+    ams.sql("BEGIN; INSERT INTO orders (note) VALUES ('late'); ANALYZE orders; COMMIT");
+    assert!(question(&rejoin(&world, "ams", "fra")).is_some());
+    assert_eq!(output(&approve(&world), "saved_transactions"), "1");
+}
+
+#[test]
 fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
     let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));

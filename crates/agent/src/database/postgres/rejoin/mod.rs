@@ -1,6 +1,7 @@
 //! Makes the PostgreSQL server on this host follow the writer: observes, asks [`pointsman_promotion::rejoin`] for the
 //! next step, and performs it, until the server has caught up.
 
+mod analyze;
 mod directory;
 mod facts;
 mod replace;
@@ -316,12 +317,16 @@ impl<'a> Attempt<'a> {
         let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
         let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
         let node = self.survey.session(id)?;
-        let counted = match &cut {
-            Some(cut) => Some(commits::beyond(node, task, cut).await.map_err(|error| {
+        let mut counted = None;
+        if let Some(cut) = &cut {
+            let lost = counted.insert(commits::beyond(node, task, cut).await.map_err(|error| {
                 not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
-            })?),
-            None => None,
-        };
+            })?);
+            if lost.exact && lost.transactions > 0 {
+                let harmless = analyze::count(node, task, (&self.host.programs, &self.host.data), cut).await;
+                lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
+            }
+        }
         let log = (node.facts.timeline, node.facts.received.into());
         let is_detached =
             node.facts.in_recovery && node.facts.receiver.is_none() && settings.primary_conninfo.is_empty();
