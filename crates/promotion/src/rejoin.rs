@@ -4,6 +4,8 @@
 //! will be replaced is first *detached*: restarted as a standby of no server. Its commits cannot change after that, so
 //! the count that decides on approval and saving is final.
 
+pub mod gtids;
+
 use pointsman_workflow::{Hazard, LostCommits, Retry, TookOver};
 
 use super::demote;
@@ -192,6 +194,20 @@ pub fn method(
         comparison.counted.unwrap_or(Counted { transactions: 0, bytes: None, exact: has_only_fallen_behind });
     // Transaction ids mean nothing across different histories.
     let lost = Counted { exact: lost.exact && comparison.lineage != Lineage::Differs, ..lost };
+    approved(case, (id, writer), lost, policy)?;
+    // Only a comparison of the logs proves that the count is about the same history.
+    let save = !lost.is_nothing() || comparison.lineage == Lineage::Unknown;
+    let replacement = Replacement { method, save, lost };
+    Ok(if comparison.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
+}
+
+/// Asks an operator before a server gives up commits, unless that is approved or waived.
+fn approved(
+    case: Case<'_>,
+    (id, writer): (ServerId, ServerId),
+    lost: Counted,
+    policy: LostCommits,
+) -> Result<(), Verdict> {
     let hazards =
         vec![Hazard::Discards { server: case.address(id), commits: lost.exact.then_some(lost.transactions) }];
     if !lost.is_nothing() && policy == LostCommits::Ask && case.needs_approval(&hazards) {
@@ -203,8 +219,5 @@ pub fn method(
         );
         return Err(Verdict::Ask { question, hazards });
     }
-    // Only a comparison of the logs proves that the count is about the same history.
-    let save = !lost.is_nothing() || comparison.lineage == Lineage::Unknown;
-    let replacement = Replacement { method, save, lost };
-    Ok(if comparison.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! One case for each rule. `sim::database` combines them at random.
 
 mod rejoin;
+mod rejoin_gtids;
 
 use std::time::Duration;
 
