@@ -1,4 +1,5 @@
-# The database server on an agent's host, for `pointsman agent run --database FILE`. This file shows every key.
+# The database server on an agent's host, for `pointsman agent run --database FILE`. This file shows every key for
+# PostgreSQL. database-host-mariadb.yaml and database-host-mysql.yaml have the sections that replace `postgres`.
 cluster: shop-db                # as in the daemon's configuration
 server: db1.example.com:5432    # this server's host and port, as in the daemon's configuration
 postgres:

@@ -19,8 +19,8 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    DatabaseHost, Environment, InvalidValue, control_socket, parse, parse_bus, parse_database_host,
-    parse_host_port, parse_status, parse_url,
+    CopyMethod, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost,
+    control_socket, parse, parse_bus, parse_database_host, parse_host_port, parse_status, parse_url,
 };
 pub use calendar::Calendar;
 pub use conninfo::Conninfo;

@@ -8,6 +8,7 @@
 
 mod bootstrap;
 mod driver;
+mod host;
 mod mysql;
 mod patroni;
 mod postgres;
@@ -23,13 +24,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
-pub(super) use postgres::rejoin::{perform as rejoin, ready as rejoin_ready};
 pub(super) use pulse::Pulses;
 
 use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{self as promotion, Role};
-use pointsman_workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome};
+use pointsman_workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome, RejoinOp};
 
 use self::server::{Depth, Server};
 use self::survey::Survey;
@@ -42,6 +42,22 @@ pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadl
         Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
         None if op.redis => Box::pin(driver::perform::<redis::Node>(task)).await,
         None => Box::pin(driver::perform::<postgres::Node>(task)).await,
+    }
+}
+
+/// Makes the server on this host follow the writer.
+pub(super) async fn rejoin(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+    match op.database.mysql {
+        Some(_) => mysql::rejoin::perform(agents, call, op, deadline).await,
+        None => postgres::rejoin::perform(agents, call, op, deadline).await,
+    }
+}
+
+/// Tests whether the server on this host could rejoin. Changes nothing.
+pub(super) async fn rejoin_ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<Finding> {
+    match op.database.mysql {
+        Some(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
+        None => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
     }
 }
 

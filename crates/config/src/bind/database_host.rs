@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use pointsman_base::{Diagnostics, SourceText};
+use pointsman_base::{Diagnostics, SecretRef, SourceText};
 use serde::Deserialize;
 
 use super::{Binder, Environment};
@@ -14,7 +14,7 @@ use crate::yaml;
 
 /// A database server whose files and service an agent may change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DatabaseHost {
+pub struct DatabaseHost<P = HostProduct> {
     /// The cluster's name in the daemon's configuration.
     pub cluster: String,
     /// The server's address in the daemon's configuration.
@@ -23,12 +23,8 @@ pub struct DatabaseHost {
     pub data: PathBuf,
     /// The directory for saved and unfinished data, on the same file system.
     pub work: PathBuf,
-    /// The directory with PostgreSQL's programs.
-    pub programs: PathBuf,
-    /// The login at the writer, without host and port.
-    pub login: Conninfo,
-    /// The replication slot to use if the server has no `primary_slot_name`.
-    pub slot: Option<String>,
+    /// The settings that depend on the database product.
+    pub product: P,
     /// The command that stops the server.
     pub stop: Vec<String>,
     /// The command that starts the server.
@@ -37,12 +33,72 @@ pub struct DatabaseHost {
     pub other_stages: bool,
 }
 
+impl DatabaseHost {
+    /// The same host, for code that handles only this product.
+    pub fn with<P>(&self, product: P) -> DatabaseHost<P> {
+        let Self { cluster, server, data, work, stop, start, other_stages, product: _ } = self.clone();
+        DatabaseHost { cluster, server, data, work, product, stop, start, other_stages }
+    }
+}
+
+/// The product of a [`DatabaseHost`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HostProduct {
+    /// PostgreSQL.
+    Postgres(PostgresHost),
+    /// MySQL or MariaDB.
+    Mysql(MysqlHost),
+}
+
+/// The settings of a host with PostgreSQL.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PostgresHost {
+    /// The directory with PostgreSQL's programs.
+    pub programs: PathBuf,
+    /// The login at the writer, without host and port.
+    pub login: Conninfo,
+    /// The replication slot to use if the server has no `primary_slot_name`.
+    pub slot: Option<String>,
+}
+
+/// The settings of a host with MySQL or MariaDB.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MysqlHost {
+    /// The server's program.
+    pub program: PathBuf,
+    /// The option file that the server starts with.
+    pub options: PathBuf,
+    /// How the writer's data is copied.
+    pub copy: CopyMethod,
+}
+
+/// How a MySQL or MariaDB server gets a copy of the writer's data.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CopyMethod {
+    /// MariaDB: a stream from `mariadb-backup`.
+    Backup {
+        /// The command that prints the stream. `${host}` and `${port}` stand for the writer's address.
+        command: Vec<String>,
+        /// The directory with `mariadb-backup` and `mbstream`.
+        tools: PathBuf,
+    },
+    /// MySQL: the clone plugin.
+    Clone {
+        /// The user on both servers.
+        user: String,
+        /// Where its password is kept.
+        password: SecretRef,
+    },
+}
+
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 struct File {
-    cluster: String,
+    cluster: Placed<String>,
     server: Placed<String>,
-    postgres: Postgres,
+    postgres: Option<Postgres>,
+    mariadb: Option<Mariadb>,
+    mysql: Option<Mysql>,
     work: Placed<PathBuf>,
     stop: Placed<Vec<String>>,
     start: Placed<Vec<String>>,
@@ -57,6 +113,32 @@ struct Postgres {
     programs: PathBuf,
     login: Placed<String>,
     slot: Option<Placed<String>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+struct Mariadb {
+    data: PathBuf,
+    program: PathBuf,
+    options: PathBuf,
+    tools: PathBuf,
+    backup: Placed<Vec<String>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+struct Mysql {
+    data: PathBuf,
+    program: PathBuf,
+    options: PathBuf,
+    clone: CloneLogin,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+struct CloneLogin {
+    user: String,
+    password: SecretRef,
 }
 
 /// Reads the file that describes an agent's database server.
@@ -76,7 +158,17 @@ pub fn parse_database_host(
 
 impl Binder<'_> {
     fn database_host(&mut self, file: File) -> Option<DatabaseHost> {
-        let Postgres { data, programs, login, slot } = file.postgres;
+        let (data, product) = match (file.postgres, file.mariadb, file.mysql) {
+            (Some(own), None, None) => (own.data.clone(), self.postgres_host(own).map(HostProduct::Postgres)),
+            (None, Some(own), None) => (own.data.clone(), Some(HostProduct::Mysql(self.mariadb_host(own)))),
+            (None, None, Some(own)) => (own.data.clone(), Some(HostProduct::Mysql(self.mysql_host(own)))),
+            _ => {
+                self.diagnostics
+                    .error(&file.cluster.place, "the file must describe one database server")
+                    .help("write exactly one of `postgres`, `mariadb` and `mysql`");
+                return None;
+            }
+        };
         let (data, work) = (self.path(&data), self.path(&file.work.value));
         if work.starts_with(&data) || data.starts_with(&work) {
             self.diagnostics
@@ -88,6 +180,19 @@ impl Binder<'_> {
                 .error(&command.place, "the command is empty")
                 .help("list a program and its arguments");
         }
+        Some(DatabaseHost {
+            cluster: file.cluster.value,
+            server: self.host_port(&file.server)?,
+            data,
+            work,
+            product: product?,
+            stop: file.stop.value,
+            start: file.start.value,
+            other_stages: file.other_stages,
+        })
+    }
+
+    fn postgres_host(&mut self, Postgres { programs, login, slot, .. }: Postgres) -> Option<PostgresHost> {
         let is_name = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_');
         if let Some(slot) =
             slot.as_ref().filter(|slot| slot.value.is_empty() || !slot.value.chars().all(is_name))
@@ -96,19 +201,23 @@ impl Binder<'_> {
                 .error(&slot.place, "this is not the name of a replication slot")
                 .help("use lower-case letters, digits and underscores");
         }
-        let (server, login) = (self.host_port(&file.server), self.writer_login(&login));
-        Some(DatabaseHost {
-            cluster: file.cluster,
-            server: server?,
-            data,
-            work,
-            programs: self.path(&programs),
-            login: login?,
-            slot: slot.map(|slot| slot.value),
-            stop: file.stop.value,
-            start: file.start.value,
-            other_stages: file.other_stages,
-        })
+        let (programs, slot) = (self.path(&programs), slot.map(|slot| slot.value));
+        Some(PostgresHost { programs, login: self.writer_login(&login)?, slot })
+    }
+
+    fn mariadb_host(&mut self, Mariadb { program, options, tools, backup, .. }: Mariadb) -> MysqlHost {
+        if !backup.value.iter().skip(1).any(|argument| argument.contains("${host}")) {
+            self.diagnostics
+                .error(&backup.place, "the command does not name the writer, which changes")
+                .help("list a program and its arguments, with `${host}` for the writer's host");
+        }
+        let copy = CopyMethod::Backup { command: backup.value, tools: self.path(&tools) };
+        MysqlHost { program: self.path(&program), options: self.path(&options), copy }
+    }
+
+    fn mysql_host(&self, Mysql { program, options, clone, .. }: Mysql) -> MysqlHost {
+        let copy = CopyMethod::Clone { user: clone.user, password: self.secret(clone.password) };
+        MysqlHost { program: self.path(&program), options: self.path(&options), copy }
     }
 
     fn writer_login(&mut self, text: &Placed<String>) -> Option<Conninfo> {

@@ -26,7 +26,9 @@ mod workflows;
 mod zones;
 
 pub use agents::parse_bus;
-pub use database_host::{DatabaseHost, parse_database_host};
+pub use database_host::{
+    CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
+};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;

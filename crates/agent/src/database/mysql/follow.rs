@@ -55,41 +55,45 @@ async fn change(node: &mut Node, task: Task<'_>, statements: &[String]) -> CallR
     seal(node, task).await
 }
 
-/// `user` and `password` as they are written in SQL.
-fn statements(node: &Node, to: &HostPort, task: Task<'_>, (user, password): (&str, &str)) -> Vec<String> {
-    let encrypted = task.op.nodes.iter().any(|known| known.target.tls != PostgresTls::Disable);
-    let (host, port) = (quoted(&to.host), to.port);
-    let mut all = Vec::new();
-    if node.role() == ServerRole::Replica {
+/// `login`: user and password as they are written in SQL.
+fn statements(node: &Node, to: &HostPort, task: Task<'_>, login: (&str, &str)) -> Vec<String> {
+    let first = match (node.role(), node.state.product) {
         // Without a reset, which would forget its certificates, the verification of the source, and its retries.
-        all.push("STOP REPLICA".to_owned());
-    }
-    let tls = |option: &str| if encrypted { format!(", {option} = 1") } else { String::new() };
-    match node.state.product {
-        Product::Mariadb => {
-            if node.role() != ServerRole::Replica {
-                // The server's own transactions count as received.
-                all.push("SET GLOBAL gtid_slave_pos = @@global.gtid_binlog_pos".to_owned());
-            }
-            all.push(format!(
-                "CHANGE MASTER TO MASTER_HOST = {host}, MASTER_PORT = {port}, MASTER_USER = {user}, \
-                 MASTER_PASSWORD = {password}, MASTER_USE_GTID = slave_pos{}",
-                tls("MASTER_SSL")
-            ));
-        }
-        Product::Mysql => {
-            let change = format!(
-                "CHANGE REPLICATION SOURCE TO SOURCE_HOST = {host}, SOURCE_PORT = {port}, SOURCE_USER = {user}, \
-                 SOURCE_PASSWORD = {password}, SOURCE_AUTO_POSITION = 1{}, GET_SOURCE_PUBLIC_KEY = 1",
-                tls("SOURCE_SSL")
-            );
-            // Before 8.0.23 these keywords start with `MASTER_`.
-            all.push(match node.version() < (8, 0, 23) {
-                true => change.replace("REPLICATION SOURCE", "MASTER").replace("SOURCE_", "MASTER_"),
-                false => change,
-            });
-        }
-    }
-    all.push("START REPLICA".to_owned());
-    all.into_iter().map(|statement| node.of_replica(&statement)).collect()
+        (ServerRole::Replica, _) => Some(node.of_replica("STOP REPLICA")),
+        // The server's own transactions count as received.
+        (_, Product::Mariadb) => Some("SET GLOBAL gtid_slave_pos = @@global.gtid_binlog_pos".to_owned()),
+        (_, Product::Mysql) => None,
+    };
+    first
+        .into_iter()
+        .chain([change_source(node, to, task, login, &[]), node.of_replica("START REPLICA")])
+        .collect()
+}
+
+/// The statement that sets a server's source. `more`: further options without their prefix, and their values in SQL.
+pub(super) fn change_source(
+    node: &Node,
+    to: &HostPort,
+    task: Task<'_>,
+    (user, password): (&str, &str),
+    more: &[(String, String)],
+) -> String {
+    // Before MySQL 8.0.23 the keywords are those of MariaDB.
+    let (statement, prefix) = match node.state.product == Product::Mariadb || node.version() < (8, 0, 23) {
+        true => ("CHANGE MASTER TO", "MASTER"),
+        false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
+    };
+    let (host, port) = (quoted(&to.host), to.port);
+    let encrypted = task.op.nodes.iter().any(|known| known.target.tls != PostgresTls::Disable);
+    let tls = if encrypted { format!(", {prefix}_SSL = 1") } else { String::new() };
+    let by_gtid = match node.state.product {
+        Product::Mariadb => format!("MASTER_USE_GTID = slave_pos{tls}"),
+        Product::Mysql => format!("{prefix}_AUTO_POSITION = 1{tls}, GET_{prefix}_PUBLIC_KEY = 1"),
+    };
+    let more = more.iter().filter(|(option, _)| !encrypted || option != "SSL");
+    let more: String = more.map(|(option, value)| format!(", {prefix}_{option} = {value}")).collect();
+    format!(
+        "{statement} {prefix}_HOST = {host}, {prefix}_PORT = {port}, {prefix}_USER = {user}, \
+         {prefix}_PASSWORD = {password}, {by_gtid}{more}"
+    )
 }

@@ -30,6 +30,11 @@ pub(super) async fn defects(
         })
         .collect();
     defects.extend(replication(node, &name));
+    if node.is_rejoining(task).await? {
+        let what =
+            format!("{name} is being changed by a `role: standby` stage: wait for that stage, or cancel it");
+        defects.push(Defect::new(Concern::Promotion, what));
+    }
     let settings = Settings::of(node, task).await?;
     if let Some(setting) = settings.not_followable() {
         let what = format!("{name}: no server could follow it: write `{setting}` into its configuration");

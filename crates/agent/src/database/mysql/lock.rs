@@ -3,6 +3,9 @@
 //! Connection ids increase, so the session of an earlier attempt has a lower id. The later attempt kills that session
 //! and finishes its work. The fence record, which is read once the lock is held, decides which attempt has the newer
 //! token.
+//!
+//! A rejoin holds a second lock, which no attempt takes away. A promotion and a rejoin each take their own lock before
+//! they inspect the other's, so they never both proceed.
 
 use std::time::Duration;
 
@@ -17,7 +20,9 @@ use crate::{CallResult, not_applied};
 /// How long to wait until an earlier attempt's session has ended, after it was killed.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 /// There is no such session any more.
-const NO_SUCH_SESSION: u16 = 1094;
+pub(super) const NO_SUCH_SESSION: u16 = 1094;
+/// The name of a rejoin's lock, as it is written in SQL.
+const REJOIN: &str = "'pointsman rejoin'";
 
 impl Node {
     /// Takes the lock and reads the fence record again, because an earlier read may have seen an intermediate state.
@@ -49,6 +54,25 @@ impl Node {
     /// Whether a session of another attempt holds the lock.
     pub(super) async fn is_locked_by_another(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
         Ok(self.holder(task).await?.is_some())
+    }
+
+    /// Takes the lock of a rejoin if it is free.
+    pub(super) async fn lock_for_rejoin(&mut self, task: Task<'_>) -> Result<(), MysqlFailure> {
+        self.sql(task, &format!("SELECT GET_LOCK({REJOIN}, 0)")).await.map(drop)
+    }
+
+    /// Whether this session holds the lock of a rejoin.
+    pub(super) async fn has_rejoin_lock(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+        Ok(self.value(task, &format!("SELECT IS_USED_LOCK({REJOIN}) = CONNECTION_ID()")).await? == "1")
+    }
+
+    pub(super) async fn release_rejoin_lock(&mut self, task: Task<'_>) -> Result<(), MysqlFailure> {
+        self.sql(task, &format!("SELECT RELEASE_LOCK({REJOIN})")).await.map(drop)
+    }
+
+    /// Whether a rejoin is changing the server.
+    pub(super) async fn is_rejoining(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+        Ok(!self.value(task, &format!("SELECT IS_USED_LOCK({REJOIN})")).await?.is_empty())
     }
 
     /// The number of the session that holds the lock, and that of this one; `None` if no other session holds it.

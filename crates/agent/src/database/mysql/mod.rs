@@ -22,6 +22,7 @@ mod lock;
 mod node;
 mod proof;
 mod record;
+pub(super) mod rejoin;
 mod privileges;
 mod settings;
 mod writers;
@@ -181,7 +182,7 @@ impl Server for Node {
             let (name, writer) = (task.op.name_of(&self.spec), task.op.name_of(writer));
             return Some(format!(
                 "{name} has lost transactions of its own that {writer} has, and replication would skip them: rebuild \
-                 {name} as a copy of {writer}"
+                 {name} as a copy of {writer}, which a stage with `role: standby` does"
             ));
         }
         let follows = self

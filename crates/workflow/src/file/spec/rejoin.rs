@@ -14,13 +14,20 @@ impl Reader<'_> {
                 .error(&region.place, "the stage acts on the server of the agent that runs it")
                 .help("leave out `region`, and name that agent in `runs_on`");
         }
-        if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(own) if own.patroni.is_none())
+        if let ClusterKind::Mysql(own) = &self.config.clusters[cluster].kind {
+            if own.replication.is_none() {
+                self.diagnostics
+                    .error(&spec.cluster.place, "`role: standby` needs the login that replicas use")
+                    .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
+                return None;
+            }
+        } else if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(own) if own.patroni.is_none())
         {
             let name = self.config.clusters.name(cluster);
             self.diagnostics
                 .error(
                     &spec.cluster.place,
-                    format!("`role: standby` needs PostgreSQL without Patroni, and `{name}` is not"),
+                    format!("`role: standby` needs MySQL, MariaDB or PostgreSQL without Patroni, and `{name}` is not"),
                 )
                 .help("a `role: reader` stage makes the old writer follow if it can, or prints how to do so");
             return None;

@@ -1,83 +1,41 @@
-//! The data directory of the server on this host, and the work directory next to it.
+//! What is particular to PostgreSQL's data directory.
 //!
-//! New data is prepared in a scratch directory, which no later attempt reuses, and then exchanged with the data directory
-//! atomically. The data directory therefore always holds either the old data or a complete standby. A rewind works on a
-//! copy too: if the writer is lost in the middle of it, the old data may be the only data.
+//! A rewind works on a copy in a scratch directory: if the writer is lost in the middle of it, the old data may be the
+//! only data.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
-use pointsman_config::DatabaseHost;
 use pointsman_promotion::rejoin::Installation;
-use rustix::fs::{CWD, RenameFlags};
+
+use crate::database::host::directory::{self, Layout};
+pub(super) use crate::database::host::directory::{at, has_process, read_start, size, write};
 
 const STANDBY_SIGNAL: &str = "standby.signal";
 const SETTINGS: &str = "postgresql.auto.conf";
-/// Unfinished data, which never has the only copy of a commit.
-const SCRATCH: &str = "scratch-";
-/// Old data without commits of its own. It is kept until the server follows the writer.
-const REPLACED: &str = "replaced-";
-/// Old data that is kept until an operator removes it.
-const SAVED: &str = "saved-";
+
+pub(super) type Directory<'a> = directory::Directory<'a, Postgres>;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Directory<'a> {
-    pub data: &'a Path,
-    pub work: &'a Path,
+pub(super) struct Postgres;
+
+impl Layout for Postgres {
+    const PRODUCT: &'static str = "PostgreSQL";
+    const MARKER: &'static str = "PG_VERSION";
+
+    fn is_in_use(data: &Path) -> bool {
+        is_in_use(data)
+    }
+
+    fn is_local(name: &str) -> bool {
+        is_local(name)
+    }
 }
 
-impl<'a> Directory<'a> {
-    pub fn of(host: &'a DatabaseHost) -> Self {
-        Self { data: &host.data, work: &host.work }
-    }
-
-    /// Tests what an exchange of directories needs.
-    pub fn check(self) -> io::Result<()> {
-        let refuse = |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
-        let parent = self.data.parent().unwrap_or(self.data);
-        let read = |key: &str, path: &Path| {
-            let hint = format!("create it, or correct `{key}` in the agent's file");
-            fs::metadata(path).map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
-        };
-        let (data, work, above) = (read("data", self.data)?, read("work", self.work)?, read("data", parent)?);
-        if self.data.is_symlink() {
-            return refuse(self.data, "is a symbolic link: configure the directory that it points to");
-        }
-        if !self.data.join("PG_VERSION").exists() {
-            return refuse(self.data, "is not a readable data directory of PostgreSQL");
-        }
-        if data.uid() != rustix::process::geteuid().as_raw() {
-            return refuse(self.data, "belongs to another user: run the agent as that user");
-        }
-        if above.dev() != data.dev() {
-            return refuse(
-                self.data,
-                "is a mount point, which cannot be renamed: move the data into a subdirectory",
-            );
-        }
-        if work.dev() != data.dev() {
-            return refuse(self.work, "is not on the file system of the data directory");
-        }
-        for path in [self.work, parent] {
-            at(path, rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from))?;
-        }
-        Ok(())
-    }
-
-    /// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
-    pub fn lock(self) -> io::Result<Option<File>> {
-        let path = self.work.join("lock");
-        let file = at(&path, File::create(&path))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Some(file)),
-            Err(fs::TryLockError::WouldBlock) => Ok(None),
-            Err(fs::TryLockError::Error(why)) => at(&path, Err(why)),
-        }
-    }
-
-    pub fn installation(self) -> Installation {
+impl Directory<'_> {
+    pub(super) fn installation(self) -> Installation {
         match (is_in_use(self.data), self.data.join(STANDBY_SIGNAL).exists()) {
             (true, _) => Installation::Running,
             (false, true) => Installation::StoppedStandby,
@@ -86,86 +44,9 @@ impl<'a> Directory<'a> {
     }
 
     /// Whether some of the data is outside the directory, where an exchange would not cover it.
-    pub fn has_outside_parts(self) -> bool {
+    pub(super) fn has_outside_parts(self) -> bool {
         fs::read_dir(self.data.join("pg_tblspc")).is_ok_and(|mut entries| entries.next().is_some())
             || self.data.join("pg_wal").is_symlink()
-    }
-
-    /// The bytes that can be written to the file system.
-    pub fn free_space(self) -> io::Result<u64> {
-        let status = at(self.work, rustix::fs::statvfs(self.work).map_err(io::Error::from))?;
-        Ok(status.f_bavail.saturating_mul(status.f_frsize))
-    }
-
-    /// The path of a scratch directory that does not exist yet.
-    pub fn scratch(self) -> PathBuf {
-        self.work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
-    }
-
-    /// The directories that were saved for an execution.
-    pub fn saved_for(self, execution: &str) -> Vec<PathBuf> {
-        self.saved(execution).take_while(|path| path.exists()).collect()
-    }
-
-    fn saved(self, execution: &str) -> impl Iterator<Item = PathBuf> {
-        let name = execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        (1_u32..).map(move |nth| self.work.join(format!("{SAVED}{name}.{nth}")))
-    }
-
-    pub async fn remove_scratch(self) {
-        self.remove(SCRATCH).await;
-    }
-
-    pub async fn remove_replaced(self) {
-        self.remove(REPLACED).await;
-    }
-
-    async fn remove(self, prefix: &str) {
-        let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
-            let path = entry.path();
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
-                pointsman_log::warn!(%error, path = %entry.path().display(), "a directory was not removed");
-            }
-        }
-    }
-
-    /// Puts new data in place of the old data, which is saved for `execution` if that is given.
-    pub fn install(self, new: &Path, execution: Option<&str>) -> io::Result<()> {
-        let saved = execution.and_then(|execution| self.saved(execution).find(|path| !path.exists()));
-        let old = saved.unwrap_or_else(|| self.work.join(format!("{REPLACED}{:016x}", fastrand::u64(..))));
-        // The old data must never have the name of a scratch directory, which the next attempt would remove.
-        at(&old, fs::rename(new, &old))?;
-        sync(self.work)?;
-        self.exchange(&old)
-    }
-
-    /// Swaps the data directory and `other`, unless a server runs on the data.
-    fn exchange(self, other: &Path) -> io::Result<()> {
-        let swap = || rustix::fs::renameat_with(CWD, self.data, CWD, other, RenameFlags::EXCHANGE);
-        let started = || Err(io::Error::other("the server was started meanwhile"));
-        if is_in_use(self.data) {
-            return started();
-        }
-        at(self.data, swap().map_err(io::Error::from))?;
-        if is_in_use(other) {
-            at(self.data, swap().map_err(io::Error::from))?;
-            return started();
-        }
-        sync(self.work)?;
-        sync(self.data.parent().unwrap_or(self.data))
-    }
-
-    /// Copies what belongs to this host, such as settings and certificates, over the writer's.
-    pub fn copy_local_files(self, to: &Path) -> io::Result<()> {
-        for entry in at(self.data, fs::read_dir(self.data))? {
-            let name = entry?.file_name();
-            if is_local(&name.to_string_lossy()) {
-                copy(&self.data.join(&name), &to.join(&name))?;
-            }
-        }
-        at(to, fs::set_permissions(to, fs::metadata(self.data)?.permissions()))?;
-        sync(to)
     }
 }
 
@@ -176,36 +57,6 @@ fn is_local(name: &str) -> bool {
         || name.ends_with(".signal")
         || DATA.iter().any(|start| name.starts_with(start));
     !is_data || name.ends_with(".conf")
-}
-
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let found = at(from, fs::symlink_metadata(from))?;
-    // The writer's entry may be a link, which must not be written through.
-    match fs::symlink_metadata(to) {
-        Ok(old) if old.is_dir() => at(to, fs::remove_dir_all(to))?,
-        Ok(_) => at(to, fs::remove_file(to))?,
-        Err(_) => {}
-    }
-    if found.is_symlink() {
-        return at(to, symlink(fs::read_link(from)?, to));
-    } else if found.is_dir() {
-        at(to, DirBuilder::new().mode(found.mode()).create(to))?;
-        for entry in at(from, fs::read_dir(from))? {
-            let name = entry?.file_name();
-            copy(&from.join(&name), &to.join(&name))?;
-        }
-    } else if found.is_file() {
-        at(from, fs::copy(from, to))?;
-    } else {
-        return Ok(());
-    }
-    sync(to)
-}
-
-/// Whether a process works in this data directory, as every process of its server does.
-pub(super) fn has_process(data: &Path, pid: i32) -> io::Result<bool> {
-    let (own, other) = (fs::metadata(data)?, fs::metadata(format!("/proc/{pid}/cwd"))?);
-    Ok((own.dev(), own.ino()) == (other.dev(), other.ino()))
 }
 
 fn is_in_use(data: &Path) -> bool {
@@ -242,49 +93,6 @@ fn with_settings(old: &str, settings: &[(&str, &str)]) -> String {
     let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n");
     let new = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quoted(value)));
     old.lines().filter(is_kept).map(|line| format!("{line}\n")).chain(new).collect()
-}
-
-/// Replaces a file atomically. It is on disk when this returns.
-pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
-    // PostgreSQL leaves files with this prefix out of copies.
-    let beside = path.with_file_name("pgsql_tmp.pointsman");
-    let replace = || {
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&beside, path)
-    };
-    at(path, replace())?;
-    sync(path.parent().unwrap_or(path))
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    at(path, File::open(path).and_then(|file| file.sync_all()))
-}
-
-/// The first bytes of a file; `None` if there is no such file.
-pub(super) fn read_start(path: &Path, length: u64) -> io::Result<Option<Vec<u8>>> {
-    let mut bytes = Vec::new();
-    match File::open(path) {
-        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => {
-            at(path, file.and_then(|file| file.take(length).read_to_end(&mut bytes))).map(|_| Some(bytes))
-        }
-    }
-}
-
-/// The bytes in all files below a directory. Files that vanish meanwhile do not count.
-pub(super) fn size(directory: &Path) -> u64 {
-    let of = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(found) if found.is_dir() => size(&entry.path()),
-        found => found.map_or(0, |found| found.len()),
-    };
-    fs::read_dir(directory).into_iter().flatten().flatten().map(of).sum()
-}
-
-/// Adds the path to an error.
-pub(super) fn at<T>(path: &Path, result: io::Result<T>) -> io::Result<T> {
-    result.map_err(|why| io::Error::new(why.kind(), format!("{}: {why}", path.display())))
 }
 
 #[cfg(test)]

@@ -6,14 +6,10 @@ mod facts;
 mod replace;
 mod tools;
 
-use std::collections::BTreeMap;
-use std::io;
-use std::time::Duration;
-
 use pointsman_base::Timestamp;
-use pointsman_config::DatabaseHost;
+use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
 use pointsman_io::{Clock, Deadline};
-use pointsman_promotion::rejoin::{self, Comparison, Installation, Method, Next, Replacement};
+use pointsman_promotion::rejoin::{self, Comparison, Method, Next, Replacement};
 use pointsman_promotion::{Log, Request, ServerId, Timelines, lsn};
 use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
 
@@ -24,33 +20,20 @@ use self::tools::Source;
 use super::commits;
 use super::node::Node;
 use crate::database::driver::ended_by;
+use crate::database::host::{self, RESERVE, STALLED_AFTER, STARTED_WITHIN, Turn, Waiting, failed, wait};
 use crate::database::server::Depth;
 use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection};
 use crate::{Agents, CallResult, not_applied};
 
-/// Time between two observations while the attempt waits.
-const OBSERVE_EVERY: Duration = Duration::from_millis(250);
-/// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.
-const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// The same for a server that is starting, whose progress is not visible.
-const STARTED_WITHIN: Duration = Duration::from_secs(600);
-/// Part of the time limit that is left for the outcome.
-const RESERVE: Duration = Duration::from_millis(500);
-
 pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
-        let directory = Directory::of(host);
+        let (host, directory) = (&host, Directory::of(&host));
         if let Some(why) = obstacles(host).into_iter().next() {
             return Err(not_applied(why, Retry::Backoff));
         }
-        let busy =
-            || not_applied(format!("another stage is working on {}", host.data.display()), Retry::Backoff);
-        let _alone = directory.lock().map_err(failed)?.ok_or_else(busy)?;
-        if call.act == Act::Observe {
-            return Err(not_applied("the next attempt continues where the last one ended", Retry::Backoff));
-        }
+        let _alone = host::begin(directory, call)?;
         directory.remove_scratch().await;
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
@@ -70,6 +53,7 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         Ok(found) => found,
         Err(outcome) => return vec![Finding::stops(outcome.kind_and_text().1)],
     };
+    let host = &host;
     let mut found: Vec<Finding> = obstacles(host).into_iter().map(Finding::stops).collect();
     if Directory::of(host).has_outside_parts() {
         let what =
@@ -102,19 +86,13 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
-fn obstacles(host: &DatabaseHost) -> Vec<String> {
-    let tools =
-        tools::PROGRAMS.map(|name| ("programs", host.programs.join(name).to_string_lossy().into_owned()));
-    let commands = [("stop", &host.stop), ("start", &host.start)];
-    let commands = commands.into_iter().filter_map(|(key, command)| Some((key, command.first()?.clone())));
-    let missing = commands.chain(tools).filter(|(_, program)| !crate::ready::can_run(program));
-    let missing = missing
-        .map(|(key, program)| format!("`{program}` is not a program: correct `{key}` in the agent's file"));
-    Directory::of(host).check().err().map(|why| why.to_string()).into_iter().chain(missing).collect()
+fn obstacles(host: &DatabaseHost<PostgresHost>) -> Vec<String> {
+    let tools = tools::PROGRAMS.map(|name| ("programs", host.product.programs.join(name)));
+    host::obstacles(host, Directory::of(host), tools)
 }
 
 /// Makes sure that the server with these settings is the one on this host.
-fn is_local(host: &DatabaseHost, settings: &Settings) -> Result<(), String> {
+fn is_local(host: &DatabaseHost<PostgresHost>, settings: &Settings) -> Result<(), String> {
     if directory::has_process(&host.data, settings.backend).unwrap_or(false) {
         return Ok(());
     }
@@ -130,28 +108,11 @@ fn lacks_privileges(statements: &str) -> String {
     format!("the agent's `login` lacks privileges; on the writer: {statements}")
 }
 
-/// The server on this host, and its position among the operation's servers.
-fn local_server<'a>(agents: &'a Agents, op: &DatabaseOp) -> CallResult<(&'a DatabaseHost, ServerId)> {
-    let refuse = |why: String| not_applied(why, Retry::Never);
-    let host = agents.host.as_deref();
-    let host = host
-        .ok_or_else(|| refuse("this agent has no database server: start it with `--database FILE`".into()))?;
-    if host.cluster != op.cluster {
-        return Err(refuse(format!(
-            "this agent's server belongs to `{}`, not to `{}`",
-            host.cluster, op.cluster
-        )));
-    }
-    let id = op.nodes.iter().position(|node| node.target.address == host.server).ok_or_else(|| {
-        let hint = "write `server` in the agent's file as in the daemon's configuration";
-        refuse(format!("{} is not a server of `{}`: {hint}", host.server, op.cluster))
-    })?;
-    Ok((host, id))
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn failed(error: io::Error) -> Outcome {
-    not_applied(error.to_string(), Retry::Backoff)
+fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(DatabaseHost<PostgresHost>, ServerId)> {
+    host::local_server(agents, op, |product| match product {
+        HostProduct::Postgres(own) => Some(own.clone()),
+        HostProduct::Mysql(_) => None,
+    })
 }
 
 /// What an attempt has done to the server.
@@ -163,23 +124,6 @@ enum Change {
     Replaced(Replacement),
 }
 
-/// The result of one observation.
-enum Turn {
-    Done,
-    /// Observe again at once.
-    Again,
-    /// Observe again shortly. The attempt ends if `progress` stays the same for the time `limit`.
-    Wait {
-        why: String,
-        progress: u64,
-        limit: Duration,
-    },
-}
-
-fn wait(why: String) -> Turn {
-    Turn::Wait { why, progress: 0, limit: STALLED_AFTER }
-}
-
 struct Attempt<'a> {
     /// Observes the servers. Its call has no token, so that it never ends the session of a move.
     task: Task<'a>,
@@ -187,7 +131,7 @@ struct Attempt<'a> {
     key: String,
     began: Timestamp,
     policy: LostCommits,
-    host: &'a DatabaseHost,
+    host: &'a DatabaseHost<PostgresHost>,
     id: ServerId,
     survey: Survey<'a, Node>,
     /// The server process of the session that holds the server's lock.
@@ -222,23 +166,12 @@ impl<'a> Attempt<'a> {
     }
 
     async fn run(mut self) -> CallResult<Outcome> {
-        let (mut goal, mut stalled) = (None, None::<((u64, Duration), Deadline)>);
+        let (mut goal, mut waiting) = (None, Waiting::default());
         loop {
             let writer = self.writer()?;
             match self.turn(writer, &mut goal).await? {
                 Turn::Done => return Ok(self.finished(writer).await),
-                Turn::Again => stalled = None,
-                Turn::Wait { why, progress, limit } => {
-                    let unchanged = stalled.filter(|(before, _)| *before == (progress, limit));
-                    let until =
-                        unchanged.map_or_else(|| self.task.deadline.within(limit), |(_, until)| until);
-                    stalled = Some(((progress, limit), until));
-                    // An observation that runs out of time would find no writer, and hide the reason.
-                    let until = until.within(self.task.deadline.left().saturating_sub(RESERVE * 2));
-                    if until.sleep(OBSERVE_EVERY).await.is_err() {
-                        return Err(not_applied(why, Retry::Backoff));
-                    }
-                }
+                turn => waiting.after(turn, self.task.deadline).await?,
             }
             self.survey.retry(Depth::State).await;
         }
@@ -431,26 +364,12 @@ impl<'a> Attempt<'a> {
     }
 
     async fn stop(&mut self) -> CallResult<()> {
-        pointsman_log::info!(server = %self.host.server, "stopping the database server");
-        tools::run(&self.host.stop, None, self.task.deadline).await.map_err(failed)?;
-        let until = self.task.deadline.within(STALLED_AFTER);
-        while self.directory().installation() == Installation::Running {
-            let why = || format!("{} still runs after the `stop` command", self.name(self.id));
-            until.sleep(OBSERVE_EVERY).await.map_err(|_| not_applied(why(), Retry::Backoff))?;
-        }
-        Ok(())
+        host::stop(self.host, self.directory(), &self.name(self.id), self.task.deadline).await
     }
 
     async fn start(&mut self, change: Change) -> CallResult<Turn> {
-        pointsman_log::info!(server = %self.host.server, ?change, "starting the database server");
         self.done.push(change);
-        let started = tools::run(&self.host.start, None, self.task.deadline).await;
-        started.map(|_| Turn::Again).map_err(|why| {
-            not_applied(
-                format!("{} may be down, because its `start` command has failed: {why}", self.name(self.id)),
-                Retry::Backoff,
-            )
-        })
+        host::start(self.host, &self.name(self.id), change, self.task.deadline).await
     }
 
     async fn finished(mut self, writer: ServerId) -> Outcome {
@@ -465,22 +384,12 @@ impl<'a> Attempt<'a> {
             Some(Change::Started | Change::Detached) | None => ("none", "follows"),
         };
         self.directory().remove_replaced().await;
-        let mut sentences = vec![format!("{name} {how} {writer}")];
-        let mut outputs = BTreeMap::from([("method".to_owned(), method.to_owned())]);
-        // An earlier attempt may have saved the data.
-        let saved = self.directory().saved_for(&self.call.execution.0);
-        let saved: Vec<String> = saved.iter().map(|path| path.display().to_string()).collect();
-        if let Some(Change::Replaced(Replacement { lost, .. })) = self.done.last()
-            && !lost.is_nothing()
-        {
-            sentences.push(format!("it had {} that {writer} lacks", lost.quantity()));
-            outputs
-                .extend(lost.exact.then(|| ("saved_transactions".to_owned(), lost.transactions.to_string())));
-        }
-        if !saved.is_empty() {
-            sentences.push(format!("its old data is saved on its host, in {}", saved.join(" and ")));
-            outputs.insert("saved".to_owned(), saved.join(", "));
-        }
+        let lost = match self.done.last() {
+            Some(Change::Replaced(plan)) => Some(plan.lost),
+            _ => None,
+        };
+        let (mut sentences, outputs) =
+            host::summary(self.directory(), self.call, (&name, &writer), (method, how), lost);
         if let Ok(node) = self.survey.session(self.id)
             && let Ok(Some(slots)) = facts::unused_slots(node, self.task).await
         {

@@ -4,17 +4,15 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use pointsman_config::{Conninfo, Lag};
+use pointsman_config::Conninfo;
 use pointsman_promotion::Timelines;
 use pointsman_promotion::rejoin::Method;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{self, Directory, at};
 use super::facts::{Settings, WriterFiles};
-use super::tools::{self, Source};
-
-/// One part in this many is added to an estimate of disk space, because the writer keeps writing.
-const MARGIN: u64 = 10;
+use super::tools::Source;
+use crate::database::host::command;
 
 /// How the server connects to its source. This is kept in the work directory, because a detached server has no source.
 #[derive(Default, Serialize, Deserialize)]
@@ -47,11 +45,11 @@ impl Connection {
         let Self { conninfo, slot } = Self::read(Directory::of(source.host))?;
         let own = Conninfo::parse(&conninfo).filter(|_| !conninfo.is_empty());
         let origin = if own.is_some() { "the server's primary_conninfo" } else { "the agent's `login`" };
-        let login = own.unwrap_or_else(|| source.host.login.clone()).at(source.address);
+        let login = own.unwrap_or_else(|| source.host.product.login.clone()).at(source.address);
         source.try_replication(&login).await.map_err(|why| {
             io::Error::other(format!("{origin} does not allow replication from {}: {why}", source.address))
         })?;
-        let slot = Some(slot).filter(|slot| !slot.is_empty()).or_else(|| source.host.slot.clone());
+        let slot = Some(slot).filter(|slot| !slot.is_empty()).or_else(|| source.host.product.slot.clone());
         if let Some(slot) = &slot {
             source.create_slot(slot).await?;
         }
@@ -91,23 +89,15 @@ pub(super) async fn check(directory: Directory<'_>, method: Method, writer: Writ
     }
     let data = directory.data.to_owned();
     let own = tokio::task::spawn_blocking(move || directory::size(&data)).await?;
-    let (needed, free) = (space(method, own, writer), directory.free_space()?);
-    if needed > free {
-        let (work, needed, free) = (directory.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
-        return Err(io::Error::other(format!(
-            "{work} has {free} free, and {needed} are needed: remove old `saved-*` directories there, or add space"
-        )));
-    }
-    Ok(())
+    directory.check_space(space(method, own, writer))
 }
 
 /// The disk space for the data that replaces `own` bytes.
 fn space(method: Method, own: u64, writer: WriterFiles) -> u64 {
-    let bytes = match method {
+    match method {
         Method::Rewind => writer.data_bytes.max(own) + writer.log_bytes,
         Method::Copy => writer.data_bytes,
-    };
-    bytes + bytes / MARGIN
+    }
 }
 
 /// Makes the writer's data in a new scratch directory, and returns that. The stopped server's data is only read.
@@ -125,7 +115,7 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
                 &directory.data.to_string_lossy(),
                 &new.to_string_lossy(),
             ];
-            tools::run(&copy.map(str::to_owned), None, source.deadline).await?;
+            command::run(&copy.map(str::to_owned), None, source.deadline).await?;
             source.rewind(&new).await?;
             if !has_first_log_file(&new)? {
                 return Err(io::Error::other(
@@ -133,7 +123,7 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
                 ));
             }
             // `pg_rewind` flushes nothing if it finds nothing to do.
-            tools::run(
+            command::run(
                 &["sync", "-f", "--", &new.to_string_lossy()].map(str::to_owned),
                 None,
                 source.deadline,

@@ -1,19 +1,18 @@
-//! Runs PostgreSQL's programs against the writer, and the commands that stop and start the local server.
+//! Runs PostgreSQL's programs against the writer.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_config::{Conninfo, DatabaseHost, HostPort};
+use pointsman_config::{Conninfo, DatabaseHost, HostPort, PostgresHost};
 use pointsman_io::Deadline;
-use pointsman_io::program::{self, Ended, NotRun};
+
+use crate::database::host::command::run;
 
 /// The name of a rejoin's sessions.
 pub(super) const NAME: &str = "pointsman rejoin";
 /// Time limit of a question to the writer.
 const QUESTION_TIME_MAX: Duration = Duration::from_secs(30);
-/// The longest output that is read. A history file grows by 50 bytes with each promotion.
-const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// The programs that a rejoin runs.
 pub(super) const PROGRAMS: [&str; 4] = ["psql", "pg_rewind", "pg_basebackup", "pg_receivewal"];
 /// The functions that `pg_rewind` calls at the writer.
@@ -24,48 +23,17 @@ const FUNCTIONS: [&str; 4] = [
     "pg_read_binary_file(text, bigint, bigint, boolean)",
 ];
 
-/// Runs a command, which must succeed, and returns its output.
-pub(super) async fn run(
-    command: &[String],
-    password: Option<String>,
-    deadline: Deadline,
-) -> io::Result<String> {
-    let Some((name, arguments)) = command.split_first() else { return Ok(String::new()) };
-    let (limit, environment) =
-        (deadline.left(), password.map(|password| ("PGPASSWORD".to_owned(), password)));
-    match program::run_for(OUTPUT_BYTES_MAX, name, arguments, environment, deadline).await {
-        Ok(ended) if ended.status.is_some_and(|status| status.success()) => Ok(ended.stdout),
-        Ok(ended) => {
-            let (stdout, stderr) = (last_lines(&ended.stdout), last_lines(&ended.stderr));
-            Err(io::Error::other(Ended { stdout, stderr, ..ended }.describe(limit)))
-        }
-        Err(NotRun::Start(why) | NotRun::Wait(why)) => {
-            Err(io::Error::other(format!("cannot run `{name}`: {why}")))
-        }
-    }
-}
-
-/// The end of a program's output as one line, which fits into a table.
-fn last_lines(output: &str) -> String {
-    let lines: Vec<&str> = output.lines().collect();
-    lines[lines.len().saturating_sub(4)..]
-        .iter()
-        .flat_map(|line| line.split_whitespace())
-        .collect::<Vec<_>>()
-        .join(" ")
-}
-
 /// Another server, as the agent's own login sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
-    pub host: &'a DatabaseHost,
+    pub host: &'a DatabaseHost<PostgresHost>,
     pub address: &'a HostPort,
     pub deadline: Deadline,
 }
 
 impl Source<'_> {
     async fn run(self, name: &str, arguments: &[&str], login_option: &str) -> io::Result<String> {
-        let login = self.host.login.clone().with("application_name", NAME);
+        let login = self.host.product.login.clone().with("application_name", NAME);
         self.run_as(login, name, arguments, login_option).await
     }
 
@@ -78,7 +46,7 @@ impl Source<'_> {
     ) -> io::Result<String> {
         let mut login = login.at(self.address);
         // Other users can read the arguments of a program.
-        let password = login.take("password");
+        let password = login.take("password").map(|password| ("PGPASSWORD".to_owned(), password));
         // Without these, a connection to a lost writer would hang until the end of the attempt.
         let defaults = [
             ("dbname", "postgres"),
@@ -91,7 +59,7 @@ impl Source<'_> {
                 login = login.with(keyword, value);
             }
         }
-        let program = self.host.programs.join(name).to_string_lossy().into_owned();
+        let program = self.host.product.programs.join(name).to_string_lossy().into_owned();
         let arguments = arguments.iter().map(|argument| (*argument).to_owned());
         let command =
             [program].into_iter().chain(arguments).chain([format!("{login_option}={}", login.reveal())]);

@@ -1,0 +1,262 @@
+//! The data directory of the server on this host, and the work directory next to it.
+//!
+//! New data is prepared in a scratch directory, which no later attempt reuses, and then exchanged with the data directory
+//! atomically. The data directory therefore always holds either the old data or a complete copy.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::marker::PhantomData;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use pointsman_config::{DatabaseHost, Lag};
+use rustix::fs::{CWD, RenameFlags};
+
+/// Unfinished data, which never has the only copy of a commit.
+const SCRATCH: &str = "scratch-";
+/// Old data without commits of its own. It is kept until the server follows the writer.
+const REPLACED: &str = "replaced-";
+/// Old data that is kept until an operator removes it.
+const SAVED: &str = "saved-";
+/// One part in this many is added to an estimate of disk space, because the writer keeps writing.
+const MARGIN: u64 = 10;
+
+/// What differs between the data directories of database products.
+pub(in crate::database) trait Layout: Copy {
+    /// The product's name.
+    const PRODUCT: &'static str;
+    /// An entry that every data directory has.
+    const MARKER: &'static str;
+
+    /// Whether a server runs on this data, or may do so.
+    fn is_in_use(data: &Path) -> bool;
+
+    /// Whether an entry of a data directory belongs to the host, and not to the database.
+    fn is_local(name: &str) -> bool;
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::database) struct Directory<'a, L> {
+    pub data: &'a Path,
+    pub work: &'a Path,
+    layout: PhantomData<L>,
+}
+
+impl<'a, L: Layout> Directory<'a, L> {
+    pub fn of<P>(host: &'a DatabaseHost<P>) -> Self {
+        Self { data: &host.data, work: &host.work, layout: PhantomData }
+    }
+
+    /// Tests what an exchange of directories needs.
+    pub fn check(self) -> io::Result<()> {
+        let refuse = |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
+        let parent = self.data.parent().unwrap_or(self.data);
+        let read = |key: &str, path: &Path| {
+            let hint = format!("create it, or correct `{key}` in the agent's file");
+            fs::metadata(path).map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
+        };
+        let (data, work, above) = (read("data", self.data)?, read("work", self.work)?, read("data", parent)?);
+        if self.data.is_symlink() {
+            return refuse(self.data, "is a symbolic link: configure the directory that it points to");
+        }
+        if !self.data.join(L::MARKER).exists() {
+            return refuse(self.data, &format!("is not a readable data directory of {}", L::PRODUCT));
+        }
+        if data.uid() != rustix::process::geteuid().as_raw() {
+            return refuse(self.data, "belongs to another user: run the agent as that user");
+        }
+        if above.dev() != data.dev() {
+            return refuse(
+                self.data,
+                "is a mount point, which cannot be renamed: move the data into a subdirectory",
+            );
+        }
+        if work.dev() != data.dev() {
+            return refuse(self.work, "is not on the file system of the data directory");
+        }
+        for path in [self.work, parent] {
+            at(path, rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from))?;
+        }
+        Ok(())
+    }
+
+    /// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
+    pub fn lock(self) -> io::Result<Option<File>> {
+        let path = self.work.join("lock");
+        let file = at(&path, File::create(&path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(file)),
+            Err(fs::TryLockError::WouldBlock) => Ok(None),
+            Err(fs::TryLockError::Error(why)) => at(&path, Err(why)),
+        }
+    }
+
+    /// Whether a server runs on the data.
+    pub fn is_in_use(self) -> bool {
+        L::is_in_use(self.data)
+    }
+
+    /// Tests whether the file system has room for new data of this size.
+    pub fn check_space(self, bytes: u64) -> io::Result<()> {
+        let status = at(self.work, rustix::fs::statvfs(self.work).map_err(io::Error::from))?;
+        let (needed, free) = (bytes + bytes / MARGIN, status.f_bavail.saturating_mul(status.f_frsize));
+        if needed > free {
+            let (work, needed, free) = (self.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
+            return Err(io::Error::other(format!(
+                "{work} has {free} free, and {needed} are needed: remove old `saved-*` directories there, or add space"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The path of a scratch directory that does not exist yet.
+    pub fn scratch(self) -> PathBuf {
+        self.work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
+    }
+
+    /// The directories that were saved for an execution.
+    pub fn saved_for(self, execution: &str) -> Vec<PathBuf> {
+        self.saved(execution).take_while(|path| path.exists()).collect()
+    }
+
+    fn saved(self, execution: &str) -> impl Iterator<Item = PathBuf> {
+        let name = execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        (1_u32..).map(move |nth| self.work.join(format!("{SAVED}{name}.{nth}")))
+    }
+
+    pub async fn remove_scratch(self) {
+        self.remove(SCRATCH).await;
+    }
+
+    pub async fn remove_replaced(self) {
+        self.remove(REPLACED).await;
+    }
+
+    async fn remove(self, prefix: &str) {
+        let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
+        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
+            let path = entry.path();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
+                pointsman_log::warn!(%error, path = %entry.path().display(), "a directory was not removed");
+            }
+        }
+    }
+
+    /// Puts new data in place of the old data, which is saved for `execution` if that is given.
+    pub fn install(self, new: &Path, execution: Option<&str>) -> io::Result<()> {
+        // After the rename, a refused exchange would leave the new data under the name of saved data.
+        if self.is_in_use() {
+            return started();
+        }
+        let saved = execution.and_then(|execution| self.saved(execution).find(|path| !path.exists()));
+        let old = saved.unwrap_or_else(|| self.work.join(format!("{REPLACED}{:016x}", fastrand::u64(..))));
+        // The old data must never have the name of a scratch directory, which the next attempt would remove.
+        at(&old, fs::rename(new, &old))?;
+        sync(self.work)?;
+        self.exchange(&old)
+    }
+
+    /// Swaps the data directory and `other`, unless a server runs on the data.
+    fn exchange(self, other: &Path) -> io::Result<()> {
+        let swap = || rustix::fs::renameat_with(CWD, self.data, CWD, other, RenameFlags::EXCHANGE);
+        if L::is_in_use(self.data) {
+            return started();
+        }
+        at(self.data, swap().map_err(io::Error::from))?;
+        if L::is_in_use(other) {
+            at(self.data, swap().map_err(io::Error::from))?;
+            return started();
+        }
+        sync(self.work)?;
+        sync(self.data.parent().unwrap_or(self.data))
+    }
+
+    /// Copies what belongs to this host, such as settings and certificates, over the writer's.
+    pub fn copy_local_files(self, to: &Path) -> io::Result<()> {
+        for entry in at(self.data, fs::read_dir(self.data))? {
+            let name = entry?.file_name();
+            if L::is_local(&name.to_string_lossy()) {
+                copy(&self.data.join(&name), &to.join(&name))?;
+            }
+        }
+        at(to, fs::set_permissions(to, fs::metadata(self.data)?.permissions()))?;
+        sync(to)
+    }
+}
+
+fn started() -> io::Result<()> {
+    Err(io::Error::other("the server was started meanwhile"))
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let found = at(from, fs::symlink_metadata(from))?;
+    // The writer's entry may be a link, which must not be written through.
+    match fs::symlink_metadata(to) {
+        Ok(old) if old.is_dir() => at(to, fs::remove_dir_all(to))?,
+        Ok(_) => at(to, fs::remove_file(to))?,
+        Err(_) => {}
+    }
+    if found.is_symlink() {
+        return at(to, symlink(fs::read_link(from)?, to));
+    } else if found.is_dir() {
+        at(to, DirBuilder::new().mode(found.mode()).create(to))?;
+        for entry in at(from, fs::read_dir(from))? {
+            let name = entry?.file_name();
+            copy(&from.join(&name), &to.join(&name))?;
+        }
+    } else if found.is_file() {
+        at(from, fs::copy(from, to))?;
+    } else {
+        return Ok(());
+    }
+    sync(to)
+}
+
+/// Whether a process works in this data directory, as every process of its server does.
+pub(in crate::database) fn has_process(data: &Path, pid: i32) -> io::Result<bool> {
+    let (own, other) = (fs::metadata(data)?, fs::metadata(format!("/proc/{pid}/cwd"))?);
+    Ok((own.dev(), own.ino()) == (other.dev(), other.ino()))
+}
+
+/// Replaces a file atomically. It is on disk when this returns.
+pub(in crate::database) fn write(path: &Path, text: &str) -> io::Result<()> {
+    // PostgreSQL leaves files with this prefix out of copies.
+    let beside = path.with_file_name("pgsql_tmp.pointsman");
+    let replace = || {
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&beside, path)
+    };
+    at(path, replace())?;
+    sync(path.parent().unwrap_or(path))
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    at(path, File::open(path).and_then(|file| file.sync_all()))
+}
+
+/// The first bytes of a file; `None` if there is no such file.
+pub(in crate::database) fn read_start(path: &Path, length: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    match File::open(path) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => {
+            at(path, file.and_then(|file| file.take(length).read_to_end(&mut bytes))).map(|_| Some(bytes))
+        }
+    }
+}
+
+/// The bytes in all files below a directory. Files that vanish meanwhile do not count.
+pub(in crate::database) fn size(directory: &Path) -> u64 {
+    let of = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size(&entry.path()),
+        found => found.map_or(0, |found| found.len()),
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(of).sum()
+}
+
+/// Adds the path to an error.
+pub(in crate::database) fn at<T>(path: &Path, result: io::Result<T>) -> io::Result<T> {
+    result.map_err(|why| io::Error::new(why.kind(), format!("{}: {why}", path.display())))
+}

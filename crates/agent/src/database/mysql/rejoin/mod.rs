@@ -1,0 +1,82 @@
+//! Makes the MySQL or MariaDB server on this host follow the writer: observes, asks
+//! [`pointsman_promotion::rejoin::gtids`] for the next step, and performs it, until the server has caught up.
+
+mod attempt;
+mod backup;
+mod clone;
+mod installation;
+mod replace;
+mod source;
+
+use std::path::PathBuf;
+
+use pointsman_config::{CopyMethod, HostProduct};
+use pointsman_io::Deadline;
+use pointsman_promotion::ServerId;
+use pointsman_workflow::{Call, DatabaseOp, Finding, Outcome, RejoinOp, Retry};
+
+use self::attempt::Attempt;
+use self::installation::{Directory, Host};
+use crate::database::host::{self, RESERVE};
+use crate::database::task::{Task, inspection};
+use crate::{Agents, CallResult, not_applied};
+
+pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+    let attempt = async {
+        let (host, id) = local_server(agents, &op.database)?;
+        if let Some(why) = obstacles(&host).into_iter().next() {
+            return Err(not_applied(why, Retry::Backoff));
+        }
+        let _alone = host::begin(Directory::of(&host), call)?;
+        let deadline = deadline.less(RESERVE);
+        let observing = inspection("rejoin", &op.database, deadline);
+        let task = Task { agents, call: &observing, op: &op.database, deadline };
+        let mut attempt = Attempt::open(task, call, op.lost_commits, &host, id).await;
+        attempt.discard_copies().await;
+        attempt.run().await
+    };
+    Box::pin(attempt).await.unwrap_or_else(|outcome| outcome)
+}
+
+/// Tests the agent's configuration, and whether the server could get a copy of another one. Changes nothing.
+pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<Finding> {
+    let text = |outcome: Outcome| outcome.kind_and_text().1.to_owned();
+    let (host, id) = match local_server(agents, &op.database) {
+        Ok(found) => found,
+        Err(outcome) => return vec![Finding::stops(text(outcome))],
+    };
+    let mut found: Vec<Finding> = obstacles(&host).into_iter().map(Finding::stops).collect();
+    let observing = inspection("ready", &op.database, deadline);
+    let task = Task { agents, call: &observing, op: &op.database, deadline };
+    let mut attempt = Attempt::open(task, &observing, op.lost_commits, &host, id).await;
+    if !found.is_empty() || attempt.survey.snapshot().state(id).is_none() {
+        return found;
+    }
+    let other = attempt.survey.snapshot().reachable().map(|(other, _)| other).find(|other| *other != id);
+    if let Err(outcome) = attempt.check_server().await {
+        found.push(Finding::stops(text(outcome)));
+    } else if let Some(other) = other
+        && let Err(outcome) = attempt.check_copy(other).await
+    {
+        found
+            .push(Finding::advice(format!("the server can be repointed, but not copied: {}", text(outcome))));
+    }
+    found
+}
+
+fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(Host, ServerId)> {
+    host::local_server(agents, op, |product| match product {
+        HostProduct::Mysql(own) => Some(own.clone()),
+        HostProduct::Postgres(_) => None,
+    })
+}
+
+/// The faults of the agent's file that would stop a rejoin halfway.
+fn obstacles(host: &Host) -> Vec<String> {
+    let mut programs = vec![("program", host.product.program.clone())];
+    if let CopyMethod::Backup { command, tools } = &host.product.copy {
+        programs.extend(command.first().map(|program| ("backup", PathBuf::from(program))));
+        programs.extend(backup::TOOLS.map(|name| ("tools", tools.join(name))));
+    }
+    host::obstacles(host, Directory::of(host), programs)
+}
