@@ -14,6 +14,7 @@ rabbitmq-server:/usr/lib/rabbitmq/bin/rabbitmq-server
 postgresql-15:/usr/lib/postgresql/15/bin/postgres
 pgbouncer:pgbouncer
 mariadb-server:mariadbd
+mariadb-backup:mariadb-backup
 galera-arbitrator-4:garbd
 rsync:rsync
 patroni:patroni

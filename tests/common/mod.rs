@@ -17,6 +17,7 @@ pub mod kubernetes;
 pub mod maven;
 pub mod moto;
 pub mod mysql;
+pub mod mysql_host;
 pub mod mysql_pair;
 pub mod net;
 pub mod openssl;

@@ -56,7 +56,7 @@ impl Kind {
     }
 
     /// A program of the product.
-    fn program(&self, mariadb: &str, mysql: &str) -> Command {
+    pub fn program(&self, mariadb: &str, mysql: &str) -> Command {
         match self {
             Self::Mariadb => Command::new(find(mariadb, "mariadb-server", &["/usr/sbin"]).unwrap()),
             Self::Mysql => Command::new(super::find_conda(mysql).unwrap()),

@@ -227,6 +227,14 @@ fn the_examples_load() {
 }
 
 #[test]
+fn the_files_of_database_hosts_load() {
+    for name in ["database-host.yaml", "database-host-mariadb.yaml", "database-host-mysql.yaml"] {
+        let loaded = sys::load_database_host(&root().join("config").join(name));
+        loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    }
+}
+
+#[test]
 fn every_key_and_kind_is_shown() {
     let mut missing = Vec::new();
     for (shape_file, reference, least) in

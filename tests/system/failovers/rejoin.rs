@@ -15,10 +15,11 @@ use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::postgres::{Postgres, query};
 use crate::common::{ports, until};
 
-const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
-const ON_RETURN: &str = "when: [{region: fra, returns: db, for: 1s}, {region: ams, returns: db, for: 1s}]";
+pub(super) const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
+pub(super) const ON_RETURN: &str =
+    "when: [{region: fra, returns: db, for: 1s}, {region: ams, returns: db, for: 1s}]";
 
-fn rejoin_stage(more: &str) -> String {
+pub(super) fn rejoin_stage(more: &str) -> String {
     format!(
         "rejoin: {{agent: database, runs_on: \"db-${{activate}}\", attempt_timeout: 2m, spec: {{cluster: db, role: standby, \
          {more}}}, retry: {{max_attempts: 60, initial_interval: 200ms, max_interval: 500ms}}}}"
@@ -51,20 +52,20 @@ fn start_when<const N: usize>(
 
 /// Starts the rejoin of a region, and waits until it is over or needs an operator.
 #[track_caller]
-fn rejoin(world: &World, region: &str, writer: &str) -> Value {
+pub(super) fn rejoin(world: &World, region: &str, writer: &str) -> Value {
     let earlier = world.execution();
     world.order(&["workflow", "run", "rejoin", "--from", writer, "--to", region]);
     world.settled_after(&earlier)
 }
 
 #[track_caller]
-fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
+pub(super) fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
     assert!(has_succeeded(execution), "{execution:#}");
     execution["stages"][0]["outputs"][name].as_str().unwrap_or_default()
 }
 
 #[track_caller]
-fn approve(world: &World) -> Value {
+pub(super) fn approve(world: &World) -> Value {
     world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
     until("the rejoin to end", PATIENCE * 2, || world.execution()["ended"].is_string());
     world.execution()
