@@ -54,6 +54,19 @@ fn write_past_fence(server: &Server, sql: &str) {
     server.sql(sql);
 }
 
+/// Stops a replica, and has the writer purge a log that the replica still needs.
+fn purge_unreplicated_log(writer: &Server, replica: &Server) {
+    replica.sql("STOP REPLICA");
+    insert(writer, "purged");
+    let logs = writer.sql("FLUSH BINARY LOGS; SHOW BINARY LOGS");
+    let newest = logs.lines().last().unwrap().split('|').next().unwrap();
+    until("the log to be purged", PATIENCE, || {
+        // A commit lets the server finish its checkpoint, and notice that the replica has gone.
+        insert(writer, "later");
+        writer.sql(&format!("PURGE BINARY LOGS TO '{newest}'; SHOW BINARY LOGS")).starts_with(newest)
+    });
+}
+
 #[track_caller]
 fn assert_follows(replica: &Server, writer: &Server) {
     const CONTENT: &str =
@@ -216,15 +229,7 @@ fn replicas(kind: Option<Kind>) {
     assert_follows(ams, fra);
 
     // The writer no longer has the log. Nothing is lost, so no approval is needed.
-    ams.sql("STOP REPLICA");
-    insert(fra, "purged");
-    let logs = fra.sql("FLUSH BINARY LOGS; SHOW BINARY LOGS");
-    let newest = logs.lines().last().unwrap().split('|').next().unwrap();
-    until("the log to be purged", PATIENCE, || {
-        // A commit lets the server finish its checkpoint, and notice that the replica has gone.
-        insert(fra, "later");
-        fra.sql(&format!("PURGE BINARY LOGS TO '{newest}'; SHOW BINARY LOGS")).starts_with(newest)
-    });
+    purge_unreplicated_log(fra, ams);
     assert_eq!((output(&rejoin(world, "ams", "fra"), "method"), hosts[1].kept().len()), ("copy", 1));
     assert_follows(ams, fra);
     assert!(ams.sql("SHOW REPLICA STATUS").contains("|4321|"));
@@ -250,8 +255,7 @@ fn lost_writer(kind: Option<Kind>) {
     let Some(pair) = start(kind, "", &single_attempt("lost_commits: save")) else { return };
     let Pair { world, hosts, servers: [fra, ams] } = &pair;
     // The replica is the only candidate for a promotion.
-    ams.sql("STOP REPLICA IO_THREAD");
-    write_past_fence(ams, "INSERT INTO shop.orders VALUES (5000, 'errant')");
+    purge_unreplicated_log(fra, ams);
     hosts[1].hold_copies(ams, true);
     world.order(&["workflow", "run", "rejoin", "--from", "fra", "--to", "ams"]);
     until("the copy to begin", PATIENCE, || !hosts[1].kept().is_empty());
@@ -269,7 +273,7 @@ fn lost_writer(kind: Option<Kind>) {
         }
         ams.accepts_writes()
     });
-    assert!(ams.notes().contains("errant"));
+    assert_eq!(ams.sql(NOTES), "first");
 }
 
 fn killed_agent(kind: Option<Kind>) {
