@@ -146,9 +146,11 @@ pub fn next(snapshot: &Snapshot, id: ServerId, writer: ServerId, installation: I
         (Installation::StoppedPrimary, ..) => Next::StartDetached,
         (Installation::Running, Some(own), Some(state)) => {
             // A standby that has diverged connects too, briefly and again and again, but never replays the promotion.
+            // One that is ahead of a restored writer has that promotion, and would seem to have caught up.
             let follows = snapshot.chain((id, own)).any(|(upstream, _)| upstream == writer)
                 && own.timeline() == state.timeline()
-                && own.promotion() == state.promotion();
+                && own.promotion() == state.promotion()
+                && own.log.position() <= state.log.position();
             if follows { Next::CatchUp } else { Next::Compare }
         }
         (Installation::Running, ..) => Next::AwaitAnswer,

@@ -250,6 +250,31 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 }
 
 #[test]
+fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let ([fra, _], host) = (&mut servers, &hosts[0]);
+    world.move_to_ams();
+    host.hold_after(Some("IDENTIFY_SYSTEM"));
+    world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
+    host.until_held("IDENTIFY_SYSTEM");
+    fra.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'");
+    host.hold_after(None);
+    assert!(!has_succeeded(&world.settled()) && !is_standby(fra), "it is not stopped without the lock");
+
+    host.hold_after(Some("--source-server"));
+    world.order(&["workflow", "retry", world.execution()["id"].as_str().unwrap()]);
+    host.until_held("--source-server");
+    assert!(host.control(fra.data(), &["start"]) && host.control(fra.data(), &["promote"]));
+    fra.sql("INSERT INTO orders (note) VALUES ('by a superuser')");
+    assert!(host.control(fra.data(), &["stop"]));
+    host.hold_after(None);
+    assert!(!has_succeeded(&world.settled()));
+    assert!(host.control(fra.data(), &["start"]), "the agent does not start a primary");
+    assert_eq!((orders(fra), host.kept()), (1, vec![]));
+}
+
+#[test]
 fn lost_commits_are_counted_approved_and_saved() {
     let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     let (world, hosts) = start(&servers, &rejoin_stage(""));

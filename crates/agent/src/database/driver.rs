@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{
-    self as promotion, Admission, Awaited, Notes, Plan, Request, Role, ServerId, State, Step, Verdict,
+    self as promotion, Admission, Awaited, Notes, Plan, Request, ServerId, State, Step, Verdict,
 };
 use pointsman_workflow::{Act, DatabaseRole, Outcome, Retry, TookOver, with_phrases};
 
@@ -285,8 +285,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         let unfenced = Some(nodes().map(|node| node.target.address.to_string()).collect());
         let mut entry =
             Entry { number: None, owed, notes: Notes { loss: plan.loss, unfenced, ..Notes::default() } };
-        let accepted_writes =
-            self.survey.snapshot().state(id).is_some_and(|state| state.role == Role::Writer);
+        let accepted_writes = self.survey.snapshot().state(id).is_some_and(State::may_have_own_commits);
         let session = self.survey.locked(id).await?;
         if let Admission::New { number, after } = admission {
             let cut = match self.took_over.take() {

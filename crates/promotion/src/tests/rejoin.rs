@@ -3,7 +3,7 @@
 use pointsman_workflow::LostCommits;
 
 use super::*;
-use crate::rejoin::{Comparison, Lineage, Method, Next, method, source};
+use crate::rejoin::{Comparison, Installation, Lineage, Method, Next, method, next, source};
 
 const FORK: u64 = 100;
 
@@ -36,6 +36,33 @@ fn only_the_undisputed_writer_is_followed_and_no_writer_is_touched() {
         (&later, [None, Some(writer(5)), None]),
     ] {
         assert!(matches!(of(op, servers.clone()), Err(Verdict::Refuse(_))), "{servers:?}");
+    }
+}
+
+#[test]
+fn a_connected_standby_that_is_ahead_of_the_writer_does_not_follow_it() {
+    for (position, expected) in [(500, Next::CatchUp), (501, Next::Compare)] {
+        let stream = Stream {
+            from: Some("writer".to_owned()),
+            position: None,
+            silent_for: None,
+            active: false,
+            timeout: std::time::Duration::ZERO,
+            setting: "",
+        };
+        let own = State { stream: Some(stream), record: writer(5).record, ..wal(Role::Standby, 2, position) };
+        let mut snapshot = snapshot([Some(own), Some(writer(5))]);
+        snapshot.servers[1] = Server::Answers(State { names: vec!["writer".to_owned()], ..writer(5) });
+        assert_eq!(next(&snapshot, 0, 1, Installation::Running), expected);
+    }
+}
+
+#[test]
+fn a_server_that_was_fenced_after_its_promotion_by_hand_may_have_own_commits() {
+    for (fenced_on, expected) in [(1, false), (2, true)] {
+        let record = recorded(wal(Role::Fenced, fenced_on, 500), Stage::Fenced, (KEY, "a"), 5, 0).record;
+        let log = Log::Wal { system: 7, timeline: 2, received: 500, replayed: 500, forked_at: Some(FORK) };
+        assert_eq!(State { record, ..State::new(Role::Fenced, log) }.may_have_own_commits(), expected);
     }
 }
 

@@ -85,6 +85,12 @@ impl<'a> Directory<'a> {
         }
     }
 
+    /// The content of `pg_control`, which changes whenever the server starts or is promoted.
+    pub fn control_file(self) -> io::Result<Vec<u8>> {
+        let path = self.data.join("global/pg_control");
+        at(&path, fs::read(&path))
+    }
+
     /// Whether some of the data is outside the directory, where an exchange would not cover it.
     pub fn has_outside_parts(self) -> bool {
         fs::read_dir(self.data.join("pg_tblspc")).is_ok_and(|mut entries| entries.next().is_some())

@@ -339,7 +339,7 @@ impl<'a> Attempt<'a> {
         match next {
             Next::Repoint => {
                 let connection = Connection::to(source).await.map_err(failed)?;
-                self.stop().await?;
+                self.stop(writer).await?;
                 connection.apply(&self.host.data, &timelines).map_err(failed)?;
                 self.start(Change::Repointed).await
             }
@@ -352,7 +352,7 @@ impl<'a> Attempt<'a> {
                 let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
                 replace::check(self.directory(), plan.method, files).await.map_err(failed)?;
                 Connection::to(source).await.map_err(failed)?;
-                self.stop().await?;
+                self.stop(writer).await?;
                 replace::detach(&self.host.data).map_err(failed)?;
                 self.start(Change::Detached).await
             }
@@ -391,7 +391,8 @@ impl<'a> Attempt<'a> {
             )));
         }
         let connection = Connection::to(source).await.map_err(failed)?;
-        self.stop().await?;
+        self.stop(writer).await?;
+        let control = directory.control_file().map_err(failed)?;
         let replaced = async {
             let (method, new) = match (plan.method, replace::fetch(source, plan.method).await) {
                 (Method::Rewind, Err(error)) => {
@@ -404,6 +405,10 @@ impl<'a> Attempt<'a> {
             let new = new.map_err(failed)?;
             connection.apply(&new, timelines).map_err(failed)?;
             self.recheck(writer).await?;
+            // Nothing holds the lock of a stopped server, so it may have been promoted and stopped again during a copy.
+            if directory.control_file().map_err(failed)? != control {
+                return Err(not_applied("the server was started meanwhile", Retry::Backoff));
+            }
             directory.install(&new, plan.save.then_some(&self.call.execution.0)).map_err(failed)?;
             Ok(Replacement { method, ..plan })
         };
@@ -412,12 +417,15 @@ impl<'a> Attempt<'a> {
             Err(outcome) => {
                 // The old data is intact, and is needed if the writer has failed.
                 directory.remove_scratch().await;
-                self.start(Change::Started).await.and(Err(outcome))
+                if directory.installation() == Installation::StoppedStandby {
+                    self.start(Change::Started).await?;
+                }
+                Err(outcome)
             }
         }
     }
 
-    /// Asks the rules again, immediately before the data is changed.
+    /// Asks the rules again, immediately before the server is stopped and before its data is changed.
     async fn recheck(&mut self, writer: ServerId) -> CallResult<()> {
         let history = |attempt: &Self| {
             attempt.survey.snapshot().state(writer).map(|it| (it.timeline(), it.promotion()))
@@ -430,7 +438,12 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    async fn stop(&mut self) -> CallResult<()> {
+    async fn stop(&mut self, writer: ServerId) -> CallResult<()> {
+        // The preparations take time. The server may have restarted, which ends its lock, and become the writer.
+        self.recheck(writer).await?;
+        if Some(self.settings().await?.backend) != self.locked_by {
+            return Err(not_applied("the session that held the server's lock has ended", Retry::Backoff));
+        }
         pointsman_log::info!(server = %self.host.server, "stopping the database server");
         tools::run(&self.host.stop, None, self.task.deadline).await.map_err(failed)?;
         let until = self.task.deadline.within(STALLED_AFTER);
