@@ -1,4 +1,4 @@
-//! Drives the model of `sim::database` through the rules for moving a writer, one run for each seed.
+//! Drives the model of `sim::database` through the rules for moving a writer and for rejoining, one run for each seed.
 //!
 //! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed with its event
 //! history. `make simulate-promotions SEED=17 SEEDS=1` runs one.
@@ -48,6 +48,22 @@ const EXPECTED: &[&str] = &[
     "an ordinary failure promotes unattended",
     "a move succeeds if the cluster is ready",
     "offered actions lead to one writer",
+    "rejoin: repoint",
+    "rejoin: rewind",
+    "rejoin: copy",
+    "rejoin: asked",
+    "rejoin: refused",
+    "rejoin: commits saved",
+    "rejoin: new data is discarded",
+    "rejoin: a stopped primary is detached",
+    "rejoin: killed while the server is stopped",
+    "rejoin: its lock stops a move",
+    "rejoin: done",
+    "the old writer rejoins without a question after a planned move",
+    "a rejoin is disturbed at every step",
+    "rejoins make every server follow the writer",
+    "valkey: repointed",
+    "valkey: stays fenced",
 ];
 
 fn number(name: &str) -> Option<u64> {

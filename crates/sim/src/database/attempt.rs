@@ -10,6 +10,7 @@ use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, 
 
 use super::World;
 use super::observe::{server_of, wall};
+use super::server::Holder;
 use super::truth::Sight;
 
 /// For how many seconds an attempt waits for a sign of life or for standbys to disconnect.
@@ -115,6 +116,11 @@ impl Attempt {
 
     fn converge(&mut self, world: &mut World) -> Result<End, End> {
         loop {
+            if let Some(id) =
+                promotion::candidate(&self.snapshot, &self.request()).filter(|_| self.promotes())
+            {
+                self.lock(world, id)?;
+            }
             let verdict = promotion::assess(&self.snapshot, &self.request());
             trace!(world, "  {verdict:?}");
             world.reach(kind(&verdict));
@@ -153,6 +159,16 @@ impl Attempt {
             world.interfere()?;
             self.observe(world, !matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt));
         }
+    }
+
+    /// Takes a server's lock, which the attempt keeps until it ends or the server stops.
+    pub fn lock(&self, world: &mut World, id: ServerId) -> Result<(), End> {
+        let server = &mut world.cluster.servers[self.server(id)];
+        if server.is_running() && *server.lock.get_or_insert(Holder::Move) == Holder::Rejoin {
+            world.reach("rejoin: its lock stops a move");
+            return Err(End::NotApplied);
+        }
+        Ok(())
     }
 
     /// Takes a snapshot. `retry`: servers that have not answered are tried again.
@@ -229,6 +245,9 @@ impl Attempt {
 
     fn give_back(&mut self, world: &mut World) {
         if promotion::give_back(&self.snapshot, &self.request()).is_err() || world.interfere().is_err() {
+            return;
+        }
+        if self.snapshot.reachable().any(|(id, _)| self.lock(world, id).is_err()) {
             return;
         }
         let before = self.sight.clone();

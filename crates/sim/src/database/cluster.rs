@@ -26,14 +26,15 @@ pub(super) struct Cluster {
     pub starts_read_only: bool,
     /// Seconds since the beginning.
     pub now: u64,
-    entries: u32,
+    /// The last number that an entry or a replication ID has got.
+    last_id: u32,
 }
 
 impl Cluster {
     /// A healthy cluster, whose writer is server 0.
     pub fn new(rng: &mut fastrand::Rng) -> Self {
-        let product =
-            [Product::Postgres, Product::Postgres, Product::Mysql, Product::Mariadb][rng.usize(..4)];
+        let others = [Product::Mysql, Product::Mariadb, Product::Valkey];
+        let product = if rng.bool() { Product::Postgres } else { others[rng.usize(..3)] };
         let regions = [2, 2, 3, 3, 3, 4, 5][rng.usize(..7)];
         let mut places: Vec<usize> = (0..regions).collect();
         if rng.bool() {
@@ -49,10 +50,10 @@ impl Cluster {
             product,
             servers: servers.collect(),
             regions: vec![Region::default(); regions],
-            has_guards: rng.u32(..5) == 0,
+            has_guards: rng.u32(..5) == 0 && product != Product::Valkey,
             starts_read_only: product == Product::Mysql || rng.bool(),
             now: 0,
-            entries: 0,
+            last_id: 0,
         }
     }
 
@@ -74,31 +75,49 @@ impl Cluster {
         one == other || !(self.regions[one].is_isolated || self.regions[other].is_isolated)
     }
 
+    /// Whether a server is a standby with a source, and has nothing in its log but the beginning of the writer's.
+    pub fn has_prefix_of(&self, at: usize, writer: usize) -> bool {
+        let server = &self.servers[at];
+        server.source.is_some() && server.log.common_entries(&self.servers[writer].log) == server.log.len()
+    }
+
+    pub fn next_id(&mut self) -> u32 {
+        self.last_id += 1;
+        self.last_id
+    }
+
     /// Appends to the log of a primary.
     pub fn write(&mut self, at: usize, change: Change) {
-        self.entries += 1;
+        let id = self.next_id();
         let server = &mut self.servers[at];
         // Entries differ in length, so that diverged logs rarely end at the same position.
-        let size = if self.product == Product::Postgres { 80 + u64::from(self.entries * 29 % 41) } else { 1 };
+        let size = if self.product.has_gtids() { 1 } else { 80 + u64::from(id * 29 % 41) };
         let gtid = (at, server.log.next_gtid(self.product, at));
-        server.log.push(Entry { id: self.entries, change, gtid, size, at: self.now });
+        server.log.push(Entry { id, change, gtid, size, at: self.now });
         server.replayed = server.log.len();
     }
 
-    /// Ends a standby's replication. MySQL stays read-only.
+    /// Ends a standby's replication. MySQL and Valkey stay read-only.
     pub fn promote(&mut self, at: usize) {
         let server = &mut self.servers[at];
         (server.source, server.connection, server.replayed) = (None, None, server.log.len());
-        (server.is_paused, server.is_filtered) = (false, false);
+        (server.is_paused, server.is_filtered, server.is_detached) = (false, false, false);
         if self.product == Product::Postgres {
             server.forked_at = Some(server.log.end().position);
             self.write(at, Change::Timeline);
         }
     }
 
+    /// Ends the fence of MySQL or Valkey.
+    pub fn make_writable(&mut self, at: usize) {
+        if std::mem::take(&mut self.servers[at].is_read_only) && self.product == Product::Valkey {
+            self.begin_stream(at);
+        }
+    }
+
     /// Lets applications write at a primary, as an operator does.
     pub fn open(&mut self, at: usize) {
-        self.servers[at].is_read_only = false;
+        self.make_writable(at);
         if !self.servers[at].is_open() {
             self.write(at, Change::Login);
         }
@@ -108,7 +127,10 @@ impl Cluster {
         let server = &mut self.servers[at];
         if !server.is_running() {
             server.power = Power::Running;
-            server.is_read_only = self.starts_read_only || !server.is_primary();
+            match self.product {
+                Product::Valkey => self.load_append_only_file(at),
+                _ => server.is_read_only = self.starts_read_only || !server.is_primary(),
+            }
             self.run_guards();
         }
     }
@@ -117,7 +139,7 @@ impl Cluster {
     pub fn repoint(&mut self, at: usize, source: usize) {
         let server = &mut self.servers[at];
         (server.source, server.connection, server.forked_at) = (Some(source), None, None);
-        server.is_read_only = true;
+        (server.is_read_only, server.is_detached) = (true, false);
     }
 
     pub fn run_guards(&mut self) {
@@ -138,15 +160,20 @@ impl Cluster {
     }
 
     fn replicate(&mut self, at: usize) {
-        let standby = &self.servers[at];
-        let Some(from) = standby.source.filter(|_| standby.is_running()) else { return };
-        let source = &self.servers[from];
+        let Some(from) = self.servers[at].source.filter(|_| self.servers[at].is_running()) else { return };
+        let is_accepted = self.are_linked(at, from)
+            && self.servers[from].is_running()
+            && match self.product {
+                Product::Valkey => self.synchronise(at, from),
+                product => self.servers[at].log.can_follow(product, from, &self.servers[from].log),
+            };
+        let (standby, source) = (&self.servers[at], &self.servers[from]);
         let (mut entries, mut connection) = (Vec::new(), None);
         if !self.are_linked(at, from) || source.power == Power::Dead {
             connection = standby.connection.filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
-        } else if source.is_running() && standby.log.can_follow(self.product, from, &source.log) {
+        } else if is_accepted {
             // A MySQL replica passes on only what it has applied.
-            let sent = if self.product == Product::Postgres { source.log.len() } else { source.replayed };
+            let sent = if self.product.has_gtids() { source.replayed } else { source.log.len() };
             connection = Some(Connection { heard_at: self.now, position: source.log.end().position });
             if !standby.is_congested {
                 entries = standby.log.missing(self.product, &source.log.entries()[..sent]);
@@ -178,7 +205,10 @@ impl std::fmt::Display for Cluster {
             ] {
                 is.then(|| write!(f, ", {what}")).transpose()?;
             }
-            write!(f, ", timeline {}, position {}:", server.timeline(), server.log.end().position)?;
+            match self.product {
+                Product::Valkey => write!(f, ", {}:", server.offsets())?,
+                _ => write!(f, ", timeline {}, position {}:", server.timeline(), server.position())?,
+            }
             server.log.entries().iter().try_for_each(|entry| write!(f, " {entry}"))?;
         }
         Ok(())

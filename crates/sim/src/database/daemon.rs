@@ -78,7 +78,7 @@ impl Daemon {
                 tls: PostgresTls::Disable,
             },
         });
-        let is_postgres = cluster.product == Product::Postgres;
+        let has_gtids = cluster.product.has_gtids();
         let replication = (rng.u32(..3) > 0).then(|| ("replica".to_owned(), None));
         let entries = [0, 3, 1000][rng.usize(..3)];
         let op = DatabaseOp {
@@ -90,8 +90,8 @@ impl Daemon {
             ca: None,
             identity: None,
             patroni: None,
-            mysql: (!is_postgres).then(|| Box::new(MysqlOp { replication })),
-            redis: false,
+            mysql: has_gtids.then(|| Box::new(MysqlOp { replication })),
+            redis: cluster.product == Product::Valkey,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {
                 UnreachableWriter::Ask
@@ -99,7 +99,7 @@ impl Daemon {
                 UnreachableWriter::Promote
             },
             maximum_lag: MaximumLag {
-                log: entries * if is_postgres { 100 } else { 1 },
+                log: entries * if has_gtids { 1 } else { 100 },
                 ..MaximumLag::default()
             },
             writer_log: None,

@@ -11,12 +11,12 @@ impl World {
         match self.rng.u32(..100) {
             0..22 => self.fault(),
             22..34 => self.repair(),
-            34..44 => self.rejoin(),
+            34..44 if self.cluster.product != Product::Postgres || self.rng.u32(..3) == 0 => self.rebuild(),
+            34..44 | 94.. => self.run_rejoin(),
             44..74 => self.operate(),
             74..84 => self.settle(),
             84..88 => self.check_liveness(),
             88..94 => self.pass(12),
-            _ => {}
         }
         self.oversee();
         self.check_obligations();
@@ -28,10 +28,41 @@ impl World {
         self.oversee();
     }
 
+    /// Lets a rejoin work for a while, with other events between its steps. What is left continues during later events.
+    fn run_rejoin(&mut self) {
+        self.begin_rejoin();
+        for _ in 0..self.rng.u32(..40) {
+            if !self.is_rejoining() {
+                if self.rng.bool() {
+                    return;
+                }
+                self.begin_rejoin();
+            }
+            self.advance_rejoins();
+            if self.rng.u32(..100) < self.interference {
+                match self.rng.u32(..4) {
+                    0 => self.operate(),
+                    1 => self.repair(),
+                    _ => self.fault(),
+                }
+            }
+            if self.rng.u32(..3) == 0 {
+                self.work();
+                self.pass(1);
+            }
+        }
+    }
+
     /// What happens between two steps of an attempt. The attempt ends if the daemon crashes.
     pub fn interfere(&mut self) -> Result<(), End> {
         if self.rng.u32(..4) == 0 {
             self.work();
+        }
+        if self.rng.u32(..100) < self.interference {
+            self.begin_rejoin();
+        }
+        while self.is_rejoining() && self.rng.bool() {
+            self.advance_rejoins();
         }
         if self.rng.u32(..100) < self.interference {
             if self.rng.u32(..4) == 0 {
@@ -47,7 +78,7 @@ impl World {
         if self.daemon.is_running && self.violation.is_none() { Ok(()) } else { Err(End::Unknown) }
     }
 
-    /// Applications commit wherever they can, and PostgreSQL writes checkpoints.
+    /// Applications commit wherever they can, PostgreSQL writes checkpoints, and Valkey sends pings.
     pub fn work(&mut self) {
         for at in self.cluster.all() {
             let server = &self.cluster.servers[at];
@@ -57,7 +88,10 @@ impl World {
             let may_write = server.is_open() || server.privileged.is_some();
             if may_write && self.rng.u32(..3) > 0 {
                 self.commit(at);
-            } else if self.cluster.product == Product::Postgres && self.rng.u32(..4) == 0 {
+            } else if (server.product == Product::Postgres
+                || (may_write && server.product == Product::Valkey))
+                && self.rng.u32(..4) == 0
+            {
                 self.cluster.write(at, Change::Checkpoint);
             }
         }
@@ -74,8 +108,9 @@ impl World {
         let Some(at) = self.any_server(|world, at| {
             let server = &world.cluster.servers[at];
             match fault {
+                Fault::PausedReplay | Fault::PrivilegedWriter if server.product == Product::Valkey => false,
                 Fault::Congestion | Fault::PausedReplay | Fault::Repoint => !server.is_primary(),
-                Fault::Filter => !server.is_primary() && server.product != Product::Postgres,
+                Fault::Filter => !server.is_primary() && server.product.has_gtids(),
                 Fault::ManualPromotion => !server.is_primary() && server.is_running(),
                 Fault::UndoneFence => server.is_primary() && server.is_running() && !server.is_open(),
                 _ => server.is_primary() || !prefers_primary,
@@ -167,7 +202,7 @@ impl World {
     }
 
     /// An operator lets some servers follow a writer, by a rewind or a new copy where their logs have diverged.
-    fn rejoin(&mut self) {
+    fn rebuild(&mut self) {
         let Some(writer) = self.rng.choice(self.cluster.writers()) else { return };
         let takes_all = self.rng.bool();
         for at in self.cluster.all().filter(|at| *at != writer) {

@@ -6,6 +6,7 @@ use pointsman_workflow::{Act, Finding};
 
 use super::World;
 use super::attempt::Attempt;
+use super::log::Product;
 use super::server::{Power, Privileged};
 use super::truth::promotion_in;
 
@@ -17,6 +18,7 @@ impl World {
         let mut copy = Self { interference: 0, reached: [].into(), ..self.clone() };
         trace!(copy, "from here on without faults: {purpose}");
         copy.daemon.execution = None;
+        copy.cancel_rejoins();
         copy
     }
 
@@ -32,7 +34,7 @@ impl World {
     }
 
     /// Runs an execution. Returns whether it has made the target the writer.
-    fn move_to(&mut self, target: usize, approves: bool) -> bool {
+    pub fn move_to(&mut self, target: usize, approves: bool) -> bool {
         self.begin(target, [None; 2]);
         for _ in 0..if approves { CALLS_MAX } else { 1 } {
             self.approve();
@@ -78,6 +80,13 @@ impl World {
         };
         let mut copy = self.copy("a planned move");
         let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
+        if has_moved && self.cluster.product == Product::Postgres {
+            let disturbed = copy.disturb_rejoin(writer).unwrap_or_else(|| copy.clone());
+            self.judge(disturbed, true, "a rejoin is disturbed at every step");
+            let mut copy = copy.clone();
+            let follows = copy.rejoin(writer, target, false);
+            self.judge(copy, follows, "the old writer rejoins without a question after a planned move");
+        }
         self.judge(copy, has_moved, "a healthy planned move succeeds without a question");
 
         // A writer that an operator has put in place of the recorded one, or opened after a fence, is not an ordinary one.
@@ -143,7 +152,8 @@ impl World {
     }
 
     /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an execution with
-    /// approvals, if need be after the other primaries were stopped, as its refusals advise.
+    /// approvals, if need be after the other primaries were stopped, as its refusals advise. Rejoins then make every
+    /// PostgreSQL server follow that writer.
     pub fn check_recovery(&mut self) {
         if self.violation.is_some() {
             return;
@@ -174,7 +184,12 @@ impl World {
             }
         }
         if let Some((copy, has_recovered)) = last {
-            self.judge(copy, has_recovered, "offered actions lead to one writer");
+            self.judge(copy.clone(), has_recovered, "offered actions lead to one writer");
+            if let ([writer], Product::Postgres) = (&copy.cluster.writers()[..], self.cluster.product) {
+                let mut copy = copy.clone();
+                let all_follow = self.cluster.all().all(|at| at == *writer || copy.rejoin(at, *writer, true));
+                self.judge(copy, all_follow, "rejoins make every server follow the writer");
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The log of one server: PostgreSQL's write-ahead log, or the binary log of MySQL or MariaDB.
+//! The log of one server: PostgreSQL's write-ahead log, the binary log of MySQL or MariaDB, or Valkey's writes.
 
 use std::sync::Arc;
 
@@ -16,6 +16,14 @@ pub(super) enum Product {
     Postgres,
     Mysql,
     Mariadb,
+    Valkey,
+}
+
+impl Product {
+    /// Whether its log consists of transactions with GTIDs. Otherwise the log is measured in bytes.
+    pub fn has_gtids(self) -> bool {
+        matches!(self, Self::Mysql | Self::Mariadb)
+    }
 }
 
 /// What an entry changes.
@@ -29,7 +37,7 @@ pub(super) enum Change {
     Login,
     /// PostgreSQL: the transaction with which an attempt proves that commits are acknowledged.
     Proof,
-    /// PostgreSQL: log without a transaction. A fenced server writes it too.
+    /// PostgreSQL: log without a transaction. A fenced server writes it too. Valkey: a ping.
     Checkpoint,
     /// PostgreSQL: the beginning of a timeline. Its number is the next one in this log, so other logs may use it too.
     Timeline,
@@ -150,7 +158,7 @@ impl Log {
         let Some(last) = self.entries.last() else { return true };
         let same_place = source.entries.get(self.len() - 1);
         match product {
-            Product::Postgres => same_place.is_some_and(|entry| entry.id == last.id),
+            Product::Postgres | Product::Valkey => same_place.is_some_and(|entry| entry.id == last.id),
             Product::Mariadb => same_place.is_some_and(|entry| entry.gtid == last.gtid),
             // Transactions of other servers that only the replica has do not stop it.
             Product::Mysql => self.end().gtids[sender] <= source.end().gtids[sender],

@@ -6,6 +6,8 @@
 //! | `log`, `server`, `cluster` | the database: logs, timelines, GTIDs, replication, the network and guards |
 //! | `observe` | what agents and probes see of it |
 //! | `attempt`, `steps` | the agent: asks the rules and performs their steps, as `agent::database` does |
+//! | `rejoin` | the agents on PostgreSQL's hosts, and what they must never do |
+//! | `valkey` | replication IDs and resynchronisation |
 //! | `daemon` | executions, approvals, obligations, probes and crashes |
 //! | `events` | what a seed lets happen, also between two steps of an attempt |
 //! | `truth`, `safety` | the acknowledged commits, and what must never happen to them |
@@ -32,10 +34,12 @@ mod faults;
 mod liveness;
 mod log;
 mod observe;
+mod rejoin;
 mod safety;
 mod server;
 mod steps;
 mod truth;
+mod valkey;
 
 use std::collections::BTreeMap;
 
@@ -77,6 +81,8 @@ struct World {
     cluster: Cluster,
     daemon: Daemon,
     truth: Truth,
+    /// The `role: standby` stages, by server.
+    rejoins: BTreeMap<usize, rejoin::Rejoin>,
     rng: fastrand::Rng,
     /// The faults that this seed uses. A few kinds at a time combine more often than all would.
     faults: Vec<faults::Fault>,
@@ -94,6 +100,7 @@ impl World {
         let mut world = Self {
             daemon: Daemon::new(&cluster, &mut rng),
             truth: Truth::default(),
+            rejoins: BTreeMap::new(),
             faults: faults::choose_faults(&mut rng),
             interference: [0, 4, 12][rng.usize(..3)],
             cluster,

@@ -9,7 +9,7 @@ use pointsman_workflow::{DatabaseNode, NodeRole};
 
 use super::cluster::{Cluster, STREAM_TIMEOUT};
 use super::log::Product;
-use super::server::{Power, Privileged};
+use super::server::{Connection, Power, Privileged};
 
 /// PostgreSQL's system identifier.
 const SYSTEM: u64 = 7;
@@ -43,30 +43,42 @@ impl Cluster {
         Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: self.has_guards })
     }
 
+    /// A standby's stream. `connection` is `None` before the first message.
+    pub fn stream(&self, at: usize, connection: Option<Connection>) -> Stream {
+        Stream {
+            from: self.servers[at].source.map(address),
+            position: connection.filter(|_| self.is_postgres()).map(|it| it.position),
+            silent_for: connection.filter(|_| !self.product.has_gtids()).map(|it| self.age(it.heard_at)),
+            active: false,
+            timeout: Duration::from_secs(STREAM_TIMEOUT),
+            setting: "timeout",
+        }
+    }
+
+    /// Valkey: the replication ID, which names a primary that accepts writes.
+    fn stream_name(&self, at: usize) -> Option<String> {
+        let server = &self.servers[at];
+        (self.product == Product::Valkey && server.is_open()).then(|| server.offsets().current.id)
+    }
+
     /// What an agent reads at a server, without what it knows from earlier observations.
     pub fn state(&self, at: usize) -> State {
         let server = &self.servers[at];
         let (applied, end, postgres) = (server.applied(), server.log.end(), self.is_postgres());
-        let log = match postgres {
-            true => Log::Wal {
+        let log = match self.product {
+            Product::Postgres => Log::Wal {
                 system: SYSTEM,
                 timeline: server.timeline(),
                 received: end.position,
                 replayed: applied.position,
                 forked_at: server.forked_at,
             },
-            false => {
+            Product::Valkey => Log::Offsets(server.offsets()),
+            Product::Mysql | Product::Mariadb => {
                 Log::Gtids { executed: applied.gtid_set(self.product), received: end.gtid_set(self.product) }
             }
         };
-        let stream = server.connection.map(|connection| Stream {
-            from: server.source.map(address),
-            position: postgres.then_some(connection.position),
-            silent_for: postgres.then(|| self.age(connection.heard_at)),
-            active: false,
-            timeout: Duration::from_secs(STREAM_TIMEOUT),
-            setting: "timeout",
-        });
+        let stream = server.connection.map(|connection| self.stream(at, Some(connection)));
         let is_fenced = applied.record.as_ref().is_some_and(|record| record.stage == Stage::Fenced);
         let is_standby = !server.is_primary();
         let defects = [
@@ -80,7 +92,7 @@ impl Cluster {
         ];
         let defects = defects.into_iter().filter(|(has, ..)| *has);
         State {
-            names: vec![address(at)],
+            names: [address(at)].into_iter().chain(self.stream_name(at)).collect(),
             record: applied.record.as_deref().cloned(),
             stalled: (is_standby && (stream.is_none() || (server.is_paused && !postgres)))
                 .then(|| "it does not replicate".to_owned()),
@@ -131,13 +143,24 @@ impl Cluster {
         let heard = server.connection.filter(|_| self.is_postgres());
         DatabaseFacts {
             system: if self.is_postgres() { SYSTEM } else { 0 },
-            name: if self.is_postgres() { String::new() } else { address(at) },
-            source: server.source.filter(|_| !self.is_postgres()).map(address),
+            name: if self.is_postgres() {
+                String::new()
+            } else {
+                self.stream_name(at).unwrap_or_else(|| address(at))
+            },
+            source: server.source.filter(|_| !self.is_postgres()).map(|source| match self.product {
+                Product::Valkey => server.offsets().current.id,
+                _ => address(source),
+            }),
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,
             timeline: server.timeline(),
-            received: server.log.end().position,
-            replayed: server.applied().position,
+            received: server.position(),
+            replayed: if self.product == Product::Valkey {
+                server.position()
+            } else {
+                server.applied().position
+            },
             streaming: server.connection.is_some(),
             writer_end: heard.map(|heard| LogEnd { position: heard.position, ago: self.age(heard.heard_at) }),
             ..DatabaseFacts::default()

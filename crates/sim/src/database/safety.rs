@@ -19,6 +19,7 @@ use super::World;
 use super::attempt::Attempt;
 use super::log::{Commits, Product};
 use super::observe::address;
+use super::server::Holder;
 use super::truth::{Glimpse, numbers, promotion_in};
 
 /// By how many seconds a time that the daemon has measured may differ from the true one.
@@ -28,8 +29,7 @@ const TOLERANCE: u64 = 2;
 /// of two servers that have different ones of these do not show what either lacks.
 fn shares_gtids(world: &World, one: usize, other: usize) -> bool {
     let [one, other] = [one, other].map(|at| &world.cluster.servers[at].log);
-    world.cluster.product != Product::Postgres
-        && (one.has_reused_gtid_in(other) || other.has_reused_gtid_in(one))
+    world.cluster.product.has_gtids() && (one.has_reused_gtid_in(other) || other.has_reused_gtid_in(one))
 }
 
 impl Attempt {
@@ -85,7 +85,11 @@ impl Attempt {
         self.note_given_up(world, candidate);
         let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
         let (own, witnessed) = (&world.cluster.servers[server], &self.sight.witnessed);
-        let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline();
+        // A limit of the probes: they watch one log, and forget its rewind when a later timeline accepts writes.
+        let is_forgotten = world.cluster.all().any(|at| {
+            self.sight.servers[at].accepts_writes && world.cluster.servers[at].timeline() > own.timeline()
+        });
+        let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline() && !is_forgotten;
         let is_unknowable = !own.is_primary()
             && !was_rewound
             && own.log.end().position <= world.cluster.servers[candidate].log.end().position
@@ -139,6 +143,9 @@ impl Attempt {
 
     /// Checks the step that makes `candidate` the writer.
     pub fn check_promotion(&self, world: &mut World, plan: &Plan, candidate: usize) {
+        if world.cluster.servers[candidate].lock == Some(Holder::Rejoin) {
+            world.violate(format!("rule 7: s{candidate} is promoted while it rejoins"));
+        }
         if self.sight.servers[candidate].is_filtered {
             world.violate(format!("rule 4: the filtered replica s{candidate} is promoted"));
         }
@@ -217,7 +224,7 @@ impl Attempt {
         // A limit of the probes: they record the number of GTIDs, so each that only the candidate has hides a lost one.
         let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
         let errant = own.len() - own.common_entries(writers);
-        let hidden = if world.cluster.product == Product::Postgres { 0 } else { errant as u64 };
+        let hidden = if world.cluster.product.has_gtids() { errant as u64 } else { 0 };
         let size = world.truth.size(known).saturating_sub(hidden);
         let since = self.sight.witnessed.first_seen.iter().find(|(_, commits)| commits & known != 0);
         let exceeds = size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));

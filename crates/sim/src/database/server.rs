@@ -3,6 +3,7 @@
 use pointsman_promotion::{Role, Stage};
 
 use super::log::{Commits, Contents, Log, Product};
+use super::valkey::Ids;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Power {
@@ -20,6 +21,13 @@ pub(super) enum Privileged {
     Visible,
     /// Short sessions, which an inspection misses.
     Fleeting,
+}
+
+/// The kind of stage whose session holds a server's lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Holder {
+    Move,
+    Rejoin,
 }
 
 /// A standby's connection to its source.
@@ -41,8 +49,10 @@ pub(super) struct Server {
     pub log: Log,
     /// How many entries it has replayed.
     pub replayed: usize,
-    /// The server that it is set up to follow; `None` for a primary.
+    /// The server that it is set up to follow; `None` for a primary and for a detached standby.
     pub source: Option<usize>,
+    /// PostgreSQL: it is a standby of no server.
+    pub is_detached: bool,
     pub connection: Option<Connection>,
     /// It receives messages, but no log.
     pub is_congested: bool,
@@ -50,11 +60,14 @@ pub(super) struct Server {
     pub is_paused: bool,
     /// MySQL: it has replication filters.
     pub is_filtered: bool,
-    /// MySQL: `read_only` is on.
+    /// MySQL: `read_only` is on. Valkey: it is a replica, or fenced.
     pub is_read_only: bool,
     /// PostgreSQL: where this process left recovery.
     pub forked_at: Option<u64>,
     pub privileged: Option<Privileged>,
+    pub lock: Option<Holder>,
+    /// Valkey: its replication IDs.
+    pub ids: Ids,
 }
 
 impl Server {
@@ -67,6 +80,7 @@ impl Server {
             log: Log::new(),
             replayed: 0,
             source,
+            is_detached: false,
             connection: None,
             is_congested: false,
             is_paused: false,
@@ -74,6 +88,8 @@ impl Server {
             is_read_only: source.is_some(),
             forked_at: None,
             privileged: None,
+            lock: None,
+            ids: Ids::default(),
         }
     }
 
@@ -82,7 +98,7 @@ impl Server {
     }
 
     pub fn is_primary(&self) -> bool {
-        self.source.is_none()
+        self.source.is_none() && !self.is_detached
     }
 
     /// What queries see.
@@ -110,10 +126,10 @@ impl Server {
     pub fn role(&self) -> Role {
         let is_proven = self.product != Product::Postgres
             || self.applied().record.as_ref().is_some_and(|record| record.stage == Stage::Fenced);
-        match self.source {
-            Some(_) => Role::Standby,
-            None if !self.is_open() && is_proven => Role::Fenced,
-            None => Role::Writer,
+        match self.is_primary() {
+            false => Role::Standby,
+            true if !self.is_open() && is_proven => Role::Fenced,
+            true => Role::Writer,
         }
     }
 
@@ -126,7 +142,7 @@ impl Server {
     }
 
     pub fn stop(&mut self, power: Power) {
-        (self.power, self.connection, self.forked_at) = (power, None, None);
+        (self.power, self.connection, self.forked_at, self.lock) = (power, None, None, None);
         self.starts += 1;
     }
 

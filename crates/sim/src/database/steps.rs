@@ -1,12 +1,12 @@
-//! What each step of a plan does to the servers, as in `agent::database::postgres` and `agent::database::mysql`.
+//! What each step of a plan does to the servers, as in `agent::database::{postgres, mysql, redis}`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::Token;
-use pointsman_cluster::GtidSet;
+use pointsman_cluster::{GtidSet, Offsets};
 use pointsman_promotion::{
-    Admission, Counted, Log, Notes, Plan, Record, Role, Server, ServerId, Stage, Step, execution_of,
+    Admission, Counted, Log, Notes, Plan, Record, Role, Server, ServerId, Stage, State, Step, execution_of,
 };
 use pointsman_workflow::{Act, TookOver};
 
@@ -14,6 +14,7 @@ use super::World;
 use super::attempt::{Attempt, CATCH_UP, End};
 use super::log::{Change, Product};
 use super::observe::wall;
+use super::server;
 use super::truth::Glimpse;
 
 impl Attempt {
@@ -25,6 +26,7 @@ impl Attempt {
             Step::CatchUp(of) | Step::Replay(of) => self.replay(world, writer()?, *of)?,
             Step::Fence { server, record, was_writer } => {
                 self.session(world, *server)?;
+                self.lock(world, *server)?;
                 self.check_fence(world, plan, self.server(*server));
                 self.fence(world, *server, *record, *was_writer)?;
             }
@@ -47,7 +49,7 @@ impl Attempt {
                     let counted = self.count(world, *server, cut);
                     trace!(world, "  s{at}: {counted:?}");
                     self.check_count(world, plan, at, counted);
-                    if counted.is_nothing() {
+                    if counted.is_nothing() || self.op.redis {
                         self.follow(world, plan, *server);
                     }
                 }
@@ -88,7 +90,7 @@ impl Attempt {
             let is_done = match &target.log {
                 Log::Wal { received, .. } => !server.is_primary() && server.applied().position >= *received,
                 Log::Gtids { received, .. } => server.applied().gtid_set(server.product).lacks(received) == 0,
-                Log::Offsets(_) => unreachable!("the model has no Redis"),
+                Log::Offsets(offsets) => server.offsets().lacks(offsets) == Some(0),
             };
             if is_done {
                 return Ok(());
@@ -106,7 +108,8 @@ impl Attempt {
         let is_postgres = world.cluster.product == Product::Postgres;
         let is_recorded = record || (is_postgres && world.cluster.servers[at].role() != Role::Fenced);
         let notes = Notes { was_writer: Some(was_writer), ..Notes::default() };
-        if is_recorded {
+        // A fenced Valkey server accepts no record.
+        if is_recorded && (!self.op.redis || world.cluster.servers[at].is_open()) {
             self.write_record(world, id, Stage::Fencing, None, notes.clone())?;
         }
         self.has_shut_out |= was_writer;
@@ -116,9 +119,14 @@ impl Attempt {
         if world.cluster.servers[at].is_open() {
             return Err(End::NotApplied);
         }
-        if is_recorded {
+        if is_recorded && !self.op.redis {
             self.write_record(world, id, Stage::Fenced, None, notes)?;
         }
+        world
+            .truth
+            .promotions
+            .iter_mut()
+            .for_each(|promotion| promotion.unfenced.retain(|other| *other != at));
         self.observe_server(world, id);
         self.fenced.extend(self.snapshot.state(id).map(|state| (id, state.clone())));
         Ok(())
@@ -139,7 +147,7 @@ impl Attempt {
             if !self.has_promoted {
                 self.check_promotion(world, plan, at);
             }
-            let accepted_writes = self.snapshot.state(id).is_some_and(|state| state.role == Role::Writer);
+            let accepted_writes = self.snapshot.state(id).is_some_and(State::may_have_own_commits);
             let cut = self.took_over.take().unwrap_or_else(|| {
                 let (cut, server) = (cut(world, at), &world.cluster.servers[at]);
                 let late = accepted_writes && server.product == Product::Postgres;
@@ -176,8 +184,13 @@ impl Attempt {
         number: Option<u32>,
         notes: Notes,
     ) -> Result<(), End> {
+        let at = self.server(id);
+        // Valkey's record is the first write of the new stream.
+        if self.op.redis && world.cluster.servers[at].is_primary() {
+            world.cluster.make_writable(at);
+        }
         self.write_record(world, id, Stage::Writer, number, notes)?;
-        world.cluster.servers[self.server(id)].is_read_only = false;
+        world.cluster.make_writable(at);
         Ok(())
     }
 
@@ -224,21 +237,12 @@ impl Attempt {
             let transactions = read(&cut.snapshot).map_or(u64::MAX, |cut| cut.lacks(received));
             return Counted { transactions, bytes: None, exact: true };
         }
-        let applied = server.applied();
-        let own = applied.record.as_ref().map_or(&[][..], |record| &record.notes.own);
-        let last: i64 = cut.snapshot.parse().unwrap_or_default();
-        let beyond = last + 1..=applied.transactions.cast_signed();
-        let counted = Counted {
-            transactions: beyond.filter(|transaction| !own.contains(transaction)).count() as u64,
-            bytes: Some(server.log.end().position.saturating_sub(cut.position)),
-            exact: server.replayed == server.log.len() && !cut.late,
-        };
-        counted.by_ids(
-            cut,
-            server.timeline(),
-            server.is_primary(),
-            applied.transactions.cast_signed() >= last,
-        )
+        if let Some((state, cut)) = self.snapshot.state(id).zip(Offsets::parse(&cut.snapshot))
+            && let Log::Offsets(own) = &state.log
+        {
+            return Counted::by_offsets(own, state.is_primary(), &cut);
+        }
+        count_by_ids(server, cut)
     }
 
     /// Repoints a MySQL server if a user for replication is configured. Otherwise the agent only gives advice.
@@ -246,6 +250,9 @@ impl Attempt {
         let (Some(writer), Ok(at), Act::Apply) = (plan.writer, self.session(world, id), self.act) else {
             return;
         };
+        if let Some(state) = self.snapshot.state(writer).filter(|_| self.op.redis) {
+            return self.follow_if_contained(world, at, (self.server(writer), &state.log));
+        }
         let writer = self.server(writer);
         self.check_overwrite(world, at, writer);
         let server = &mut world.cluster.servers[at];
@@ -263,8 +270,23 @@ fn cut(world: &World, at: usize) -> TookOver {
     let applied = world.cluster.servers[at].applied();
     let snapshot = match world.cluster.product {
         Product::Postgres => applied.transactions.to_string(),
+        Product::Valkey => world.cluster.servers[at].offsets().to_string(),
         product => applied.gtid_set(product).to_string(),
     };
     let timeline = (world.cluster.product == Product::Postgres).then_some(1 + applied.forks);
     TookOver { position: applied.position, snapshot, timeline, ..TookOver::default() }
+}
+
+/// Counts what a PostgreSQL server has committed beyond a cut.
+pub(super) fn count_by_ids(server: &server::Server, cut: &TookOver) -> Counted {
+    let applied = server.applied();
+    let own = applied.record.as_ref().map_or(&[][..], |record| &record.notes.own);
+    let last: i64 = cut.snapshot.parse().unwrap_or_default();
+    let beyond = last + 1..=applied.transactions.cast_signed();
+    let counted = Counted {
+        transactions: beyond.filter(|transaction| !own.contains(transaction)).count() as u64,
+        bytes: Some(server.log.end().position.saturating_sub(cut.position)),
+        exact: server.replayed == server.log.len() && !cut.late,
+    };
+    counted.by_ids(cut, server.timeline(), server.is_primary(), applied.transactions.cast_signed() >= last)
 }

@@ -12,6 +12,7 @@ use super::Execution;
 use crate::database::World;
 use crate::database::attempt::{Attempt, End};
 use crate::database::observe::wall;
+use crate::database::server::Holder;
 
 /// The writer's position is stored this often, in seconds.
 const STORED_EVERY: u64 = 10;
@@ -175,6 +176,9 @@ impl World {
         self.daemon.is_calling = true;
         let end = Attempt::new(self, op, act, key, approved).run(self);
         self.daemon.is_calling = false;
+        for server in &mut self.cluster.servers {
+            server.lock.take_if(|holder| *holder == Holder::Move);
+        }
         if self.daemon.is_running { end } else { End::Unknown }
     }
 }

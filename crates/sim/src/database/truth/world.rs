@@ -75,7 +75,7 @@ impl World {
         }
         if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
             let own = &cluster.servers[writer];
-            let (before, now) = (witnessed.progress, (own.timeline(), own.log.end().position));
+            let (before, now) = (witnessed.progress, (own.timeline(), own.position()));
             let follows = |at: usize| {
                 cluster.answers(at)
                     && (cluster.servers[at].is_primary() || cluster.servers[at].connection.is_some())
