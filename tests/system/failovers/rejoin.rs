@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use pointsman_test_support::times;
 use serde_json::Value;
@@ -394,6 +395,33 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
     assert_eq!(output(&approve(&world), "method"), "copy");
     assert_follows(lon, ams);
     assert_eq!(saved_orders(&hosts[2]), "7|t");
+}
+
+#[test]
+fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, _hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
+    let [fra, ams] = &mut servers;
+    let backup = fra.data().with_extension("backup");
+    fra.shut_down();
+    assert!(Command::new("cp").arg("-a").arg(fra.data()).arg(&backup).status().unwrap().success());
+    fra.start();
+    insert(fra, 7).unwrap();
+    fra.wait_for(ams);
+    fra.shut_down();
+    fs::remove_dir_all(fra.data()).unwrap();
+    fs::rename(backup, fra.data()).unwrap();
+    // Between two connections, the standby waits with the log that it cannot replay.
+    set(ams, "wal_retrieve_retry_interval", "5s");
+    fra.start();
+    insert(fra, 5000).unwrap();
+    until("the standby to get the other log", PATIENCE, || {
+        ams.sql("SELECT pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()") == "t"
+    });
+    let started = ams.sql("SELECT pg_postmaster_start_time()");
+    let execution = rejoin(&world, "ams", "fra");
+    assert!(execution.to_string().contains("does not continue its own"), "{execution:#}");
+    assert_eq!((orders(ams), ams.sql("SELECT pg_postmaster_start_time()")), (7, started));
 }
 
 #[test]

@@ -54,6 +54,34 @@ fn a_connected_standby_that_is_ahead_of_the_writer_does_not_follow_it() {
         let mut snapshot = snapshot([Some(own), Some(writer(5))]);
         snapshot.servers[1] = Server::Answers(State { names: vec!["writer".to_owned()], ..writer(5) });
         assert_eq!(next(&snapshot, 0, 1, Installation::Running), expected);
+        assert_eq!(log_is_intact(&snapshot, &request(&op("ab")), (0, 1), None).is_ok(), position == 500);
+    }
+}
+
+#[test]
+fn a_standby_may_be_restarted_only_if_its_replay_waits_for_the_end_of_a_record() {
+    const PAGE: u64 = 8192;
+    // Where the replay waits and where the record is, its length and link, and the end of the received log.
+    for (replayed, at, length, previous, received, is_intact) in [
+        (400, 400, 0_u32, 0_u64, 400, true),
+        (400, 400, 9000, 360, PAGE, true),
+        (PAGE, 8216, 9000, 360, 2 * PAGE, true),
+        (PAGE - 8, 8184, 50, u64::MAX, PAGE, true),
+        (400, 400, 9000, 360, 408, false),
+        (400, 400, 0, 0, PAGE, false),
+        (400, 400, 100, 360, PAGE, false),
+        (400, 400, 9000, 1 << 50, PAGE, false),
+    ] {
+        let file = [&vec![0; at][..], &length.to_ne_bytes(), &[0; 4], &previous.to_ne_bytes()].concat();
+        let log = Log::Wal { system: 7, timeline: 2, received, replayed, forked_at: None };
+        let snapshot = snapshot([Some(State::new(Role::Standby, log)), Some(writer(5))]);
+        let verdict = |awaited| log_is_intact(&snapshot, &request(&op("ab")), (0, 1), awaited).is_ok();
+        assert_eq!(
+            verdict(Some(NextRecord::read(&file, replayed))),
+            is_intact,
+            "{replayed} {length} {received}"
+        );
+        assert!(verdict(None));
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use pointsman_promotion::rejoin::Lineage;
-use pointsman_promotion::{Kinship, Timelines};
+use pointsman_promotion::{Kinship, NextRecord, Timelines};
 
 use super::super::node::Node;
 use super::directory;
@@ -92,6 +92,23 @@ pub(super) async fn writer_timelines(source: Source<'_>, timeline: u32) -> io::R
     })
 }
 
+/// The history of the server's timeline; `None` if its file is missing or invalid.
+fn own_timelines(data: &Path, timeline: u32) -> io::Result<Option<Timelines>> {
+    let read = |name: String| directory::read_start(&data.join("pg_wal").join(name), u64::MAX);
+    let history = Timelines::history_file(timeline).map(read).transpose()?.flatten();
+    Ok(Timelines::parse(timeline, &String::from_utf8_lossy(&history.unwrap_or_default())))
+}
+
+/// The record at which a standby's replay waits although it has received more; `None` if there is none.
+pub(super) fn awaited_record(data: &Path, node: &Node, segment_size: u64) -> io::Result<Option<NextRecord>> {
+    let (facts, replayed) = (&node.facts, u64::from(node.facts.replayed));
+    let is_waiting = facts.starved && facts.received > facts.replayed;
+    let Some(own) = own_timelines(data, facts.timeline)?.filter(|_| is_waiting) else { return Ok(None) };
+    let (name, _) = own.segment(replayed + 1, segment_size);
+    let file = directory::read_start(&data.join("pg_wal").join(name), segment_size)?;
+    Ok(file.map(|file| NextRecord::read(&file, replayed % segment_size)))
+}
+
 /// Compares the log in `data`, which ends at `end` on `timeline`, with the writer's.
 pub(super) async fn lineage(
     data: &Path,
@@ -100,10 +117,7 @@ pub(super) async fn lineage(
     (source, theirs): (Source<'_>, &Timelines),
 ) -> io::Result<Lineage> {
     let read = |name: &str, length| directory::read_start(&data.join("pg_wal").join(name), length);
-    let history = Timelines::history_file(timeline).map(|name| read(&name, u64::MAX)).transpose()?.flatten();
-    let Some(own) = Timelines::parse(timeline, &String::from_utf8_lossy(&history.unwrap_or_default())) else {
-        return Ok(Lineage::Unknown);
-    };
+    let Some(own) = own_timelines(data, timeline)? else { return Ok(Lineage::Unknown) };
     let Some(kinship) = own.within(theirs) else { return Ok(Lineage::Differs) };
     let shared = match kinship {
         Kinship::Same => end,

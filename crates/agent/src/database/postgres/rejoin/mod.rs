@@ -14,7 +14,7 @@ use pointsman_base::Timestamp;
 use pointsman_config::DatabaseHost;
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::rejoin::{self, Comparison, Installation, Method, Next, Replacement};
-use pointsman_promotion::{Log, Request, ServerId, Timelines, lsn};
+use pointsman_promotion::{Log, Request, ServerId, Timelines, log_is_intact, lsn};
 use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
 
 use self::directory::Directory;
@@ -313,6 +313,9 @@ impl<'a> Attempt<'a> {
                 wait(format!("another stage is acting on {name}"))
             });
         }
+        let awaited = facts::awaited_record(&self.host.data, self.survey.session(id)?, settings.segment_size);
+        log_is_intact(self.survey.snapshot(), &self.request(), (id, writer), awaited.map_err(failed)?)
+            .map_err(ended_by)?;
         let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
         let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
         let node = self.survey.session(id)?;
