@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::common::{Program, Scratch, find, until};
 
-/// The demo takes some 15 s; the rest is for a busy machine.
+/// The demo takes some 15 s, and twice that with real programs; the rest is for a busy machine.
 const STORY_MAX: Duration = Duration::from_secs(180);
 /// After Ctrl-C the demo may wait for a call in flight.
 const END_MAX: Duration = Duration::from_secs(10);
@@ -96,10 +96,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     demo.until_it_ends(STORY_MAX);
     let text = demo.text();
     assert!(demo.program.succeeded(), "{text}");
-    let fenced = "us-east was promoted, on timeline 2; a commit with synchronous_commit = on is acknowledged; \
-                  a write as `app` succeeds; eu-west is fenced: a login as `app` is refused; logins given back to app";
     let promoted = "promote-database (http) applied";
-    let rewound = "an operator rewinds the old primary in eu-west (pg_rewind)";
     in_order(
         &text,
         &[
@@ -108,17 +105,35 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "verdict   eu-west/quorum/sessions: fail: 2 of 3 voters refuse connections",
             "-> no_quorum (flip",
             "is live: storefront answers us-east (policy failover)",
-            if real { fenced } else { promoted },
+            if real { "us-east was promoted, on timeline 2" } else { promoted },
             "is live: petstore answers us-east (dialled by petstore-failover-",
             "the two members come back",
             "-> healthy (flip",
-            if real { rewound } else { "" },
             "is live: storefront answers eu-west (policy failover)",
             "for petstore an operator now runs the workflow the other way",
             if real { "eu-west was promoted, on timeline 3" } else { promoted },
             "is live: petstore answers eu-west (dialled by petstore-failover-",
         ],
     );
+    if real {
+        in_order(
+            &text,
+            &[
+                "petstore-db is protected: the standby in us-east streams from the writer in eu-west",
+                "PostgreSQL in eu-west, the writer, crashes too",
+                "us-east was promoted, on timeline 2",
+                "petstore-db is not protected",
+                "PostgreSQL in eu-west starts again, as a primary",
+                "eu-west is fenced",
+                "eu-west was rewound, and follows us-east",
+                "petstore-db is protected: the standby in eu-west streams from the writer in us-east",
+                "eu-west was promoted, on timeline 3",
+                "us-east is fenced: a login as `app` is refused",
+                "us-east was rewound, and follows eu-west",
+                "petstore-db is protected: the standby in us-east streams from the writer in eu-west",
+            ],
+        );
+    }
     in_order(&text, &["verdict   eu-west/quorum/sessions: pass: 3 of 3 voters follow", KILLED]);
     // The region's web server answers all the time: only the quorum is lost.
     in_order(&text, &[KILLED, "sample    eu-west/service/http: pass: status 200", "members come back"]);
@@ -133,7 +148,11 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "the two members come back",
             "client    storefront.gtm.example.com is 192.0.2.10 (eu-west)",
             "client    petstore.gtm.example.com is 192.0.2.20 (eu-west)",
-            "There were never two writers at once.",
+            if real {
+                "never accepted by two nodes at once."
+            } else {
+                "There were never two writers at once."
+            },
             "The database was promoted twice.",
             "Capacity was added once in us-east.",
             "The failover took ",
@@ -204,9 +223,10 @@ fn an_interrupted_demo_cleans_up() {
 #[test]
 fn an_interrupted_demo_with_real_programs_cleans_up() {
     if tools() {
-        // During the start, and in the middle of the failover.
+        // During the start, in the middle of the failover, and while an agent works.
         interrupted(&["--real"], "(removed at the end");
         interrupted(&["--real"], "promote-database (database) begins");
+        interrupted(&["--real"], "rejoin (");
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! It writes to both nodes each time: to the one that DNS sends it to, as a client should, and to the other
 //! one, as a client with a stale answer would. If two nodes ever took writes at the same time, its record
-//! would show them alternating.
+//! would show them alternating. The exception is a server that has crashed: it accepts writes from its return until it is
+//! fenced, and only DNS keeps clients away from it.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -46,12 +47,19 @@ pub struct Seen {
     pub failed: u64,
     /// For each service, when its answer first was us-east.
     pub moved: BTreeMap<&'static str, Mono>,
+    /// The client writes only to the region in the DNS answer for now.
+    obeys_dns: bool,
 }
 
 impl ClientLog {
     /// A copy of the record so far.
     pub fn seen(&self) -> Seen {
         self.lock().clone()
+    }
+
+    /// Suspends or resumes the writes to the region that is not in the DNS answer.
+    pub fn obey_dns(&self, obeys: bool) {
+        self.lock().obeys_dns = obeys;
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -100,6 +108,9 @@ pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>
             }
             if service == "petstore" {
                 for region in [sent_to, sent_to.other()] {
+                    if region != sent_to && client_log.lock().obeys_dns {
+                        continue;
+                    }
                     number += 1;
                     let taken = database.write(region, number).await;
                     client_log.wrote(region, number, taken);

@@ -20,9 +20,9 @@ pub struct Places {
 pub enum Database {
     /// The simulated pair of nodes, over HTTP.
     Pair(SocketAddr),
-    /// PostgreSQL, with the `database` agent: the ports of both servers, and the file with the password of
-    /// all roles.
-    Postgres { ports: [u16; 2], password: PathBuf },
+    /// PostgreSQL, with the `database` agent: the ports of both servers and of their agents, and the file with the
+    /// password of all roles.
+    Postgres { ports: [u16; 2], agents: [u16; 2], password: PathBuf },
 }
 
 const ZONE: &str = "\
@@ -33,11 +33,25 @@ $TTL 300
 ns1  IN A   192.0.2.53
 ";
 
+const REJOIN: &str = "\
+version: 1
+name: petstore-rejoin
+description: Make a replaced writer a standby of the new one.
+stages:
+  rejoin:
+    agent: database
+    runs_on: \"db-${activate}\"
+    spec: {cluster: petstore-db, role: standby}
+";
+
 /// Writes the files into a directory, and returns the path of the configuration.
 pub fn write(directory: &Path, places: &Places) -> std::io::Result<PathBuf> {
     std::fs::create_dir_all(directory.join("workflows"))?;
     std::fs::write(directory.join("gtm.example.com.zone"), ZONE)?;
     std::fs::write(directory.join("workflows/petstore-failover.yaml"), workflow(places))?;
+    if matches!(places.database, Database::Postgres { .. }) {
+        std::fs::write(directory.join("workflows/petstore-rejoin.yaml"), REJOIN)?;
+    }
     let config = directory.join("pointsman.yaml");
     std::fs::write(&config, configuration(places))?;
     Ok(config)
@@ -49,14 +63,28 @@ fn configuration(places: &Places) -> String {
     let [eu_shop, us_shop] = places.shops;
     let database = match &places.database {
         Database::Pair(_) => String::new(),
-        Database::Postgres { ports: [eu, us], password } => format!(
+        Database::Postgres { ports: [eu, us], password, .. } => format!(
             "  petstore-db:
     postgres:
       across:
         eu-west: [\"host=127.0.0.1 port={eu} user=pointsman dbname=petstore\"]
         us-east: [\"host=127.0.0.1 port={us} user=pointsman dbname=petstore\"]
       password: {{file: {password:?}}}
+      unreachable_writer: promote
       application: {{roles: [app], proof: {{user: app, password: {{file: {password:?}}}}}}}
+"
+        ),
+    };
+    let rejoin = match &places.database {
+        Database::Pair(_) => String::new(),
+        Database::Postgres { agents: [eu, us], password, .. } => format!(
+            "  - file: workflows/petstore-rejoin.yaml
+    when:
+      - {{region: eu-west, returns: petstore-db, for: 1s}}
+      - {{region: us-east, returns: petstore-db, for: 1s}}
+agents:
+  db-eu-west: {{url: \"http://127.0.0.1:{eu}\", token: {{file: {password:?}}}}}
+  db-us-east: {{url: \"http://127.0.0.1:{us}\", token: {{file: {password:?}}}}}
 "
         ),
     };
@@ -114,6 +142,7 @@ services:
     ttl: {{min: 1s, max: 5s}}
 workflows:
   - {{file: workflows/petstore-failover.yaml, when: {{region: eu-west, turns: [no_quorum, unreachable], for: 1s}}}}
+{rejoin}\
 store: {{embedded: {{path: state}}}}
 ",
         eu = quoted(eu),
@@ -167,8 +196,11 @@ mod tests {
     /// Both variants must load: the demo is the first thing that a new user runs.
     #[test]
     fn the_files_load() {
-        let postgres =
-            Database::Postgres { ports: [5441, 5442], password: PathBuf::from("/tmp/a \"b\" c/password") };
+        let postgres = Database::Postgres {
+            ports: [5441, 5442],
+            agents: [8051, 8052],
+            password: PathBuf::from("/tmp/a \"b\" c/password"),
+        };
         for (n, database) in
             [Database::Pair("127.0.0.1:9".parse().unwrap()), postgres].into_iter().enumerate()
         {

@@ -1,7 +1,8 @@
 //! `pointsman demo`: shows a whole failover and the way back on one machine, in under a minute.
 //! All traffic stays on the loopback interface. The daemon is the real one. What it watches is simulated in this
 //! process, and the demo says so; with
-//! `--real` it is etcd and PostgreSQL. Nothing is left behind, however the demo ends.
+//! `--real` it is etcd and PostgreSQL, and each replaced writer rejoins.
+//! Nothing is left behind, however the demo ends.
 
 mod client;
 mod directory;

@@ -94,13 +94,16 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
             TraceEvent::Call { execution, stage, agent, outcome } => {
                 if execution != running {
                     timeline.line(Who::Workflow, "workflow", &format!("{execution} runs"));
-                    running = execution;
+                    running.clone_from(&execution);
                 }
                 let words = match outcome {
                     None => format!("{stage} ({agent}) begins"),
                     Some(outcome) => format!("{stage} ({agent}) {outcome}"),
                 };
-                timeline.line(Who::Workflow, "stage", &words);
+                // An obligation is retried until its server is back.
+                if new(&format!("{execution} {words}"), "") {
+                    timeline.line(Who::Workflow, "stage", &words);
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The course of the demo: a region loses its quorum while its web server still answers, the daemon detects
-//! it and moves everything, the region recovers, and everything moves back.
+//! it and moves everything, the region recovers, and everything moves back. A real database server crashes too,
+//! and is fenced and rejoins when it returns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,8 @@ use super::world::World;
 
 /// Longest wait for a single step of the demo.
 const STEP_WAIT: Duration = Duration::from_secs(30);
+const FAILOVER: &str = "petstore-failover";
+const REJOIN: &str = "petstore-rejoin";
 
 /// Runs the demo, with real programs if `tools` are given, else with simulated ones.
 pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<(), String> {
@@ -62,7 +65,16 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
     let client = tokio::spawn(client::run(timeline, server, Arc::clone(&world.database), client_log.clone()));
 
     let result = match served {
-        Ok(()) => stop.unless(play(timeline, &handle, &mut world, &shared)).await,
+        Ok(()) => {
+            let database = Arc::clone(&world.database);
+            let story = async {
+                tokio::select! {
+                    outage = play(timeline, &handle, &mut world, &shared, &client_log) => outage,
+                    Some(why) = async { Some(database.real()?.serve_start_requests().await) } => Err(why),
+                }
+            };
+            stop.unless(story).await
+        }
         Err(why) => Err(why),
     };
 
@@ -83,6 +95,8 @@ fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &
                 "             in each region an etcd cluster of three members, and one PostgreSQL server:",
             );
             timeline.say("             eu-west has the primary, us-east a standby that streams from it");
+            timeline
+                .say("             a `pointsman agent` for each server, which can make it a standby again");
             timeline.say(&format!("             {} and {}", tools.etcd.display(), tools.postgres.display()));
             timeline.say("  simulated  in each region a web server, and the client");
         }
@@ -111,7 +125,10 @@ async fn play(
     handle: &Handle,
     world: &mut World,
     shared: &Shared,
+    client_log: &ClientLog,
 ) -> Result<Outage, String> {
+    let database = Arc::clone(&world.database);
+    let servers = database.real();
     let act = |text: &str| {
         timeline.act(text);
         shared.new_act();
@@ -124,26 +141,39 @@ async fn play(
     };
     until(handle, "both regions are healthy", region("eu-west", Health::Healthy)).await?;
     until(handle, "both regions are healthy", region("us-east", Health::Healthy)).await?;
+    if servers.is_some() {
+        show_protection(timeline, handle, true).await?;
+    }
     sleep(Duration::from_secs(2)).await;
 
     act("two of three store members in eu-west are killed; its web server still answers");
     let began = Clock.mono();
     world.stores[0].kill(0);
     world.stores[0].kill(1);
+    if let Some(servers) = servers {
+        timeline.act("PostgreSQL in eu-west, the writer, crashes too");
+        client_log.obey_dns(true);
+        servers.crash(Region::EuWest).await?;
+    }
     until_printed("eu-west loses its quorum", || shared.has_become("eu-west", Health::NoQuorum)).await?;
     let detected = Clock.mono();
-    until(handle, "the workflow has succeeded", |daemon| over(daemon, 1)).await?;
+    until(handle, "the workflow has succeeded", |daemon| over(daemon, FAILOVER, 1)).await?;
     until_printed("petstore answers us-east", || shared.answers("petstore", "us-east")).await?;
     sleep(Duration::from_secs(3)).await;
+    if servers.is_some() {
+        show_protection(timeline, handle, false).await?;
+    }
 
     act("the two members come back");
     world.stores[0].revive(0).await?;
     world.stores[0].revive(1).await?;
     until_printed("eu-west is healthy again", || shared.has_become("eu-west", Health::Healthy)).await?;
-    if let Some(text) = world.database.way_back() {
-        timeline.act(text);
-        world.database.go_back(Region::EuWest).await?;
-        timeline.act("the server in eu-west follows the one in us-east");
+    if let Some(servers) = servers {
+        timeline.act("PostgreSQL in eu-west starts again, as a primary; only DNS keeps clients away until it is fenced");
+        servers.revive(Region::EuWest).await?;
+        until(handle, "eu-west has rejoined", |daemon| over(daemon, REJOIN, 1)).await?;
+        client_log.obey_dns(false);
+        show_protection(timeline, handle, true).await?;
     }
     until_printed("storefront is back in eu-west", || shared.answers("storefront", "eu-west")).await?;
     timeline.act("storefront is back; for petstore an operator now runs the workflow the other way");
@@ -151,7 +181,7 @@ async fn play(
         owner: "you".to_owned(),
         reason: "eu-west is healthy again".to_owned(),
         what: OrderKind::Run {
-            workflow: "petstore-failover".to_owned(),
+            workflow: FAILOVER.to_owned(),
             activate: Some("eu-west".to_owned()),
             deactivate: "us-east".to_owned(),
             parameters: Default::default(),
@@ -159,17 +189,38 @@ async fn play(
         },
     };
     handle.order(order).await.map_err(|gone| gone.to_string())??;
-    until(handle, "the workflow has succeeded again", |daemon| over(daemon, 2)).await?;
+    until(handle, "the workflow has succeeded again", |daemon| over(daemon, FAILOVER, 2)).await?;
     until_printed("petstore is back in eu-west", || shared.answers("petstore", "eu-west")).await?;
-    sleep(Duration::from_secs(2)).await;
+    if servers.is_some() {
+        until(handle, "us-east has rejoined", |daemon| over(daemon, REJOIN, 2)).await?;
+        // A change of protection counts after 3 s. Until then the daemon may still name the earlier standby.
+        sleep(Duration::from_secs(3)).await;
+        show_protection(timeline, handle, true).await?;
+    } else {
+        sleep(Duration::from_secs(2)).await;
+    }
     Ok(Outage { began, detected })
 }
 
-/// Whether at least `wanted` executions have succeeded.
-fn over(daemon: &Daemon, wanted: usize) -> bool {
+/// Waits until the database is protected, or is not, and prints the reason that `status` would give.
+async fn show_protection(timeline: Timeline, handle: &Handle, protected: bool) -> Result<(), String> {
+    let (who, state) = if protected { (Who::Good, "protected") } else { (Who::Bad, "not protected") };
+    poll_until(&format!("the database is {state}"), async || {
+        let views = handle.query(|daemon, _| daemon.protection()).await.map_err(|gone| gone.to_string())?;
+        let view = views.iter().find(|view| view.protected == Some(protected));
+        if let Some(view) = view {
+            timeline.line(who, "database", &format!("{} is {state}: {}", view.cluster, view.why));
+        }
+        Ok(view.is_some())
+    })
+    .await
+}
+
+/// Whether at least `wanted` executions of a workflow have succeeded.
+fn over(daemon: &Daemon, workflow: &str, wanted: usize) -> bool {
     let now = Clock.now();
     let done = daemon.executions(now, 10).into_iter().filter(|view| view.state == State::Succeeded);
-    done.count() >= wanted
+    done.filter(|view| view.workflow == workflow).count() >= wanted
 }
 
 /// Waits until a condition holds in the daemon's state.
@@ -239,6 +290,7 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outag
     let database = &world.database;
     let promotions = database.promotions(Region::EuWest).await?;
     let held = database.holds(Region::EuWest, &seen.taken).await?;
+    let copied = database.holds(Region::UsEast, &seen.taken).await?;
     let taken = seen.taken.len() as u64;
     let scaled = world.shops[1].times_scaled();
     let regions: Vec<Region> = seen.turns.iter().map(|(region, _)| *region).collect();
@@ -253,14 +305,20 @@ async fn summarise(timeline: Timeline, world: &World, seen: &Seen, outage: Outag
         seen.queries - seen.unanswered
     ));
     timeline.say("After every answer it tried to write to both nodes of the database.");
+    if database.real().is_some() {
+        timeline.say("From the crash until eu-west had rejoined, it wrote only to the node in the answer.");
+    }
     timeline.say(&format!("  accepted  {}", turns.join(", then ")));
     timeline.say(&format!("  refused   {}", seen.refused));
     timeline.say(match one_writer {
+        true if database.real().is_some() => "Its writes were never accepted by two nodes at once.",
         true => "There were never two writers at once.",
         false => "The writer did NOT change exactly twice.",
     });
-    if let Some(held) = held {
-        timeline.say(&format!("Of the {taken} writes that were taken, eu-west has {held} in the end."));
+    if let Some((held, copied)) = held.zip(copied) {
+        timeline.say(&format!(
+            "Of the {taken} writes that were taken, eu-west has {held} in the end, and us-east {copied}."
+        ));
     }
     timeline.say(&format!("The database was promoted {}.", times(promotions)));
     timeline.say(&format!("Capacity was added {} in us-east.", times(scaled as u64)));

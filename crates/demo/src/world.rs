@@ -66,24 +66,11 @@ impl Database {
         }
     }
 
-    /// What an operator must do before a fenced node can be promoted again; `None` if nothing.
-    pub fn way_back(&self) -> Option<&'static str> {
+    /// The real servers; `None` if the database is simulated.
+    pub fn real(&self) -> Option<&real::Servers> {
         match self {
             Self::StandIn(_) => None,
-            Self::Real(_) => {
-                Some("an operator rewinds the old primary in eu-west (pg_rewind), to be a standby again")
-            }
-        }
-    }
-
-    /// Does what [`way_back`](Self::way_back) describes.
-    ///
-    /// # Errors
-    /// One of the steps fails.
-    pub async fn go_back(&self, region: Region) -> Result<(), String> {
-        match self {
-            Self::StandIn(_) => Ok(()),
-            Self::Real(servers) => servers.rewind(region).await,
+            Self::Real(servers) => Some(servers),
         }
     }
 
@@ -112,9 +99,11 @@ impl Database {
     fn place(&self) -> files::Database {
         match self {
             Self::StandIn(pair) => files::Database::Pair(pair.address()),
-            Self::Real(servers) => {
-                files::Database::Postgres { ports: servers.ports(), password: servers.password_file() }
-            }
+            Self::Real(servers) => files::Database::Postgres {
+                ports: servers.ports(),
+                agents: servers.agent_ports(),
+                password: servers.password_file(),
+            },
         }
     }
 }

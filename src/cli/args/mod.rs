@@ -225,7 +225,8 @@ pub enum Command {
     },
     /// Demonstrates a failover on this machine, in under a minute.
     Demo {
-        /// Uses the installed etcd and PostgreSQL instead of simulated ones.
+        /// Uses the installed etcd and PostgreSQL instead of simulated ones, and also shows how a crashed writer is fenced
+        /// and rejoins.
         #[arg(long)]
         real: bool,
         /// Keeps the configuration, the journal and the logs afterwards.

@@ -1,7 +1,7 @@
-//! A PostgreSQL primary in eu-west and a standby in us-east that streams from it.
+//! A PostgreSQL primary in eu-west and a standby in us-east that streams from it, each with an agent.
 //!
 //! All roles have the same random password: other users of this machine must not become superusers of a
-//! server that runs as the user `postgres`.
+//! server that runs as the user `postgres`. The password is the agents' token too.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -15,10 +15,10 @@ use pointsman_base::SecretRef;
 use pointsman_config::{HostPort, PostgresTls};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 use pointsman_io::{Clock, Contact, Net};
-use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio_postgres::error::SqlState;
 
+use super::agent::Agent;
 use super::program::{Program, START_MAX, command};
 use super::tools::Tools;
 use crate::directory::Directory;
@@ -28,11 +28,15 @@ use crate::region::{REGIONS, Region};
 const DATABASE: &str = "petstore";
 /// How long a login or one of the client's writes may take.
 const WRITE_MAX: Duration = Duration::from_secs(2);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Settings for small servers that start fast; their data does not have to survive a power cut.
 /// `wal_log_hints` and `wal_keep_size` let an old primary be rewound (PostgreSQL, pg_rewind): it needs the
-/// log from before the promotion.
-const SETTINGS: [&str; 8] = [
+/// log from before the promotion, and the checkpoint after it. Automatic `ANALYZE` on a fenced server would count as a
+/// commit, for which a rejoin asks.
+const SETTINGS: [&str; 10] = [
+    "autovacuum=off",
+    "checkpoint_completion_target=0",
     "listen_addresses=127.0.0.1",
     "unix_socket_directories=",
     "fsync=off",
@@ -55,13 +59,21 @@ GRANT CREATE ON DATABASE petstore TO pointsman;
 CREATE TABLE orders (number bigint PRIMARY KEY, taken_in text NOT NULL);
 ALTER TABLE orders OWNER TO app;";
 
-/// Both servers, which end on drop.
+/// What `pg_rewind` needs, in the database `postgres`.
+const REJOIN_PRIVILEGES: &str = "
+GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+    pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO repl";
+
+/// Both servers and their agents, which end on drop.
 #[derive(Debug)]
 pub struct Servers {
     tools: Tools,
-    directory: Arc<Directory>,
     ports: [u16; 2],
+    agent_ports: [u16; 2],
+    agents: Vec<Agent>,
     programs: Mutex<[Option<Program>; 2]>,
+    /// After the programs, so that they end before it is removed.
+    directory: Arc<Directory>,
     /// The client's sessions. They are kept open as long as possible, as an application's connection pool
     /// does.
     sessions: Mutex<[Option<Session>; 2]>,
@@ -74,10 +86,12 @@ impl Servers {
     /// # Errors
     /// One of these steps fails.
     pub async fn start(tools: &Tools, directory: &Arc<Directory>) -> Result<Self, String> {
-        let servers = Self {
+        let mut servers = Self {
             tools: tools.clone(),
             directory: Arc::clone(directory),
             ports: [ports::free()?, ports::free()?],
+            agent_ports: [ports::free()?, ports::free()?],
+            agents: Vec::new(),
             programs: Mutex::default(),
             sessions: Mutex::default(),
             net: Net::new(),
@@ -92,12 +106,15 @@ impl Servers {
         servers.launch(west, "postgres", "SELECT 1").await?;
         servers.superuser(west, "postgres", &format!("CREATE DATABASE {DATABASE}")).await?;
         servers.superuser(west, DATABASE, &ROLES.replace("{password}", &password)).await?;
+        servers.superuser(west, "postgres", REJOIN_PRIVILEGES).await?;
 
         let mut copy = servers.command("pg_basebackup");
-        copy.arg("-D").arg(servers.data(east)).args(["-X", "stream", "-c", "fast", "--no-sync", "-d"]);
+        copy.arg("-D").arg(servers.data(east)).args(["-R", "-X", "stream", "-c", "fast", "--no-sync", "-d"]);
         copy.arg(format!("host=127.0.0.1 port={} user=repl", servers.port(west)));
         Program::run(&mut copy, "pg_basebackup", directory).await?;
-        servers.follow(east).await?;
+        servers.launch(east, DATABASE, "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'").await?;
+        let agents = tokio::try_join!(servers.start_agent(west), servers.start_agent(east))?;
+        servers.agents = <[Agent; 2]>::from(agents).into();
         Ok(servers)
     }
 
@@ -126,25 +143,48 @@ impl Servers {
         }
     }
 
-    /// Rewinds a region's server to the point where the other one was promoted, and starts it as a standby of
-    /// the other one.
+    /// Ports of both agents, by region.
+    pub fn agent_ports(&self) -> [u16; 2] {
+        self.agent_ports
+    }
+
+    /// Ends the primary as a crash would. The client's last write reaches the standby first, so that every run of the demo
+    /// has the same course.
     ///
     /// # Errors
-    /// One of these steps fails.
-    pub async fn rewind(&self, region: Region) -> Result<(), String> {
-        // A server records its promotion on disk only with the next checkpoint.
-        self.superuser(region.other(), DATABASE, "CHECKPOINT").await?;
-        if let Some(mut old) = self.programs.lock().await[region as usize].take() {
-            // SIGINT is a fast shutdown: pg_rewind requires a server that was shut down cleanly.
-            old.signal(Signal::INT);
-            old.wait(START_MAX).await;
+    /// The standby does not catch up.
+    pub async fn crash(&self, region: Region) -> Result<(), String> {
+        const ORDERS: &str = "SELECT count(*) FROM orders";
+        let _no_writes = self.sessions.lock().await;
+        let (orders, until) = (self.count(region, ORDERS, &[]).await?, Clock.deadline(START_MAX));
+        while self.count(region.other(), ORDERS, &[]).await? < orders {
+            until.sleep(POLL_EVERY).await.map_err(|_| "the standby does not catch up")?;
         }
-        let mut rewind = self.command("pg_rewind");
-        let source =
-            format!("host=127.0.0.1 port={} user=postgres dbname={DATABASE}", self.port(region.other()));
-        rewind.arg("-D").arg(self.data(region)).args(["--no-sync", "--source-server", &source]);
-        Program::run(&mut rewind, "pg_rewind", &self.directory).await?;
-        self.follow(region).await
+        self.programs.lock().await[region as usize] = None;
+        Ok(())
+    }
+
+    /// Starts a stopped server with the role that its files give it, and waits until it answers.
+    ///
+    /// # Errors
+    /// The server does not start.
+    pub async fn revive(&self, region: Region) -> Result<(), String> {
+        self.launch(region, DATABASE, "SELECT 1").await
+    }
+
+    /// Starts a server whenever its agent requests that, as systemd would. The servers thus stay children of the demo, and
+    /// end with it. Returns why a server did not start.
+    pub async fn serve_start_requests(&self) -> String {
+        loop {
+            for region in REGIONS {
+                if fs::remove_file(self.start_request(region)).is_ok()
+                    && let Err(why) = self.revive(region).await
+                {
+                    return why;
+                }
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
     }
 
     /// How often a server of this pair was promoted, by the number of its timeline.
@@ -228,24 +268,46 @@ impl Servers {
         command
     }
 
-    /// Starts a server as a standby of the other one, and waits until it streams.
-    async fn follow(&self, region: Region) -> Result<(), String> {
-        let signal = self.data(region).join("standby.signal");
-        let made = fs::File::create(&signal).and_then(|_| self.chown_to_server(&signal));
-        made.map_err(|why| format!("{}: {why}", signal.display()))?;
-        self.launch(region, DATABASE, "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'").await
+    /// The directory of a region's agent.
+    fn home(&self, region: Region) -> PathBuf {
+        self.root().join(format!("agent-{}", region.name()))
+    }
+
+    fn start_request(&self, region: Region) -> PathBuf {
+        self.home(region).join("start")
+    }
+
+    async fn start_agent(&self, region: Region) -> Result<Agent, String> {
+        let (home, data, programs) = (self.home(region), self.data(region), &self.tools.postgres);
+        let passfile =
+            self.root().join("pgpass").to_string_lossy().replace('\\', "\\\\").replace('\'', "\\'");
+        let (control, login) = (programs.join("pg_ctl"), format!("user=repl passfile='{passfile}'"));
+        let file = format!(
+            "cluster: petstore-db
+server: 127.0.0.1:{}
+postgres: {{data: {data:?}, programs: {programs:?}, login: {login:?}}}
+work: work
+stop: [{control:?}, stop, -D, {data:?}]
+start: [touch, {:?}]
+",
+            self.port(region),
+            self.start_request(region)
+        );
+        let prepare = || {
+            fs::create_dir_all(home.join("work"))?;
+            fs::write(home.join("database.yaml"), file)?;
+            ["", "work", "database.yaml"].iter().try_for_each(|name| self.chown_to_server(&home.join(name)))
+        };
+        prepare().map_err(|why| format!("{}: {why}", home.display()))?;
+        let port = self.agent_ports[region as usize];
+        Agent::start((&self.tools, &self.directory), region, &home, (port, &self.password_file())).await
     }
 
     /// Starts a server, and waits until the query `question` returns a row.
     async fn launch(&self, region: Region, database: &str, question: &str) -> Result<(), String> {
         let mut postgres = self.command("postgres");
         postgres.arg("-D").arg(self.data(region));
-        let upstream = format!(
-            "primary_conninfo=host=127.0.0.1 port={} user=repl application_name={}",
-            self.port(region.other()),
-            region.name()
-        );
-        for setting in SETTINGS.into_iter().chain([&*format!("port={}", self.port(region)), &*upstream]) {
+        for setting in SETTINGS.into_iter().chain([&*format!("port={}", self.port(region))]) {
             postgres.args(["-c", setting]);
         }
         let name = format!("postgres-{}", region.name());

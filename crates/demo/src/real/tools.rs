@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 /// Debian's directory for the programs of each major version, which are not in the `PATH`.
 const DEBIAN: &str = "/usr/lib/postgresql";
 /// The PostgreSQL programs that are needed, all from one directory.
-const PROGRAMS: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
+const PROGRAMS: [&str; 7] =
+    ["postgres", "initdb", "pg_ctl", "psql", "pg_basebackup", "pg_receivewal", "pg_rewind"];
 /// Users to run PostgreSQL as if the demo runs as root, which PostgreSQL refuses.
 const SERVER_USERS: [&str; 2] = ["postgres", "nobody"];
 
