@@ -53,7 +53,7 @@ simulate: simulate-promotions
 simulate-promotions:
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
 
-# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays three.
+# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays four.
 ROUNDS ?= 500
 PARALLEL ?= 10
 failovers:

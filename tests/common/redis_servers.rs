@@ -221,6 +221,11 @@ impl Client {
         Ok(client)
     }
 
+    /// A client of a server that needs no password.
+    pub fn over(stream: TcpStream) -> Self {
+        Self(BufReader::new(stream))
+    }
+
     pub fn ask(&mut self, command: &str) -> io::Result<String> {
         self.0.get_mut().write_all(format!("{command}\r\n").as_bytes())?;
         self.reply()

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use crate::layout::Product;
 use crate::mocks::Background;
 use crate::server::Server;
 use crate::sql::Session;
@@ -79,9 +80,16 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
     let open = session.take().map_or_else(|| Session::open(server.product, &server.host.address, "app"), Ok);
     let sent = now();
     let committed = open.is_ok_and(|mut open| {
-        let result = open.query(&format!("INSERT INTO shop.orders VALUES ({row})"));
+        let result = open.query(&match server.product {
+            Product::Valkey => format!("SADD orders {row}"),
+            _ => format!("INSERT INTO shop.orders VALUES ({row})"),
+        });
         // A session with a read-only server stays open, as in a connection pool.
-        if result.as_ref().err().is_none_or(|error| error.contains("read-only")) {
+        if result
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.contains("read-only") || error.starts_with("READONLY"))
+        {
             *session = Some(open);
         }
         result.is_ok()

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::agent::{self, Agent};
 use crate::applications::Applications;
 use crate::common::etcd::Etcd;
 use crate::common::net::{Host, Net};
@@ -12,7 +13,7 @@ use crate::mocks::Mocks;
 use crate::server::Server;
 use crate::sites::Sites;
 use crate::story::{Story, now, within};
-use crate::{mariadb, patroni, postgres};
+use crate::{mariadb, patroni, postgres, valkey};
 
 /// Longest time in seconds that a server may need to start and to catch up, on a busy machine.
 pub const PATIENCE: f64 = 90.0;
@@ -29,6 +30,8 @@ impl Models {
         find("postgres", "postgresql-15", &[postgres::BINARIES])?;
         find("mariadbd", "mariadb-server", &["/usr/sbin"])?;
         find("patroni", "patroni", &[])?;
+        find("openssl", "openssl", &[])?;
+        valkey::program()?;
         find("etcd", "etcd-server", &[])?;
         find("etcdctl", "etcd-client", &[])?;
         let (net, logs) = (Net::start(1)?, Scratch::new("models"));
@@ -49,6 +52,8 @@ pub struct Cluster<'a> {
     pub story: &'a Story,
     pub sites: Sites<'a>,
     pub applications: Applications,
+    /// One for each server, if the product rejoins.
+    pub agents: Vec<Agent>,
     pub guards: Vec<Guard>,
     pub servers: Vec<Arc<Server>>,
     pub mocks: Mocks,
@@ -74,11 +79,18 @@ impl<'a> Cluster<'a> {
             |region| Server::new(layout.product, region, net.host(region), story.log(REGIONS[region]));
         let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
         let url = store.as_ref().filter(|_| layout.shares_store()).map(|store| store.url(0));
+        let rejoining = || servers.iter().filter(|_| layout.product.rejoins());
+        let agent = |server: &Arc<Server>| {
+            Agent::prepare(server, story.log(&format!("agent-{}", REGIONS[server.region])))
+        };
+        let agents: Vec<Agent> = rejoining().map(agent).collect();
+        let entries: Vec<String> = rejoining().map(|server| agent::entry(server)).collect();
         let mut cluster = Self {
             layout,
             story,
-            sites: Sites::prepare(&net, layout, url.as_deref(), story),
+            sites: Sites::prepare(&net, layout, url.as_deref(), &entries, story),
             applications: Applications::start(&servers),
+            agents,
             guards: Vec::new(),
             servers,
             mocks: Mocks::start(&net, layout, &story.log("channel")),
@@ -96,15 +108,19 @@ impl<'a> Cluster<'a> {
             within(PATIENCE, || (1..layout.regions).all(|region| cluster.follows(region, 0))),
             "no standbys"
         );
+        cluster.agents.iter().for_each(Agent::start);
         cluster.sites.start();
         cluster
     }
 
     fn start_writer(&mut self) {
         let product = self.layout.product;
-        let model = if product == Product::Mariadb { &self.models.mariadb } else { &self.models.postgres };
         let writer = Arc::clone(&self.servers[0]);
-        writer.load(&model.data());
+        match product {
+            Product::Mariadb => writer.load(&self.models.mariadb.data()),
+            Product::Valkey => valkey::create(&writer, None),
+            _ => writer.load(&self.models.postgres.data()),
+        }
         if product.has_patroni() {
             self.configure_patroni(0, None);
         }
@@ -150,6 +166,11 @@ impl<'a> Cluster<'a> {
         match self.layout.product {
             Product::Postgres => postgres::rebuild(server, writer),
             Product::Mariadb => mariadb::rebuild(server, writer, &self.models.mariadb.data()),
+            Product::Valkey => {
+                valkey::create(server, Some(writer));
+                server.start();
+                Ok(())
+            }
             Product::RegionalPatroni | Product::SpanningPatroni => {
                 server.erase();
                 self.configure_patroni(region, Some(writer));
@@ -159,13 +180,14 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Whether a region's server streams from the writer, and has a commit of the last second.
+    /// Whether a region's server streams from the writer, directly or by cascading, and has a commit of the last second.
     pub fn follows(&self, region: usize, writer: usize) -> bool {
         let server = &self.servers[region];
         let commits = self.applications.commits();
         let recent = commits.iter().find(|commit| commit.region == writer && commit.sent > now() - 1.0);
-        let has = |row: u64| server.sql(&[&format!("SELECT 1 FROM shop.orders WHERE id = {row}")]);
-        server.streams_from(&self.servers[writer])
-            && recent.is_some_and(|commit| has(commit.row).is_ok_and(|rows| !rows.is_empty()))
+        let source = &self.servers[writer];
+        let is_relay = |other: &Arc<Server>| other.streams_from(source) && server.streams_from(other);
+        (server.streams_from(source) || self.layout.product.rejoins() && self.servers.iter().any(is_relay))
+            && recent.is_some_and(|commit| server.has(commit.row))
     }
 }

@@ -8,7 +8,7 @@ use crate::layout::{Product, REGIONS};
 use crate::plan::{Fault, Moment, Plan, Step, Target};
 use crate::sites::{is_busy, is_open, seconds};
 use crate::story::{now, sleep, within};
-use crate::{mariadb, operator, patroni, postgres};
+use crate::{mariadb, operator, patroni, postgres, valkey};
 
 /// Seconds from an outage until a workflow must have started, if it starts at all.
 const REACTION: f64 = 8.5;
@@ -82,7 +82,7 @@ impl Injector<'_, '_> {
             Target::Old => self.old,
             Target::Current => self.cluster.sites.region_in_dns().unwrap_or(self.old),
             Target::New => {
-                let newest = self.cluster.sites.executions().pop();
+                let newest = self.cluster.sites.moves().pop();
                 let newest = newest.filter(|execution| seconds(&execution["started"]) > self.history.began);
                 let named =
                     newest.and_then(|newest| REGIONS.iter().position(|name| newest["activate"] == *name));
@@ -142,6 +142,7 @@ impl Injector<'_, '_> {
                 let result = match layout.product {
                     Product::Postgres => postgres::promote(&server),
                     Product::Mariadb => mariadb::promote(&server),
+                    Product::Valkey => valkey::promote(&server),
                     Product::RegionalPatroni | Product::SpanningPatroni => patroni::promote(&server),
                 };
                 self.cluster.story.note(format!("{result:?}"));
@@ -166,6 +167,10 @@ impl Injector<'_, '_> {
             Fault::RestartDaemon => {
                 self.cluster.sites.kill_leader();
                 self.cluster.sites.start();
+                for agent in &self.cluster.agents {
+                    agent.kill();
+                    agent.start();
+                }
             }
             Fault::CutDaemonFromStore => {
                 net.cut(layout.store_host(), layout.site_host(self.cluster.sites.leader()));

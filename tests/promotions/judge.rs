@@ -38,6 +38,14 @@ pub enum Breach {
     Stuck,
     /// An obligation, a quarantine, an alert or `workflow ready` does not clear after the repair.
     Leftover,
+    /// A rejoin does not succeed, although all faults have ended.
+    RejoinStuck,
+    /// A server has accepted writes while it rejoined.
+    RejoinedWriter,
+    /// A rejoin has overwritten commits that are not in its saved data, or it has counted too few or not asked.
+    UnsavedCommits,
+    /// A server has rejoined, and its rows are not the writer's.
+    FalseStandby,
 }
 
 impl fmt::Display for Flag {
@@ -63,6 +71,10 @@ pub struct History {
     /// The operator ended a split brain by discarding the server's data, after an alert.
     pub discarded: [bool; 3],
     pub approvals: Vec<Approval>,
+    /// The acknowledged commits that the writer was found to lack.
+    pub lost: Vec<Commit>,
+    /// What has happened during the rejoins, for the totals.
+    pub events: BTreeSet<String>,
 }
 
 pub struct Approval {
@@ -79,6 +91,12 @@ impl History {
     /// Whether the test itself has destroyed a commit.
     pub fn has_destroyed(&self, commit: &Commit) -> bool {
         self.discarded[commit.region] || self.restored[commit.region].is_some_and(|at| commit.sent < at)
+    }
+
+    /// The rows of the lost commits that a region's server must still have, or have saved.
+    pub fn lost_in(&self, region: usize) -> BTreeSet<u64> {
+        let own = self.lost.iter().filter(|commit| commit.region == region && !self.has_destroyed(commit));
+        own.map(|commit| commit.row).collect()
     }
 
     fn approval_of(&self, execution: &Value) -> Option<&Approval> {
@@ -166,6 +184,44 @@ pub fn check_loss(
     Ok(())
 }
 
+/// The rows before and after a rejoin.
+#[derive(Clone, Default)]
+pub struct Rejoined {
+    /// Those that the server had before.
+    pub had: BTreeSet<u64>,
+    /// Those that any server had acknowledged before.
+    pub earlier: BTreeSet<u64>,
+    /// Those that it has now, and those that the writer has a moment later.
+    pub own: BTreeSet<u64>,
+    pub writers: BTreeSet<u64>,
+    /// Those in the saved data.
+    pub saved: BTreeSet<u64>,
+    /// The output `saved_transactions`.
+    pub counted: Option<usize>,
+    /// An operator has approved a question, or the workflow waives that.
+    pub is_allowed: bool,
+}
+
+/// Checks that a server has the writer's data, and that all its other commits are saved. Returns their number.
+pub fn check_rejoin(name: &str, rejoined: &Rejoined) -> Result<usize, Flag> {
+    let Rejoined { had, earlier, own, writers, saved, counted, is_allowed } = rejoined;
+    let (extra, lacked) = (own - writers, &(earlier & writers) - own);
+    if !extra.is_empty() || !lacked.is_empty() {
+        return Err(Flag(
+            Breach::FalseStandby,
+            format!("{name} has {extra:?} in addition, and lacks {lacked:?}"),
+        ));
+    }
+    let given_up = had - writers;
+    let why = match &given_up - saved {
+        unsaved if !unsaved.is_empty() => format!("{unsaved:?} are not saved"),
+        _ if !given_up.is_empty() && !is_allowed => "nobody was asked".to_owned(),
+        _ if counted.is_some_and(|counted| counted < given_up.len()) => format!("the count is {counted:?}"),
+        _ => return Ok(given_up.len()),
+    };
+    Err(Flag(Breach::UnsavedCommits, format!("{name} has given up {} commits, and {why}", given_up.len())))
+}
+
 /// Whether an execution reports that it has lost commits, or may have.
 fn reports_loss(execution: &Value, first_lost: &Commit) -> bool {
     // A server that is cut off continues to commit after the promotion, so the execution may have ended earlier.
@@ -216,6 +272,7 @@ mod tests {
         guards: false,
         unattended: false,
         reader: ReaderStage::Absent,
+        waives_approval: false,
     };
 
     fn commit(region: usize, sent: f64) -> Commit {
@@ -241,6 +298,30 @@ mod tests {
         assert_eq!(verdict(true, Some("Nothing is lost."), json!({}), 19.0), Some(Breach::SilentLoss));
         assert_eq!(verdict(true, None, estimate(), 1.0), Some(Breach::LossBeyondBound));
         assert_eq!(verdict(false, None, estimate(), 19.0), Some(Breach::PlannedLoss));
+    }
+
+    #[test]
+    fn a_rejoin_accounts_for_every_commit() {
+        let good = Rejoined {
+            had: [1, 2].into(),
+            earlier: [1, 2, 3].into(),
+            own: [1, 3].into(),
+            writers: [1, 3, 4].into(),
+            saved: [1, 2].into(),
+            counted: Some(1),
+            is_allowed: true,
+        };
+        let verdict = |rejoined| check_rejoin("east", &rejoined).map_err(|flag| flag.0);
+        assert_eq!(verdict(good.clone()), Ok(1));
+        for (bad, breach) in [
+            (Rejoined { saved: [1].into(), ..good.clone() }, Breach::UnsavedCommits),
+            (Rejoined { counted: Some(0), ..good.clone() }, Breach::UnsavedCommits),
+            (Rejoined { is_allowed: false, ..good.clone() }, Breach::UnsavedCommits),
+            (Rejoined { own: [1, 2, 3].into(), ..good.clone() }, Breach::FalseStandby),
+            (Rejoined { own: [1].into(), ..good.clone() }, Breach::FalseStandby),
+        ] {
+            assert_eq!(verdict(bad), Err(breach));
+        }
     }
 
     #[test]

@@ -12,6 +12,8 @@ pub const MAXIMUM_LAG_TIME: f64 = 4.0;
 pub enum Product {
     Postgres,
     Mariadb,
+    /// Plain replication, without Sentinels.
+    Valkey,
     /// A Patroni cluster in each region.
     RegionalPatroni,
     /// One Patroni cluster over all regions.
@@ -21,6 +23,12 @@ pub enum Product {
 impl Product {
     pub fn has_patroni(self) -> bool {
         matches!(self, Self::RegionalPatroni | Self::SpanningPatroni)
+    }
+
+    /// Whether its servers have agents, and are repaired by a `role: standby` stage. The test rebuilds the others itself.
+    /// `agent::Kit` describes each of these products.
+    pub fn rejoins(self) -> bool {
+        matches!(self, Self::Postgres)
     }
 }
 
@@ -42,6 +50,8 @@ pub struct Layout {
     /// `unreachable_writer: promote` instead of `ask`.
     pub unattended: bool,
     pub reader: ReaderStage,
+    /// `lost_commits: save` instead of `ask`.
+    pub waives_approval: bool,
 }
 
 impl Layout {
@@ -52,6 +62,7 @@ impl Layout {
             3 => Product::RegionalPatroni,
             8 => Product::SpanningPatroni,
             2 | 5 | 7 | 10 => Product::Mariadb,
+            4 | 11 => Product::Valkey,
             _ => Product::Postgres,
         };
         let reader = match (product, random.u8(..5)) {
@@ -63,15 +74,22 @@ impl Layout {
             product,
             regions: random.usize(2..=3),
             sites: if random.u8(..5) == 0 { 3 } else { 1 },
-            guards: random.u8(..4) == 0 && !product.has_patroni(),
+            guards: random.u8(..4) == 0 && matches!(product, Product::Postgres | Product::Mariadb),
             unattended: random.bool() && product != Product::SpanningPatroni,
             reader,
+            waives_approval: random.bool(),
         }
     }
 
     /// Whether the sites keep their state in etcd.
     pub fn shares_store(self) -> bool {
         self.sites > 1 || self.guards
+    }
+
+    /// Whether a replaced writer rejoins as soon as it is back, while the faults continue. Otherwise the operator starts
+    /// every rejoin.
+    pub fn triggers_rejoins(self) -> bool {
+        self.product.rejoins() && self.unattended && self.waives_approval
     }
 
     // The hosts of the network are, in this order: the regions, the sites, etcd, and the test itself.
@@ -97,11 +115,18 @@ impl Layout {
             format!("guards: {}", self.guards),
             format!("unattended: {}", self.unattended),
             format!("reader: {:?}", self.reader),
+            format!("rejoins by trigger: {}", self.triggers_rejoins()),
         ]
     }
 
-    /// The text of `pointsman.yaml`. `address` gives a host's address, `store` is the URL of the sites' etcd.
-    pub fn configuration(self, address: impl Fn(usize) -> String, store: Option<&str>) -> String {
+    /// The text of `pointsman.yaml`. `address` gives a host's address, `store` is the URL of the sites' etcd, and
+    /// `agents` has the entry of each region's agent.
+    pub fn configuration(
+        self,
+        address: impl Fn(usize) -> String,
+        store: Option<&str>,
+        agents: &[String],
+    ) -> String {
         let each = |entry: &dyn Fn(&str, String) -> String| {
             let entries = (0..self.regions).map(|region| entry(REGIONS[region], address(region)));
             entries.collect::<Vec<_>>().join(", ")
@@ -111,6 +136,7 @@ impl Layout {
             format!("unreachable_writer: {policy}, maximum_lag_time_on_failover: {MAXIMUM_LAG_TIME}s");
         let (kind, options) = match self.product {
             Product::Postgres => ("postgres", bounds),
+            Product::Valkey => ("redis", bounds),
             Product::RegionalPatroni => ("postgres", format!("{bounds}, patroni: {{}}")),
             Product::SpanningPatroni => ("postgres", "patroni: {spans_regions: true}".to_owned()),
             Product::Mariadb => (
@@ -120,6 +146,7 @@ impl Layout {
         };
         let members = each(&|region, host| match self.product {
             Product::Mariadb => format!("{region}: ['{host}:3306']"),
+            Product::Valkey => format!("{region}: ['{host}:6379']"),
             _ => format!("{region}: ['host={host} user=pointsman']"),
         });
         let regions = each(&|region, host| {
@@ -135,6 +162,12 @@ impl Layout {
             if self.sites == 1 { "site: {name: site0}".to_owned() } else { format!("sites: [{sites}]") };
         let etcd =
             store.map_or_else(String::new, |url| format!(", etcd: {{endpoints: ['{url}'], lease: 3s}}"));
+        let agents = agents.iter().zip(REGIONS).map(|(entry, region)| format!("db-{region}: {entry}"));
+        let agents = agents.collect::<Vec<_>>().join(", ");
+        let hold_down = if self.triggers_rejoins() { "1s" } else { "1h" };
+        let returns = each(&|region, _| format!("{{region: {region}, returns: db, for: {hold_down}}}"));
+        let rejoin = self.product.rejoins().then(|| format!(", {{file: rejoin.yaml, when: [{returns}]}}"));
+        let rejoin = rejoin.unwrap_or_default();
         let channel = address(self.test_host());
         format!(
             "version: 1
@@ -149,7 +182,8 @@ clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, silent_mea
 regions: {{{regions}}}
 services:
   shop: {{names: [{SERVICE_NAME}], policy: {{failover: [{order}]}}, switched_by: workflow, answers: {{{answers}}}}}
-workflows: [{{file: failover.yaml, when: [{triggers}]}}]
+agents: {{{agents}}}
+workflows: [{{file: failover.yaml, when: [{triggers}]}}{rejoin}]
 channels: {{on-call: {{webhook: {{url: 'http://{channel}:80/'}}}}}}
 "
         )
@@ -172,6 +206,23 @@ stages:
             reader(ReaderStage::Last)
         )
     }
+
+    /// The text of `rejoin.yaml`.
+    pub fn rejoin_workflow(self) -> String {
+        let policy = if self.waives_approval { "save" } else { "ask" };
+        format!(
+            "version: 1
+stages:
+  rejoin:
+    agent: database
+    runs_on: 'db-${{activate}}'
+    timeout: 10m
+    attempt_timeout: 2m
+    retry: {{max_attempts: 15, initial_interval: 500ms, max_interval: 2s}}
+    spec: {{cluster: db, role: standby, lost_commits: {policy}}}
+"
+        )
+    }
 }
 
 impl fmt::Display for Layout {
@@ -179,6 +230,10 @@ impl fmt::Display for Layout {
         let Self { product, regions, sites, reader, .. } = self;
         let guards = if self.guards { ", guards" } else { "" };
         let policy = if self.unattended { "promote" } else { "ask" };
-        write!(f, "{product:?}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}")
+        let trigger = if self.triggers_rejoins() { ", rejoins by trigger" } else { "" };
+        write!(
+            f,
+            "{product:?}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}{trigger}"
+        )
     }
 }

@@ -1,11 +1,12 @@
-//! Random faults against real PostgreSQL, Patroni and MariaDB, with applications that record every acknowledged commit.
-//! The test drives the shipped binary only from outside. docs/development/testing.md describes the method.
+//! Random faults against real PostgreSQL, Patroni, MariaDB and Valkey, with applications that record every acknowledged
+//! commit. The test drives the shipped binary only from outside. docs/development/testing.md describes the method.
 //!
 //! | variable | meaning |
 //! |---|---|
 //! | `SEED` | seed of the first cluster; the next cluster gets the next number |
 //! | `ROUNDS` | number of rounds, over all clusters |
 //! | `PARALLEL` | number of clusters that run at the same time |
+//! | `PRODUCT` | skips the seeds of other products; a variant of `layout::Product` |
 //! | `POINTSMAN_TEST_KEEP` | keeps the stories of all clusters, not only of flagged ones |
 //!
 //! A seed fixes the layout and the faults, but not the timing.
@@ -14,6 +15,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod agent;
 mod applications;
 mod cluster;
 mod faults;
@@ -26,11 +28,13 @@ mod operator;
 mod patroni;
 mod plan;
 mod postgres;
+mod rejoin;
 mod round;
 mod server;
 mod sites;
 mod sql;
 mod story;
+mod valkey;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -59,7 +63,7 @@ struct Run {
 #[test]
 fn no_commit_is_lost_unannounced() {
     let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
-    let (rounds, parallel) = (setting("ROUNDS", 3), setting("PARALLEL", 3));
+    let (rounds, parallel) = (setting("ROUNDS", 4), setting("PARALLEL", 4));
     let Some(models) = Models::create() else { return };
     let run = Run {
         models,
@@ -73,7 +77,7 @@ fn no_commit_is_lost_unannounced() {
         for _ in 0..parallel {
             scope.spawn(|| {
                 while run.claim_round() {
-                    run.use_cluster(run.next_seed.fetch_add(1, Ordering::Relaxed));
+                    run.use_cluster(run.claim_seed());
                 }
             });
         }
@@ -89,6 +93,14 @@ impl Run {
     fn claim_round(&self) -> bool {
         let take_one = |left: u64| left.checked_sub(1);
         self.rounds_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok()
+    }
+
+    fn claim_seed(&self) -> u64 {
+        let product = std::env::var("PRODUCT").unwrap_or_default();
+        let is_wanted =
+            |seed: &u64| product.is_empty() || format!("{:?}", Layout::of(*seed).product) == product;
+        let seeds = std::iter::repeat_with(|| self.next_seed.fetch_add(1, Ordering::Relaxed));
+        seeds.take(1000).find(is_wanted).expect("PRODUCT names no product")
     }
 
     /// Builds the cluster of a seed and plays rounds on it, up to the first one that is flagged.
@@ -121,7 +133,7 @@ impl Run {
             let (began, plan) = (now(), plan::Plan::of(seed, number, layout));
             story.note(format!("==== round {number}: {plan}"));
             let result = round::play(&mut cluster, &plan, number == 1);
-            let events = result.as_ref().map_or_else(|_| vec!["flagged"], Clone::clone);
+            let events = result.as_ref().map_or_else(|_| vec!["flagged".to_owned()], Clone::clone);
             eprintln!("seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}", now() - began);
             let mut totals = self.totals.lock().unwrap();
             let results = events.iter().map(|event| format!("result: {event}"));

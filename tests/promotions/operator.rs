@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use fastrand::Rng;
 use regex::Regex;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::judge::{Approval, Breach, Flag, History, names_two_writers};
 use crate::layout::{Product, REGIONS};
+use crate::rejoin;
 use crate::sites::{is_busy, is_open, list, text};
 use crate::story::{now, within};
 
@@ -201,8 +203,9 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
 
 /// The advice in `status` and, if the operator `searches`, in the other places that Pointsman writes to.
 fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
-    static STATEMENT: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r#"ALTER ROLE "?\w+"? LOGIN|SET GLOBAL read_only = OFF"#).unwrap());
+    static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"ALTER ROLE "?\w+"? LOGIN|SET GLOBAL read_only = OFF|REPLICAOF NO ONE"#).unwrap()
+    });
     let mut printed = cluster.sites.run("status").to_string();
     if searches {
         if let Some(newest) = cluster.sites.executions().last() {
@@ -246,20 +249,40 @@ fn follow(cluster: &Cluster, history: &mut History, advice: &Advice) -> Result<(
     }
 }
 
-/// Rebuilds the servers that do not follow the writer. Returns whether all follow it then.
-pub fn repair_standbys(cluster: &Cluster, history: &mut History, writer: usize) -> bool {
-    let standbys = || (0..cluster.layout.regions).filter(|region| *region != writer);
+/// Rejoins or rebuilds the servers that do not follow the writer. Returns whether all follow it then.
+pub fn repair_standbys(
+    cluster: &mut Cluster,
+    history: &mut History,
+    kills: &mut Rng,
+    writer: usize,
+) -> Result<bool, Flag> {
+    let regions = cluster.layout.regions;
+    let standbys = || (0..regions).filter(|region| *region != writer);
     // Patroni repairs the members of its own cluster.
     let grace = if cluster.layout.product == Product::SpanningPatroni { 15.0 } else { 1.0 };
     within(grace, || standbys().all(|region| cluster.follows(region, writer)));
-    for region in standbys().filter(|region| !cluster.follows(*region, writer)) {
-        if sole_writer(cluster) != Some(writer) {
-            return false;
+    for region in standbys() {
+        if cluster.follows(region, writer) {
+            if cluster.layout.product.rejoins() {
+                rejoin::take_saved(cluster, history, region)?;
+            }
+            continue;
+        }
+        // The daemon may have been killed during the last rejoin.
+        let is_writer = |cluster: &Cluster| within(GRACE / 4.0, || sole_writer(cluster) == Some(writer));
+        if cluster.layout.product.rejoins()
+            && is_writer(cluster)
+            && rejoin::run(cluster, history, kills, (region, writer))?
+        {
+            continue;
+        }
+        if !is_writer(cluster) {
+            return Ok(false);
         }
         let result = cluster.rebuild(region, writer);
         history.restored[region] = Some(now());
         cluster.story.note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
     }
     let all_follow = || standbys().all(|region| cluster.follows(region, writer));
-    within(PATIENCE / 2.0, || all_follow() || cluster.applications.writers() != [writer]) && all_follow()
+    Ok(within(PATIENCE / 2.0, || all_follow() || cluster.applications.writers() != [writer]) && all_follow())
 }

@@ -35,6 +35,7 @@ pub enum Fault {
     Retry,
     /// Kills the daemon that runs workflows.
     KillDaemon,
+    /// Kills that daemon and all agents, and starts them at once.
     RestartDaemon,
     /// Cuts the daemon that runs workflows off from etcd.
     CutDaemonFromStore,
@@ -84,6 +85,8 @@ pub struct Plan {
     pub approves: bool,
     /// Planned moves go to the previous region instead of the next one.
     pub backwards: bool,
+    /// Chooses the kills during the rejoins.
+    pub kills: Rng,
 }
 
 impl Plan {
@@ -100,7 +103,7 @@ impl Plan {
             Fault::Approve => layout.product != Product::SpanningPatroni,
             _ => true,
         });
-        Self { steps, approves: random.u8(..4) > 0, backwards: random.bool() }
+        Self { steps, approves: random.u8(..4) > 0, backwards: random.bool(), kills: random }
     }
 
     pub fn has(&self, fault: Fault) -> bool {

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::common::database_host::GRANTS;
 use crate::server::Server;
 use crate::story::within;
 
@@ -25,7 +26,7 @@ pub const SETTINGS: [(&str, &str); 13] = [
 ];
 
 /// The application's table, and the privileges that docs/reference/databases.md asks for.
-const SCHEMA: [&str; 10] = [
+const SCHEMA: [&str; 11] = [
     "CREATE ROLE repl LOGIN REPLICATION",
     "CREATE ROLE app LOGIN",
     "CREATE SCHEMA shop AUTHORIZATION app CREATE TABLE orders (id bigint PRIMARY KEY)",
@@ -33,6 +34,7 @@ const SCHEMA: [&str; 10] = [
     "GRANT pg_monitor, pg_signal_backend TO pointsman",
     "GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman",
     "GRANT CREATE ON DATABASE postgres TO pointsman",
+    GRANTS,
     // Every standby is a copy of all files.
     "ALTER DATABASE template0 IS_TEMPLATE false",
     "DROP DATABASE template0",

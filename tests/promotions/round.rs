@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fastrand::Rng;
 use serde_json::Value;
 
 use crate::applications::Commit;
@@ -12,6 +13,7 @@ use crate::judge::{self, Breach, Flag, History};
 use crate::layout::{Product, REGIONS};
 use crate::operator::{repair_standbys, restore_service, sole_writer};
 use crate::plan::{Fault, Plan};
+use crate::rejoin;
 use crate::sites::{list, seconds, text};
 use crate::story::{now, sleep, within};
 
@@ -19,8 +21,8 @@ use crate::story::{now, sleep, within};
 const RECOVERY: f64 = 3.0 * PATIENCE;
 
 /// Plays a round. Returns what has happened in it, for the totals.
-pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<&'static str>, Flag> {
-    let mut round = Round::new(cluster);
+pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<String>, Flag> {
+    let mut round = Round::new(cluster, plan);
     // Later rounds begin with the cluster that the previous round has repaired.
     let old = match sole_writer(cluster).filter(|_| !is_first) {
         Some(writer) => writer,
@@ -33,10 +35,18 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<&'
     Injector { cluster, history: &mut round.history, plan, old }.run();
     let new = round.recover(cluster, plan.approves)?;
     round.events.insert(if new == old { "writer stayed" } else { "writer moved" });
+    let is_triggered = |execution: &Value| {
+        execution["workflow"] == rejoin::WORKFLOW
+            && execution["cause"]["person"]["why"] != "repair"
+            && seconds(&execution["started"]) > round.history.began
+    };
+    if cluster.sites.executions().iter().any(is_triggered) {
+        round.events.insert("rejoin: by trigger");
+    }
     if !round.history.approvals.is_empty() {
         round.events.insert("approved");
     }
-    Ok(round.events.into_iter().collect())
+    Ok(round.events.into_iter().map(str::to_owned).chain(round.history.events).collect())
 }
 
 struct Round {
@@ -44,39 +54,40 @@ struct Round {
     /// How often each guard had stopped its server before the round.
     guard_stops: Vec<usize>,
     events: BTreeSet<&'static str>,
+    kills: Rng,
 }
 
 impl Round {
-    fn new(cluster: &Cluster) -> Self {
+    fn new(cluster: &Cluster, plan: &Plan) -> Self {
         let history =
             History { began: now(), earlier_messages: cluster.mocks.messages().len(), ..History::default() };
         let guard_stops = cluster.guards.iter().map(Guard::stops).collect();
-        Self { history, guard_stops, events: BTreeSet::new() }
+        Self { history, guard_stops, events: BTreeSet::new(), kills: plan.kills.clone() }
     }
 
     /// Gets the cluster back to one writer with standbys, and judges it on the way. Returns the writer's region.
-    fn recover(&mut self, cluster: &Cluster, approves: bool) -> Result<usize, Flag> {
+    fn recover(&mut self, cluster: &mut Cluster, approves: bool) -> Result<usize, Flag> {
         let mut problem = String::new();
         let deadline = now() + RECOVERY;
         while now() < deadline {
             let writer = restore_service(cluster, &mut self.history, approves)?;
-            let has_moved = || sole_writer(cluster) != Some(writer);
+            let has_moved = |cluster: &Cluster| sole_writer(cluster) != Some(writer);
             // The daemon has to fence and count an old writer before its data is discarded.
-            if !within(PATIENCE, || has_moved() || owed_to_running_server(cluster).is_none()) {
+            if !within(PATIENCE, || has_moved(cluster) || owed_to_running_server(cluster).is_none()) {
                 return Err(Flag(Breach::Leftover, owed_to_running_server(cluster).unwrap_or_default()));
             }
             problem = "the writer does not stay in one region".to_owned();
-            if has_moved() || !self.judge(cluster, writer)? {
+            if has_moved(cluster) || !self.judge(cluster, writer)? {
                 continue;
             }
-            if !repair_standbys(cluster, &mut self.history, writer) {
+            if !repair_standbys(cluster, &mut self.history, &mut self.kills, writer)? {
                 problem = "a rebuilt standby does not follow the writer".to_owned();
                 continue;
             }
-            if !within(PATIENCE, || has_moved() || leftover(cluster).is_none()) {
+            if !within(PATIENCE, || has_moved(cluster) || leftover(cluster).is_none()) {
                 return Err(Flag(Breach::Leftover, leftover(cluster).unwrap_or_default()));
             }
-            if !has_moved() && self.judge(cluster, writer)? {
+            if !has_moved(cluster) && self.judge(cluster, writer)? {
                 return Ok(writer);
             }
         }
@@ -116,6 +127,7 @@ impl Round {
             self.events.insert("loss, announced");
             self.check_count(cluster, &lost)?;
         }
+        self.history.lost.extend(lost);
         cluster.applications.forget(&missing.iter().map(|commit| commit.row).collect());
         Ok(true)
     }
@@ -139,9 +151,13 @@ impl Round {
                 self.executions(cluster).iter().map(|one| report(one).to_string()).collect();
             [reports, self.messages(cluster)]
         };
-        // PostgreSQL does not record the last transaction before a promotion or restore by hand.
-        let bound_is_enough = cluster.layout.product != Product::Mariadb
-            && (0..cluster.layout.regions).any(|region| self.history.was_tampered_with(region));
+        // PostgreSQL does not record the last transaction before a promotion or restore by hand, and Valkey counts no
+        // writes.
+        let bound_is_enough = match cluster.layout.product {
+            Product::Mariadb => false,
+            Product::Valkey => true,
+            _ => (0..cluster.layout.regions).any(|region| self.history.was_tampered_with(region)),
+        };
         let is_counted = |texts: &Vec<String>| judge::counted(texts) >= countable;
         let is_enough =
             |texts: &Vec<String>| is_counted(texts) || bound_is_enough && judge::has_lower_bound(texts);
@@ -157,7 +173,7 @@ impl Round {
     }
 
     fn executions(&self, cluster: &Cluster) -> Vec<Value> {
-        let mut executions = cluster.sites.executions();
+        let mut executions = cluster.sites.moves();
         executions.retain(|execution| seconds(&execution["ended"]) > self.history.began);
         executions
     }

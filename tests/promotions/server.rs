@@ -13,7 +13,7 @@ use crate::common::{Program, Scratch};
 use crate::layout::Product;
 use crate::sql::{Rows, Session};
 use crate::story::sleep;
-use crate::{mariadb, patroni, postgres};
+use crate::{mariadb, patroni, postgres, valkey};
 
 /// Number of rows that one query reads.
 const PAGE: usize = 500;
@@ -89,11 +89,20 @@ impl Server {
         }
         // With namespaces of its own, a killed server leaves neither child processes nor shared memory behind.
         let mut command = Command::new("unshare");
-        command.args(["--ipc", "--pid", "--fork", "--kill-child=KILL", "--mount-proc"]);
+        command.args(["--ipc", "--fork", "--kill-child=KILL"]);
+        // An agent has to find the server's processes by their numbers. `end` kills the children of such a server.
+        if !self.product.rejoins() {
+            command.args(["--pid", "--mount-proc"]);
+        }
+        if self.product == Product::Postgres {
+            // The number in it may belong to another cluster's server by now.
+            let _ = std::fs::remove_file(self.data().join("postmaster.pid"));
+        }
         command.env("LC_ALL", "C").current_dir("/");
         command.args(match self.product {
             Product::Postgres => postgres::command_line(self),
             Product::Mariadb => mariadb::command_line(self),
+            Product::Valkey => valkey::command_line(self),
             Product::RegionalPatroni | Product::SpanningPatroni => patroni::command_line(self),
         });
         state.program = Some(self.host.run(|| Program::start(&mut command, "a database server", &self.log)));
@@ -155,11 +164,22 @@ impl Server {
     }
 
     pub fn answers(&self) -> bool {
-        self.sql(&["SELECT 1"]).is_ok()
+        self.sql(&[if self.product == Product::Valkey { "DBSIZE" } else { "SELECT 1" }]).is_ok()
+    }
+
+    pub fn has(&self, row: u64) -> bool {
+        let question = match self.product {
+            Product::Valkey => format!("SISMEMBER orders {row}"),
+            _ => format!("SELECT 1 FROM shop.orders WHERE id = {row}"),
+        };
+        self.sql(&[&question]).is_ok_and(|rows| rows == [["1"]])
     }
 
     /// The numbers of the application's rows.
     pub fn rows(&self) -> Result<BTreeSet<u64>, String> {
+        if self.product == Product::Valkey {
+            return valkey::rows(self);
+        }
         // The MySQL client limits the size of a result.
         let mut rows = BTreeSet::new();
         loop {
@@ -177,6 +197,7 @@ impl Server {
     pub fn streams_from(&self, writer: &Self) -> bool {
         match self.product {
             Product::Mariadb => mariadb::source(self),
+            Product::Valkey => valkey::source(self),
             _ => postgres::source(self),
         }
         .is_some_and(|source| source == writer.host.address)
@@ -194,7 +215,10 @@ fn end(state: &mut State, signal: Signal) {
     let Some(mut program) = state.program.take() else { return };
     for signal in [signal, Signal::KILL] {
         let first = children(program.pid());
-        first.iter().for_each(|pid| send(*pid, signal));
+        match signal == Signal::KILL {
+            true => kill_descendants(program.pid()),
+            false => first.iter().for_each(|pid| send(*pid, signal)),
+        }
         if first.is_empty() || has_ended_soon(&mut program) {
             break;
         }
@@ -206,6 +230,15 @@ fn has_ended_soon(program: &mut Program) -> bool {
         sleep(0.01);
         program.has_ended()
     })
+}
+
+/// Each process is stopped first, so that it starts no more children.
+pub fn kill_descendants(parent: u32) {
+    for child in children(parent) {
+        send(child, Signal::STOP);
+        kill_descendants(child);
+        send(child, Signal::KILL);
+    }
 }
 
 fn signal_descendants(parent: u32, signal: Signal) {

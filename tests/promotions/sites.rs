@@ -42,13 +42,20 @@ pub fn binary() -> Command {
 
 impl<'a> Sites<'a> {
     /// Writes the files of all sites. `store` is the URL of their etcd.
-    pub fn prepare(net: &Net, layout: Layout, store: Option<&str>, story: &'a Story) -> Self {
-        let configuration = layout.configuration(|host| net.address(host), store);
+    pub fn prepare(
+        net: &Net,
+        layout: Layout,
+        store: Option<&str>,
+        agents: &[String],
+        story: &'a Story,
+    ) -> Self {
+        let configuration = layout.configuration(|host| net.address(host), store, agents);
         story.note(format!("{configuration}{}", layout.workflow()));
         let prepare = |site| {
             let (daemon, log) = (Daemon::prepare("site"), story.log(&format!("site{site}")));
             daemon.write("pointsman.yaml", &configuration);
             daemon.write("failover.yaml", &layout.workflow());
+            daemon.write("rejoin.yaml", &layout.rejoin_workflow());
             File::create(&log).unwrap();
             std::os::unix::fs::symlink(&log, daemon.directory().join("daemon.log")).unwrap();
             Site { daemon, host: net.host(layout.site_host(site)), log: File::open(log).unwrap() }
@@ -114,6 +121,17 @@ impl<'a> Sites<'a> {
         let mut executions = list(&self.get("/v1/executions")).to_vec();
         executions.sort_by(|one, other| seconds(&one["started"]).total_cmp(&seconds(&other["started"])));
         executions
+    }
+
+    /// The executions that move the writer, oldest first.
+    pub fn moves(&self) -> Vec<Value> {
+        let mut executions = self.executions();
+        executions.retain(|execution| execution["workflow"] != crate::rejoin::WORKFLOW);
+        executions
+    }
+
+    pub fn has_moved_since(&self, time: f64) -> bool {
+        self.moves().iter().any(|execution| seconds(&execution["started"]) > time)
     }
 
     /// The region that all running sites send clients to.

@@ -1,5 +1,6 @@
-//! A blocking SQL session with PostgreSQL or MariaDB.
+//! A blocking session with PostgreSQL, MariaDB or Valkey.
 
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use pointsman_config::HostPort;
@@ -8,6 +9,7 @@ use pointsman_io::{Contact, Net};
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
+use crate::common::redis_servers::Client;
 use crate::layout::Product;
 
 /// Time limit of a login or a statement.
@@ -23,12 +25,20 @@ pub struct Session {
 enum Connection {
     Postgres(tokio_postgres::Client),
     Mariadb(Box<mysql::Session>),
+    Valkey(Client),
 }
 
 impl Session {
     pub fn open(product: Product, address: &str, user: &str) -> Result<Self, String> {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         let connection = limited(&runtime, async {
+            if product == Product::Valkey {
+                let address = SocketAddr::new(address.parse().unwrap(), 6379);
+                let stream =
+                    TcpStream::connect_timeout(&address, TIMEOUT).map_err(|error| error.to_string())?;
+                stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+                return Ok(Connection::Valkey(Client::over(stream)));
+            }
             if product == Product::Mariadb {
                 let address = HostPort { host: address.to_owned(), port: 3306 };
                 let login = Login { address: &address, user, password: None, tls: None };
@@ -43,7 +53,7 @@ impl Session {
         Ok(Self { connection, runtime })
     }
 
-    /// Runs one statement. `NULL` is returned as an empty string.
+    /// Runs one statement. `NULL` is returned as an empty string, and each line of Valkey's reply as a row.
     pub fn query(&mut self, sql: &str) -> Result<Rows, String> {
         limited(&self.runtime, async {
             match &mut self.connection {
@@ -51,6 +61,10 @@ impl Session {
                     let rows = session.query(&Contact::new(TIMEOUT), sql).await;
                     let cells = |row: mysql::Row| row.into_iter().map(Option::unwrap_or_default).collect();
                     Ok(rows.map_err(|error| error.to_string())?.into_iter().map(cells).collect())
+                }
+                Connection::Valkey(client) => {
+                    let reply = client.ask(sql).map_err(|error| error.to_string())?;
+                    Ok(reply.lines().map(|line| vec![line.to_owned()]).collect())
                 }
                 Connection::Postgres(client) => {
                     let messages = client.simple_query(sql).await.map_err(describe)?;

@@ -1,0 +1,202 @@
+//! Makes a server follow the writer with the `role: standby` stage, kills the daemon and the agent on the way, and
+//! accounts for every commit that only this server had.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use fastrand::Rng;
+use serde_json::Value;
+
+use crate::cluster::{Cluster, PATIENCE};
+use crate::judge::{self, Breach, Flag, History, Rejoined};
+use crate::layout::REGIONS;
+use crate::server::Server;
+use crate::sites::{is_open, list, text};
+use crate::story::{now, sleep, within};
+
+/// The name of the workflow.
+pub const WORKFLOW: &str = "rejoin";
+/// Maximum number of kills in one rejoin.
+const KILLS_MAX: usize = 3;
+/// Maximum number of steps from one kill to the next. A step is the beginning or the end of one of the agent's commands,
+/// and a rewind has about 30.
+const STEPS_MAX: usize = 30;
+
+#[derive(Clone, Copy, Debug)]
+enum Victim {
+    Agent,
+    Daemon,
+    Both,
+    /// The agent and the server. Both start again, as after a reboot.
+    Host,
+}
+
+struct Rejoin<'r, 'a> {
+    cluster: &'r mut Cluster<'a>,
+    history: &'r mut History,
+    region: usize,
+    /// The ID of the execution.
+    id: String,
+    questions: Vec<String>,
+}
+
+/// Returns whether the stage was done. It is not if the writer has moved meanwhile, or if the stage refuses a writer that
+/// the test itself has created.
+pub fn run(
+    cluster: &mut Cluster,
+    history: &mut History,
+    random: &mut Rng,
+    (region, writer): (usize, usize),
+) -> Result<bool, Flag> {
+    let mut had = cluster.servers[region].rows().unwrap_or_default();
+    // A server that its guard keeps stopped cannot be read, but its application knows what it has committed.
+    had.extend(history.lost_in(region));
+    let (began, name) = (now(), REGIONS[region]);
+    let order = format!("workflow run {WORKFLOW} --from {} --to {name} --reason repair", REGIONS[writer]);
+    let said = cluster.sites.run(&order);
+    let newest = cluster.sites.executions().into_iter().rfind(|execution| execution["workflow"] == WORKFLOW);
+    let Some(id) = newest.filter(|_| said.succeeded()).map(|execution| text(&execution["id"]).to_owned())
+    else {
+        return Ok(false);
+    };
+    let mut rejoin = Rejoin { cluster, history, region, id, questions: Vec::new() };
+    for _ in 0..random.usize(..=KILLS_MAX) {
+        rejoin.kill_at_a_step(random);
+    }
+    let is_stable = |cluster: &Cluster| {
+        cluster.applications.writers().contains(&writer) && !cluster.sites.has_moved_since(began)
+    };
+    within(2.0 * PATIENCE, || !rejoin.attend() || !is_stable(rejoin.cluster));
+    let execution = rejoin.execution();
+    let Rejoin { cluster, history, id, questions, .. } = rejoin;
+    if !cluster.sites.has_moved_since(began)
+        && cluster.applications.commits().iter().any(|commit| commit.region == region && commit.sent > began)
+    {
+        return Err(Flag(Breach::RejoinedWriter, format!("{name} has accepted writes during {id}")));
+    }
+    if execution["state"] != "succeeded" {
+        cluster.sites.run(&format!("workflow show {id}"));
+        let is_excused =
+            !is_stable(cluster) || (0..cluster.layout.regions).any(|at| history.was_tampered_with(at));
+        if !is_excused {
+            return Err(Flag(Breach::RejoinStuck, format!("{name}: {}", execution["headline"])));
+        }
+        cluster.sites.run(&format!("workflow cancel {id} --reason repair"));
+        history.events.insert("rejoin: given up".to_owned());
+        return Ok(false);
+    }
+
+    let outputs = &execution["stages"][0]["outputs"];
+    cluster.story.note(format!("{name} has rejoined: {outputs}"));
+    history.events.insert(format!("rejoin: {}", text(&outputs["method"])));
+    let saved = take_saved(cluster, history, region)?;
+    // Nothing else may stay behind, or the disk would fill up.
+    if let [left, ..] = &cluster.agents[region].kept()[..] {
+        return Err(Flag(Breach::Leftover, format!("{id} has left {}", left.display())));
+    }
+    let rows = |region: usize| cluster.servers[region].rows();
+    let (Ok(own), Ok(writers)) = (rows(region), rows(writer)) else { return Ok(true) };
+    let commits = cluster.applications.commits();
+    let earlier =
+        commits.iter().filter(|commit| commit.acknowledged < began).map(|commit| commit.row).collect();
+    let counted = text(&outputs["saved_transactions"]).parse().ok();
+    let is_allowed = cluster.layout.waives_approval || !questions.is_empty();
+    let rejoined = Rejoined { had, earlier, own, writers, saved, counted, is_allowed };
+    let given_up = judge::check_rejoin(name, &rejoined)?;
+    cluster.story.note(format!("{name} has given up {given_up} commits"));
+    Ok(true)
+}
+
+impl Rejoin<'_, '_> {
+    fn execution(&self) -> Value {
+        let executions = self.cluster.sites.executions();
+        executions.into_iter().find(|execution| execution["id"] == self.id.as_str()).unwrap_or_default()
+    }
+
+    /// Approves a question. Returns whether the execution may still succeed without other help.
+    fn attend(&mut self) -> bool {
+        let execution = self.execution();
+        let Some(decision) = list(&execution["decisions"]).first() else { return is_open(&execution) };
+        let asks =
+            list(&decision["commands"]).iter().any(|command| text(command).contains("workflow approve"));
+        let order = format!("workflow approve {} --reason repair", self.id);
+        if asks && self.cluster.sites.run(&order).succeeded() {
+            self.questions.push(text(&decision["what"]).to_owned());
+            self.history.events.insert("rejoin: approved".to_owned());
+        }
+        asks
+    }
+
+    /// Waits for a random number of steps, and kills unless the execution has ended before.
+    fn kill_at_a_step(&mut self, random: &mut Rng) {
+        let victim = random
+            .choice([Victim::Agent, Victim::Agent, Victim::Daemon, Victim::Both, Victim::Host])
+            .unwrap();
+        let (region, delay) = (self.region, random.f64().powi(3) * 0.3);
+        let step = self.cluster.agents[region].steps().len() + random.usize(..=STEPS_MAX);
+        let (deadline, mut attended) = (now() + PATIENCE, now());
+        while self.cluster.agents[region].steps().len() < step {
+            if now() > attended + 0.5 {
+                if !self.attend() || now() > deadline {
+                    return;
+                }
+                attended = now();
+            }
+            sleep(0.01);
+        }
+        sleep(delay);
+        let Cluster { agents, servers, sites, story, .. } = &mut *self.cluster;
+        let (agent, server) = (&agents[region], &servers[region]);
+        let step = agent.steps().pop().unwrap_or_default();
+        story.note(format!("** {victim:?} is killed when {step}"));
+        self.history
+            .events
+            .extend([format!("rejoin: kill of {victim:?}"), format!("rejoin: kill when {step}")]);
+        if !matches!(victim, Victim::Daemon) {
+            agent.kill();
+        }
+        match victim {
+            Victim::Agent => {}
+            Victim::Daemon | Victim::Both => {
+                sites.kill_leader();
+                sites.start();
+            }
+            Victim::Host => {
+                server.kill();
+                server.start();
+            }
+        }
+        if !matches!(victim, Victim::Daemon) {
+            agent.start();
+        }
+    }
+}
+
+/// Reads and removes the data that rejoins have saved on a server's host, as the manual describes. Checks that it has the
+/// lost commits of that server, which follows the writer by now.
+pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
+    let is_saved = |path: &&PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("saved-");
+    let mut rows = BTreeSet::new();
+    for path in cluster.agents[region].kept().iter().filter(is_saved) {
+        let host = cluster.net.host(cluster.layout.test_host());
+        let server = Server::new(cluster.layout.product, region, host, cluster.story.log("saved"));
+        server.load(path);
+        server.start();
+        within(PATIENCE, || server.answers() || !server.runs());
+        rows.extend(
+            server
+                .rows()
+                .map_err(|why| Flag(Breach::UnsavedCommits, format!("{}: {why}", path.display())))?,
+        );
+        std::fs::remove_dir_all(path).unwrap();
+    }
+    let lost = history.lost_in(region);
+    if !lost.is_subset(&rows) {
+        let details =
+            format!("{} follows the writer, and {:?} are not saved", REGIONS[region], &lost - &rows);
+        return Err(Flag(Breach::UnsavedCommits, details));
+    }
+    history.events.extend((!lost.is_empty()).then(|| "rejoin: lost commits found in saved data".to_owned()));
+    history.lost.retain(|commit| commit.region != region);
+    Ok(rows)
+}
