@@ -79,6 +79,10 @@ impl Run {
         world.reach("rejoin: done");
         let (at, writer) = (self.at, self.writer);
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
+        // Unknowable: what the writer has lost in a restart after the server began to follow it.
+        if writers.starts != self.goal_starts {
+            return;
+        }
         // Unknowable: that a standby which has just connected has other entries up to the same position.
         if !world.cluster.has_prefix_of(at, writer) && own.position() != writers.position() {
             world.violate(format!("rule 9: s{at} is reported to follow s{writer}, and has other data"));

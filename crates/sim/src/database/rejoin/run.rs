@@ -57,6 +57,8 @@ pub(super) struct Run {
     pub lineage: Lineage,
     /// The writer, its position and its commits, when the server was first seen to follow it.
     pub goal: Option<(usize, u64, Commits)>,
+    /// How often the writer had been stopped by then.
+    pub goal_starts: u32,
     actions: VecDeque<Action>,
     fetched: Option<Log>,
     /// The server was repointed, or its data was replaced.
@@ -78,6 +80,7 @@ impl Run {
             writers_commits: 0,
             lineage: Lineage::Unknown,
             goal: None,
+            goal_starts: 0,
             actions: VecDeque::new(),
             fetched: None,
             is_changed: false,
@@ -161,6 +164,9 @@ impl Run {
         trace!(world, "rejoin of s{} with s{}: {next:?}{}", self.at, self.writer, world.cluster);
         match next {
             Next::CatchUp => {
+                if self.goal.is_none() {
+                    self.goal_starts = writer.starts;
+                }
                 let (_, goal, _) =
                     *self.goal.get_or_insert((self.writer, writer.position(), writer.commits()));
                 if server.applied().position >= goal {
