@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use pointsman_test_support::times;
@@ -252,6 +253,31 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 }
 
 #[test]
+fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let ([fra, _], host) = (&mut servers, &hosts[0]);
+    world.move_to_ams();
+    host.hold_after(Some("IDENTIFY_SYSTEM"));
+    world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
+    host.until_held("IDENTIFY_SYSTEM");
+    fra.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'");
+    host.hold_after(None);
+    assert!(!has_succeeded(&world.settled()) && !is_standby(fra), "it is not stopped without the lock");
+
+    host.hold_after(Some("--source-server"));
+    world.order(&["workflow", "retry", world.execution()["id"].as_str().unwrap()]);
+    host.until_held("--source-server");
+    assert!(host.control(fra.data(), &["start"]) && host.control(fra.data(), &["promote"]));
+    fra.sql("INSERT INTO orders (note) VALUES ('by a superuser')");
+    assert!(host.control(fra.data(), &["stop"]));
+    host.hold_after(None);
+    assert!(!has_succeeded(&world.settled()));
+    assert!(host.control(fra.data(), &["start"]), "the agent does not start a primary");
+    assert_eq!((orders(fra), host.kept()), (1, vec![]));
+}
+
+#[test]
 fn lost_commits_are_counted_approved_and_saved() {
     let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     let (world, hosts) = start(&servers, &rejoin_stage(""));
@@ -440,6 +466,33 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
     assert_eq!(output(&approve(&world), "method"), "copy");
     assert_follows(lon, ams);
     assert_eq!(saved_orders(&hosts[2]), "7|t");
+}
+
+#[test]
+fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let (world, _hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
+    let [fra, ams] = &mut servers;
+    let backup = fra.data().with_extension("backup");
+    fra.shut_down();
+    assert!(Command::new("cp").arg("-a").arg(fra.data()).arg(&backup).status().unwrap().success());
+    fra.start();
+    insert(fra, 7).unwrap();
+    fra.wait_for(ams);
+    fra.shut_down();
+    fs::remove_dir_all(fra.data()).unwrap();
+    fs::rename(backup, fra.data()).unwrap();
+    // Between two connections, the standby waits with the log that it cannot replay.
+    set(ams, "wal_retrieve_retry_interval", "5s");
+    fra.start();
+    insert(fra, 5000).unwrap();
+    until("the standby to get the other log", PATIENCE, || {
+        ams.sql("SELECT pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()") == "t"
+    });
+    let started = ams.sql("SELECT pg_postmaster_start_time()");
+    let execution = rejoin(&world, "ams", "fra");
+    assert!(execution.to_string().contains("does not continue its own"), "{execution:#}");
+    assert_eq!((orders(ams), ams.sql("SELECT pg_postmaster_start_time()")), (7, started));
 }
 
 #[test]

@@ -10,8 +10,8 @@ mod tools;
 use pointsman_base::Timestamp;
 use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
 use pointsman_io::{Clock, Deadline};
-use pointsman_promotion::rejoin::{self, Comparison, Method, Next, Replacement};
-use pointsman_promotion::{Log, Request, ServerId, Timelines, lsn};
+use pointsman_promotion::rejoin::{self, Comparison, Installation, Method, Next, Replacement};
+use pointsman_promotion::{Log, Request, ServerId, Timelines, log_is_intact, lsn};
 use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
 
 use self::directory::Directory;
@@ -247,6 +247,9 @@ impl<'a> Attempt<'a> {
                 wait(format!("another stage is acting on {name}"))
             });
         }
+        let awaited = facts::awaited_record(&self.host.data, self.survey.session(id)?, settings.segment_size);
+        log_is_intact(self.survey.snapshot(), &self.request(), (id, writer), awaited.map_err(failed)?)
+            .map_err(ended_by)?;
         let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
         let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
         let node = self.survey.session(id)?;
@@ -256,7 +259,8 @@ impl<'a> Attempt<'a> {
                 not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
             })?);
             if lost.exact && lost.transactions > 0 {
-                let harmless = analyze::count(node, task, (&self.host.programs, &self.host.data), cut).await;
+                let harmless =
+                    analyze::count(node, task, (&self.host.product.programs, &self.host.data), cut).await;
                 lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
             }
         }
@@ -277,7 +281,7 @@ impl<'a> Attempt<'a> {
         match next {
             Next::Repoint => {
                 let connection = Connection::to(source).await.map_err(failed)?;
-                self.stop().await?;
+                self.stop(writer).await?;
                 connection.apply(&self.host.data, &timelines).map_err(failed)?;
                 self.start(Change::Repointed).await
             }
@@ -290,7 +294,7 @@ impl<'a> Attempt<'a> {
                 let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
                 replace::check(self.directory(), plan.method, files).await.map_err(failed)?;
                 Connection::to(source).await.map_err(failed)?;
-                self.stop().await?;
+                self.stop(writer).await?;
                 replace::detach(&self.host.data).map_err(failed)?;
                 self.start(Change::Detached).await
             }
@@ -329,7 +333,8 @@ impl<'a> Attempt<'a> {
             )));
         }
         let connection = Connection::to(source).await.map_err(failed)?;
-        self.stop().await?;
+        self.stop(writer).await?;
+        let control = directory.control_file().map_err(failed)?;
         let replaced = async {
             let (method, new) = match (plan.method, replace::fetch(source, plan.method).await) {
                 (Method::Rewind, Err(error)) => {
@@ -342,6 +347,10 @@ impl<'a> Attempt<'a> {
             let new = new.map_err(failed)?;
             connection.apply(&new, timelines).map_err(failed)?;
             self.recheck(writer).await?;
+            // Nothing holds the lock of a stopped server, so it may have been promoted and stopped again during a copy.
+            if directory.control_file().map_err(failed)? != control {
+                return Err(not_applied("the server was started meanwhile", Retry::Backoff));
+            }
             directory.install(&new, plan.save.then_some(&self.call.execution.0)).map_err(failed)?;
             Ok(Replacement { method, ..plan })
         };
@@ -350,12 +359,15 @@ impl<'a> Attempt<'a> {
             Err(outcome) => {
                 // The old data is intact, and is needed if the writer has failed.
                 directory.remove_scratch().await;
-                self.start(Change::Started).await.and(Err(outcome))
+                if directory.installation() == Installation::StoppedStandby {
+                    self.start(Change::Started).await?;
+                }
+                Err(outcome)
             }
         }
     }
 
-    /// Asks the rules again, immediately before the data is changed.
+    /// Asks the rules again, immediately before the server is stopped and before its data is changed.
     async fn recheck(&mut self, writer: ServerId) -> CallResult<()> {
         let history = |attempt: &Self| {
             attempt.survey.snapshot().state(writer).map(|it| (it.timeline(), it.promotion()))
@@ -368,7 +380,12 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    async fn stop(&mut self) -> CallResult<()> {
+    async fn stop(&mut self, writer: ServerId) -> CallResult<()> {
+        // The preparations take time. The server may have restarted, which ends its lock, and become the writer.
+        self.recheck(writer).await?;
+        if Some(self.settings().await?.backend) != self.locked_by {
+            return Err(not_applied("the session that held the server's lock has ended", Retry::Backoff));
+        }
         host::stop(self.host, self.directory(), &self.name(self.id), self.task.deadline).await
     }
 
