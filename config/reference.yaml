@@ -495,17 +495,31 @@ clusters:
       tls: {ca: tls/redis-ca.pem}            # for both; as with Galera
       time_to_truth: 10s        # time allowed for a failover; default: 10s
   wish-counts:
-    redis:                      # Redis 7.0, Valkey 7.2 and later: one primary and its replicas, no Sentinels
+    redis:                      # Redis 7.0, Valkey 7.2 and later: one primary and its replicas
       across:                   # region → "host:port" of its servers, in order of promotion
         eu-west: ["redis1.eu.example.com:6379"]
         us-east: ["redis1.us.example.com:6379"]
       user: pointsman           # default: the default user; permissions: docs/how-to/fail-over-redis.md
       password: {credential: redis}          # a secret; default: no login
       tls: {ca: tls/redis-ca.pem}            # as with Galera
-      time_to_truth: 10s        # the cluster is lost after this long without a primary; default: 10s
+      time_to_truth: 40s        # the cluster is lost after this long without a primary; default: 10s, plus
+                                # the Sentinels' `down_after`
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1MiB     # how much of its replication stream may be lost; default: 1MiB
       maximum_lag_time_on_failover: 10s # as with postgres
+      sentinels:                # one group per region, which moves stop and start; default: none
+        master: wishes          # required; the master's name in the Sentinels
+        user: pointsman         # the login at the Sentinels; permissions: docs/how-to/redis-sentinel.md
+        password: {credential: sentinel}     # a secret; default: no login. `tls` applies to Sentinels too
+        down_after: 30s         # Sentinel's down-after-milliseconds; default: 30s
+        failover_timeout: 3m    # Sentinel's failover-timeout; default: 3m
+        parallel_syncs: 2       # Sentinel's parallel-syncs; default: 1 + the servers in other regions
+        regions:                # required; the regions that have Sentinels
+          eu-west:
+            addresses: ["s1.eu.example.com:26379", "s2.eu.example.com:26379", "s3.eu.example.com:26379"]
+            quorum: 2           # default: a majority of `addresses`
+            auth_user: sentinel-eu           # their login at the region's servers; default: the default user
+            auth_pass: {credential: sentinel}        # required; the login must work in no other region
   leaderboards:
     redis_cluster:              # Redis Cluster or Valkey Cluster
       inside:                   # every node, replicas too

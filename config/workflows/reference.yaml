@@ -248,9 +248,10 @@ stages:
   rejoin:
     agent: database
     needs: [demote]
-    runs_on: "in-${deactivate}" # required: an agent with `--database`, whose file names the server
+    runs_on: "in-${deactivate}" # required: an agent with `--database`, whose file names the server;
+                                # Redis needs none, and rejoins all servers of the target region
     spec:
-      cluster: invoices-db      # PostgreSQL without Patroni
+      cluster: invoices-db      # PostgreSQL without Patroni, Redis or Valkey
       role: standby             # make that server follow the writer: repoint, rewind or copy
       lost_commits: ask         # commits that the writer lacks are always saved; ask (default): wait for
                                 # approval first · save: continue without approval

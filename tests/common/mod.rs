@@ -26,6 +26,7 @@ pub mod ports;
 pub mod postgres;
 pub mod rabbitmq;
 pub mod redis;
+pub mod redis_sentinels;
 pub mod redis_servers;
 pub mod scene;
 pub mod search;

@@ -55,32 +55,46 @@ impl Pair {
     }
 }
 
-pub(crate) fn op(nodes: &[(&str, &Postgres)], role: DatabaseRole, region: &str) -> DatabaseOp {
-    let first = nodes[0].1;
+/// An operation without any product's settings.
+pub(crate) fn bare_op(
+    cluster: &str,
+    nodes: Vec<DatabaseNode>,
+    role: DatabaseRole,
+    region: &str,
+) -> DatabaseOp {
     DatabaseOp {
-        cluster: "petstore-db".to_owned(),
+        cluster: cluster.to_owned(),
         role,
         region: region.to_owned(),
-        nodes: nodes
-            .iter()
-            .map(|(region, server)| DatabaseNode { region: (*region).to_owned(), target: server.target() })
-            .collect(),
-        password: Some(first.password("points", "points\n")),
+        nodes,
+        password: None,
         ca: None,
         identity: None,
         patroni: None,
         mysql: None,
         redis: false,
-        application: ApplicationOp {
-            roles: Vec::new(),
-            proof: Some(("app".to_owned(), Some(first.password("app", "apples")))),
-            database: None,
-        },
+        sentinels: None,
+        application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag::default(),
         writer_log: None,
         owed: None,
         promoted: None,
+    }
+}
+
+pub(crate) fn op(nodes: &[(&str, &Postgres)], role: DatabaseRole, region: &str) -> DatabaseOp {
+    let first = nodes[0].1;
+    let nodes = nodes
+        .iter()
+        .map(|(region, server)| DatabaseNode { region: (*region).to_owned(), target: server.target() });
+    DatabaseOp {
+        password: Some(first.password("points", "points\n")),
+        application: ApplicationOp {
+            proof: Some(("app".to_owned(), Some(first.password("app", "apples")))),
+            ..ApplicationOp::default()
+        },
+        ..bare_op("petstore-db", nodes.collect(), role, region)
     }
 }
 
@@ -180,6 +194,13 @@ pub(crate) fn asks(outcome: Outcome, words: &str) -> String {
     }
 }
 
+/// No acknowledged write is missing among a server's notes.
+#[track_caller]
+pub(crate) fn has_all(notes: &BTreeSet<String>, writes: &[Write]) {
+    let lost: Vec<_> = writes.iter().filter(|write| !notes.contains(&write.note)).collect();
+    assert!(lost.is_empty(), "{} acknowledged writes are lost: {:?}", lost.len(), lost.first());
+}
+
 /// Names of the roles that may log in.
 pub(crate) fn logins(server: &Postgres) -> String {
     server.sql("SELECT string_agg(rolname, ' ' ORDER BY rolname) FROM pg_roles WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication")
@@ -238,10 +259,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     let (old_web, new_web) = (old_web.stop().await, new_web.stop().await);
     let (all_old, all_new) = ([old, old_web].concat(), [new, new_web].concat());
     never_two_writers(&all_old, &all_new);
-    // No acknowledged write is lost.
-    let there = notes(&pair.west);
-    let lost: Vec<_> = all_old.iter().chain(&all_new).filter(|write| !there.contains(&write.note)).collect();
-    assert!(lost.is_empty(), "{} acknowledged writes are lost: {:?}", lost.len(), lost.first());
+    has_all(&notes(&pair.west), &[all_old.as_slice(), &all_new].concat());
 
     // The new writer has the logins that the old one had, and the old one has none. Roles that never could
     // log in still cannot.

@@ -13,41 +13,30 @@ use pointsman_workflow::{
 };
 
 use crate::common::mysql_pair::{Kind, Server};
-use crate::common::postgres::Write;
 use crate::common::{now, ports, until};
 use crate::database::{
-    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, call, never_two_writers, not_applied, observe,
-    perform,
+    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, bare_op, call, has_all, never_two_writers,
+    not_applied, observe, perform,
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
 
 fn op(servers: &[Server], role: DatabaseRole, region: &str) -> DatabaseOp {
     let nodes = REGIONS.iter().zip(servers);
+    let nodes =
+        nodes.map(|(region, server)| DatabaseNode { region: (*region).to_owned(), target: server.target() });
     DatabaseOp {
-        cluster: "shop-db".to_owned(),
-        role,
-        region: region.to_owned(),
-        nodes: nodes
-            .map(|(region, server)| DatabaseNode { region: (*region).to_owned(), target: server.target() })
-            .collect(),
         password: Some(servers[0].password("points")),
         ca: Some(servers[0].ca().into()),
-        identity: None,
-        patroni: None,
         mysql: Some(Box::new(MysqlOp {
             replication: Some(("replica".to_owned(), Some(servers[0].password("copy")))),
         })),
-        redis: false,
         application: ApplicationOp {
             proof: Some(("shop".to_owned(), Some(servers[0].password("apples")))),
             ..ApplicationOp::default()
         },
-        unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag { log: 1000, ..MaximumLag::default() },
-        writer_log: None,
-        owed: None,
-        promoted: None,
+        ..bare_op("shop-db", nodes.collect(), role, region)
     }
 }
 
@@ -57,14 +46,6 @@ fn writer(servers: &[Server], region: &str) -> DatabaseOp {
 
 fn reader(servers: &[Server], region: &str) -> DatabaseOp {
     op(servers, DatabaseRole::Reader, region)
-}
-
-/// No acknowledged write is missing on this server.
-#[track_caller]
-fn has_all(server: &Server, writes: &[Write]) {
-    let there = server.notes();
-    let lost: Vec<_> = writes.iter().filter(|write| !there.contains(&write.note)).collect();
-    assert!(lost.is_empty(), "{} acknowledged writes are lost: {:?}", lost.len(), lost.first());
 }
 
 /// How many promotions the server knows of.
@@ -89,7 +70,7 @@ async fn moves_there_and_back(kind: &Kind) {
     at_west.until_acknowledged(WRITES).await;
     let (old, new) = (at_east.stop().await, at_west.stop().await);
     never_two_writers(&old, &new);
-    has_all(west, &[old.clone(), new.clone()].concat());
+    has_all(&west.notes(), &[old.clone(), new.clone()].concat());
     assert!(!east.accepts_writes() && west.accepts_writes());
 
     // START REPLICA returns before the replica has connected.
@@ -113,9 +94,9 @@ async fn moves_there_and_back(kind: &Kind) {
     let (newest, newer) = (at_east.stop().await, at_west.stop().await);
     never_two_writers(&newer, &newest);
     let all = [old, new, newer, newest].concat();
-    has_all(east, &all);
+    has_all(&east.notes(), &all);
     east.wait_for(west);
-    has_all(west, &all);
+    has_all(&west.notes(), &all);
     assert_eq!(moves(west), "2|writer|east");
 }
 
@@ -169,7 +150,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     let owed = done.owed.expect("the old writer is owed a fence");
     assert_eq!((owed.region.as_str(), &*done.outputs["lost_transactions_at_least"]), ("east", "2"));
     let Op::Database(debt) = owed.op else { panic!() };
-    has_all(&servers[1], &before);
+    has_all(&servers[1].notes(), &before);
     // The daemon crashes right after the promotion: the observation still reports the obligation.
     let seen = applied(observe(PROMOTE, asking).await, "west was promoted");
     assert_eq!(seen.owed.unwrap().region, "east");
@@ -317,7 +298,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
     at_west.until_acknowledged(WRITES).await;
     let (old, new) = (at_east.stop().await, at_west.stop().await);
     never_two_writers(&old, &new);
-    has_all(&servers[1], &[old, new].concat());
+    has_all(&servers[1].notes(), &[old, new].concat());
     assert_eq!(moves(&servers[1]), "1|writer|west", "promoted once");
     applied(apply(PROMOTE, writer(&servers, "west")).await, "by an earlier attempt, by move 1");
     servers[1].wait_for(&servers[0]);

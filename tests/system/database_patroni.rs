@@ -59,6 +59,7 @@ impl Regions {
             })),
             mysql: None,
             redis: false,
+            sentinels: None,
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
             maximum_lag: MaximumLag::default(),

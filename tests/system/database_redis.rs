@@ -2,23 +2,27 @@
 //! in a planned move, and no server discards data that only it has.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
+mod rejoin;
+mod sentinel;
+
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pointsman_agent::Agents;
 use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
-use pointsman_workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Retry, State};
+use pointsman_workflow::{DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Retry, State};
 use rustix::process::Signal;
 
 use crate::common::daemon::{Daemon, complete};
-use crate::common::postgres::Write;
 use crate::common::redis_servers::{Client, PATIENCE, Server};
 use crate::common::{find, find_conda, ports, until};
 use crate::database::{
-    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, call, never_two_writers, not_applied, observe,
-    perform,
+    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, bare_op, call, has_all, never_two_writers,
+    not_applied, observe, perform,
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
@@ -27,33 +31,23 @@ fn redis() -> Option<PathBuf> {
     find("redis-server", "redis-server", &[])
 }
 
+fn loopback(port: u16) -> HostPort {
+    HostPort { host: "127.0.0.1".to_owned(), port }
+}
+
+fn node(region: &str, server: &Server) -> DatabaseNode {
+    let (address, user) = (loopback(server.port), "pointsman".to_owned());
+    let target = DatabaseTarget { address, user, database: String::new(), tls: PostgresTls::Disable };
+    DatabaseNode { region: region.to_owned(), target }
+}
+
 fn writer(servers: &[Server], region: &str) -> DatabaseOp {
-    let node = |(region, server): (&&str, &Server)| DatabaseNode {
-        region: (*region).to_owned(),
-        target: DatabaseTarget {
-            address: HostPort { host: "127.0.0.1".to_owned(), port: server.port },
-            user: "pointsman".to_owned(),
-            database: String::new(),
-            tls: PostgresTls::Disable,
-        },
-    };
+    let nodes = REGIONS.iter().zip(servers).map(|(region, server)| node(region, server));
     DatabaseOp {
-        cluster: "carts".to_owned(),
-        role: DatabaseRole::Writer,
-        region: region.to_owned(),
-        nodes: REGIONS.iter().zip(servers).map(node).collect(),
         password: Some(SecretRef::File(servers[0].file("password"))),
-        ca: None,
-        identity: None,
-        patroni: None,
-        mysql: None,
         redis: true,
-        application: ApplicationOp::default(),
-        unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag { time: PATIENCE, ..MaximumLag::default() },
-        writer_log: None,
-        owed: None,
-        promoted: None,
+        ..bare_op("carts", nodes.collect(), DatabaseRole::Writer, region)
     }
 }
 
@@ -81,11 +75,15 @@ fn lose_east(servers: &mut [Server]) {
     }
 }
 
-#[track_caller]
-fn has_all(server: &Server, writes: &[Write]) {
-    let there = server.notes();
-    let lost: Vec<_> = writes.iter().filter(|write| !there.contains(&write.note)).collect();
-    assert!(lost.is_empty(), "{} acknowledged writes are lost: {:?}", lost.len(), lost.first());
+/// Drops attempts after longer and longer times, as a crash of the daemon would, until one of them ends.
+async fn interrupted_until_done(attempt: impl Fn() -> pointsman_workflow::Call) -> Outcome {
+    let mut time = Duration::from_micros(500);
+    loop {
+        if let Ok(outcome) = tokio::time::timeout(time, perform(attempt())).await {
+            return outcome;
+        }
+        time += time / 8;
+    }
 }
 
 /// The findings of a readiness test that would stop a move, each with its fix.
@@ -126,7 +124,7 @@ async fn moves_there_and_back(program: &Path) {
             to.wait_for(replica);
             assert!(!replica.accepts_writes());
         }
-        servers.iter().for_each(|server| has_all(server, &all));
+        servers.iter().for_each(|server| has_all(&server.notes(), &all));
 
         // As after a crash: the move is reported as done, and not done twice.
         applied(observe(&stage, writer(&servers, region)).await, &format!("by move {number}"));
@@ -153,7 +151,7 @@ async fn moves_there_and_back(program: &Path) {
         server.start();
     }
     assert!(!east.accepts_writes() && west.accepts_writes());
-    has_all(&west, &all);
+    has_all(&west.notes(), &all);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -317,9 +315,7 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
     servers[1].wait_for(&servers[0]);
     assert!(!servers[0].notes().contains("late"));
     assert_eq!(servers[0].run("CONFIG GET dbfilename"), "dbfilename\ndump.rdb");
-    let (directory, name) = (saved.parent().unwrap().display(), saved.file_name().unwrap().display());
-    let copy = Server::new(program, &format!("appendonly no\ndir {directory}\ndbfilename {name}"));
-    assert!(copy.notes().contains("late"));
+    assert!(rejoin::saved_notes(program, saved.to_str().unwrap()).contains("late"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -411,9 +407,9 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
     assert!(!servers[0].accepts_writes() && servers[0].notes().contains("second"), "{}", fenced.detail);
 }
 
-async fn the_daemon_fails_over(program: &Path) {
-    let mut servers: [Server; 2] = Server::cluster(program, "");
-    let mut daemon = Daemon::prepare("failover-redis");
+/// A daemon with the workflow file `move.yaml`. `cluster`: the keys that name the servers.
+fn prepare_daemon(any: &Server, cluster: &str, workflows: &str) -> Daemon {
+    let daemon = Daemon::prepare("failover-redis");
     let configuration = format!(
         "\
 mode: act
@@ -423,12 +419,7 @@ zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]
 defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 2, rise: 2}}}}
 clusters:
   carts:
-    redis:
-      across: {{east: [\"127.0.0.1:{}\"], west: [\"127.0.0.1:{}\"]}}
-      user: pointsman
-      password: {{file: \"{}\"}}
-      time_to_truth: 1s
-      unreachable_writer: promote
+    redis: {{{cluster}, user: pointsman, password: {{file: \"{}\"}}, time_to_truth: 1s, unreachable_writer: promote}}
 regions:
   east: {{layers: {{quorum: [carts]}}}}
   west: {{layers: {{quorum: [carts]}}}}
@@ -439,11 +430,9 @@ services:
     switched_by: workflow
     answers: {{east: {{a: [192.0.2.10]}}, west: {{a: [198.51.100.10]}}}}
 workflows:
-  - {{file: move.yaml, when: {{region: east, turns: [no_quorum, unreachable], for: 1s}}}}
+{workflows}
 ",
-        servers[0].port,
-        servers[1].port,
-        servers[0].file("password").display(),
+        any.file("password").display(),
     );
     daemon.write("pointsman.yaml", &complete(&configuration));
     daemon.write(
@@ -451,6 +440,17 @@ workflows:
         "version: 1\nname: move\nstages:\n  \
          promote: {agent: database, needs: [], spec: {cluster: carts, role: writer}}\n  \
          dial: {agent: dial, needs: [promote], spec: {service: shop}}\n",
+    );
+    daemon
+}
+
+async fn the_daemon_fails_over(program: &Path) {
+    let mut servers: [Server; 2] = Server::cluster(program, "");
+    let [east, west] = servers.each_ref().map(|server| loopback(server.port));
+    let mut daemon = prepare_daemon(
+        &servers[0],
+        &format!("across: {{east: [\"{east}\"], west: [\"{west}\"]}}"),
+        "  - {file: move.yaml, when: {region: east, turns: [no_quorum, unreachable], for: 1s}}",
     );
     daemon.start();
     until("both regions to be healthy", PATIENCE, || {
@@ -468,7 +468,7 @@ workflows:
     let view = daemon.executions().pop().unwrap();
     assert!(matches!(view.state, State::Succeeded), "{view:#?}");
     assert!(servers[1].accepts_writes());
-    has_all(&servers[1], &written);
+    has_all(&servers[1].notes(), &written);
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["198.51.100.10"]);
 
     servers[0].start();

@@ -114,6 +114,9 @@ impl Agents {
             Op::Exec(op) => exec::perform(call, op, deadline).await,
             Op::Http(op) => http::perform(&self.net, call, op, deadline).await,
             Op::Notify(op) => notify::perform(&self.net, call, op, deadline).await,
+            Op::Rejoin(op) if op.database.redis => {
+                Box::pin(database::rejoin_redis(self, call, op, deadline)).await
+            }
             Op::Rejoin(op) => database::rejoin(self, call, op, deadline).await,
             Op::Remote(op) => self.dispatch(call, op, deadline).await,
             Op::Update(op) => update::perform(&self.net, call, op, deadline).await,

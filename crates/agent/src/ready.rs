@@ -33,6 +33,9 @@ impl Agents {
             return vec![Finding::stops(why)];
         }
         let found = match op {
+            Op::Rejoin(op) if op.database.redis => {
+                return database::rejoin_redis_ready(self, op, deadline).await;
+            }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
             Op::Database(op) => return database::ready(self, op, deadline).await,

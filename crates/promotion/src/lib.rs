@@ -28,6 +28,8 @@ mod ready;
 mod record;
 pub mod rejoin;
 mod request;
+pub mod resync;
+pub mod sentinels;
 mod snapshot;
 mod switchover;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! One case for each rule. `sim::database` combines them at random.
 
+mod redis;
 mod rejoin;
 
 use std::time::Duration;
@@ -43,6 +44,7 @@ fn op(regions: &str) -> DatabaseOp {
         patroni: None,
         mysql: None,
         redis: false,
+        sentinels: None,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Promote,
         maximum_lag: MaximumLag::default(),

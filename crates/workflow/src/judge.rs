@@ -236,6 +236,7 @@ mod tests {
             unreachable_writer: UnreachableWriter::Ask,
             mysql: None,
             redis: false,
+            sentinels: None,
             maximum_lag: Default::default(),
             writer_log: None,
             owed: None,

@@ -150,6 +150,11 @@ impl Workflow {
                 capacity(config, region.of(ends), *percent, hook.as_ref(), extra)?
             }
             Spec::Database { cluster, role, region } => database(config, *cluster, *role, region.of(ends))?,
+            Spec::Rejoin { cluster, lost_commits }
+                if matches!(config.clusters[*cluster].kind, ClusterKind::Redis(_)) =>
+            {
+                rejoin_redis(config, *cluster, ends.activate, *lost_commits)?
+            }
             Spec::Rejoin { cluster, lost_commits } => rejoin(config, stage, *cluster, *lost_commits)?,
             Spec::Bootstrap(cluster) => bootstrap(config, *cluster)?,
             Spec::Dial { services, shares } => {
@@ -380,6 +385,7 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         patroni: None,
         mysql: None,
         redis: false,
+        sentinels: None,
         application: ApplicationOp::default(),
         unreachable_writer: failover.unreachable_writer,
         maximum_lag: failover.maximum_lag,
@@ -418,11 +424,25 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
                 redis: true,
+                sentinels: own.sentinels.clone(),
                 ..op
             }
         }
         _ => op,
     }))
+}
+
+/// Redis needs no agent on its hosts, so the stage acts on all servers of a region.
+fn rejoin_redis(
+    config: &Config,
+    id: ClusterId,
+    region: RegionId,
+    lost_commits: LostCommits,
+) -> Result<Op, Unplannable> {
+    Ok(match database(config, id, DatabaseRole::Reader, region)? {
+        Op::Database(database) => Op::Rejoin(Box::new(RejoinOp { database, lost_commits })),
+        other => other,
+    })
 }
 
 /// A server of a database whose writer can be moved, and the user to log in as.

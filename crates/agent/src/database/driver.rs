@@ -230,7 +230,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
                 if guards.bar(cluster, region(id), &self.key).await? {
                     self.report.barred(region(id), false);
                 }
-                Ok(())
+                S::bar(task, region(id)).await
             }
             Step::Switchover { leader, names } => {
                 self.survey.locked(*leader).await?;

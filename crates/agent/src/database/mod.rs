@@ -25,6 +25,7 @@ use futures_util::future::join_all;
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use postgres::rejoin::{perform as rejoin, ready as rejoin_ready};
 pub(super) use pulse::Pulses;
+pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
 
 use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Deadline};
@@ -40,7 +41,7 @@ pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadl
     let task = Task { agents, call, op, deadline };
     match op.mysql {
         Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
-        None if op.redis => Box::pin(driver::perform::<redis::Node>(task)).await,
+        None if op.redis => Box::pin(redis::perform(task)).await,
         None => Box::pin(driver::perform::<postgres::Node>(task)).await,
     }
 }

@@ -42,6 +42,11 @@ pub(super) trait Server: Sized {
         shut: &mut Option<Vec<String>>,
     ) -> CallResult<Fence>;
 
+    /// Stops what could promote a server in a region whose writer does not answer, as far as that is reachable.
+    async fn bar(_task: Task<'_>, _region: &str) -> CallResult<()> {
+        Ok(())
+    }
+
     /// Waits until a standby has replayed all of this log.
     async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()>;
 

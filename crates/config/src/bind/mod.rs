@@ -237,6 +237,7 @@ impl<'a> Binder<'a> {
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         self.services(file.services, &zones);
         self.warn_of_unused_lag_bounds();
+        self.refuse_checks_of_stopped_sentinels();
         self.warn_of_unused_alertmanagers(&alertmanagers);
         self.dynamic_names(&zones);
         if let Some(place) = site_place {

@@ -1,6 +1,7 @@
 //! Clusters, as written.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use pointsman_base::SecretRef;
@@ -317,6 +318,28 @@ pub struct Redis {
     pub unreachable_writer: UnreachableWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
+    pub sentinels: Option<Sentinels>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Sentinels {
+    pub master: Placed<String>,
+    pub user: Option<Placed<String>>,
+    pub password: Option<SecretRef>,
+    pub down_after: Option<Placed<Span>>,
+    pub failover_timeout: Option<Placed<Span>>,
+    pub parallel_syncs: Option<NonZeroU32>,
+    pub regions: Entries<SentinelGroup>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct SentinelGroup {
+    pub addresses: Vec<Placed<String>>,
+    pub quorum: Option<NonZeroU32>,
+    pub auth_user: Option<Placed<String>>,
+    pub auth_pass: SecretRef,
 }
 
 #[derive(Deserialize, Debug)]

@@ -166,7 +166,8 @@ impl Database {
     /// The servers that a promotion has made the writer.
     pub(super) fn successor(&self, promotion: &Promotion) -> Successor {
         let op = &self.scope.op;
-        let server = promotion.server.as_ref().filter(|_| op.patroni.is_none());
+        // Patroni and Sentinels move the writer within its region.
+        let server = promotion.server.as_ref().filter(|_| op.patroni.is_none() && op.sentinels.is_none());
         let servers = op.nodes.iter().enumerate().filter(|(_, node)| {
             node.region == promotion.region && server.is_none_or(|server| *server == node.target.address)
         });

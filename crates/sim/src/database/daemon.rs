@@ -92,6 +92,7 @@ impl Daemon {
             patroni: None,
             mysql: (!is_postgres).then(|| Box::new(MysqlOp { replication })),
             redis: false,
+            sentinels: None,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {
                 UnreachableWriter::Ask

@@ -165,7 +165,7 @@ impl Reader<'_> {
             let (name, system) = (self.config.clusters.name(cluster), kind.as_str());
             self.diagnostics
                 .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
-                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters, and of Redis and Valkey without Sentinel or Redis Cluster; `role: bootstrap` bootstraps a Galera cluster");
+                .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters, and of Redis and Valkey under `redis`, which also takes `sentinels`; `role: bootstrap` bootstraps a Galera cluster");
             return None;
         }
         let region = match (region, by_alias) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use pointsman_base::{SecretRef, Token};
 use pointsman_cluster::WriterLog;
 use pointsman_config::{
-    DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, UnreachableWriter,
+    DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, RedisSentinels, UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,9 @@ pub struct DatabaseOp {
     /// The servers are Redis or Valkey. An empty user is then the default user.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub redis: bool,
+    /// The Sentinels of these Redis or Valkey servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sentinels: Option<Box<RedisSentinels>>,
     /// The applications' roles, which a fence shuts out.
     pub application: ApplicationOp,
     /// What to do when the old writer cannot be reached to be fenced.

@@ -28,6 +28,12 @@ impl Op {
                     format!("makes sure that nobody writes to `{}` in {}", op.cluster, op.region)
                 }
             },
+            Self::Rejoin(op) if op.database.redis => {
+                format!(
+                    "makes the servers of `{}` in {} follow the writer",
+                    op.database.cluster, op.database.region
+                )
+            }
             Self::Rejoin(op) => {
                 format!("makes the agent's server of `{}` follow the writer", op.database.cluster)
             }

@@ -9,7 +9,7 @@ use super::DatabaseOp;
 /// This moves no writer, so it does not claim the cluster: a copy that takes hours must not block a failover.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct RejoinOp {
-    /// The servers and the login. Its `region` is empty.
+    /// The servers and the login. Its `region` is empty, except for Redis: all servers of that region then follow.
     pub database: DatabaseOp,
     /// What to do about commits that the writer lacks.
     pub lost_commits: LostCommits,

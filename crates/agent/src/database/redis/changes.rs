@@ -7,7 +7,7 @@ use pointsman_promotion::{Notes, Stage};
 use pointsman_workflow::{Outcome, Retry};
 
 use super::node::{Node, REWRITE};
-use super::record;
+use super::{record, sentinels};
 use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, pause, stopped};
 use crate::{CallResult, not_applied, unknown};
@@ -35,6 +35,11 @@ pub(super) async fn fence(
         let doing = format!("{NOT_DURABLE}; let the server's user write that file and its directory");
         node.change(task, &doing, &[REWRITE]).await?;
     }
+    // A second writer is fenced even if a Sentinel does not answer.
+    let stopped_sentinels = match fencing.was_writer && wrote {
+        true => sentinels::hand_over(node, task).await.map(|()| None)?,
+        false => Some(sentinels::stop(task, &node.spec.region).await),
+    };
     if fencing.record && wrote {
         let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
         let entry = Entry { number: None, owed: None, notes };
@@ -65,13 +70,20 @@ pub(super) async fn fence(
         }
     }
     shutting?;
+    stopped_sentinels
+        .as_ref()
+        .map_or(Ok(()), |stopped| sentinels::undisturbed(&node.spec.region, stopped))?;
     let state = node.current(task).await?;
     if state.role != ServerRole::Fenced {
         return Err(not_applied(format!("{name}: another client has changed its role"), Retry::Backoff));
     }
     let offset = state.offsets.current.offset;
     pointsman_log::info!(region = node.spec.region, offset, "fenced");
-    let proof = "it is a read-only replica without a source, also after a restart".to_owned();
+    let remark = stopped_sentinels.and_then(|stopped| stopped.failure).map(|why| format!(", but {why}"));
+    let proof = format!(
+        "it is a read-only replica without a source, also after a restart{}",
+        remark.unwrap_or_default()
+    );
     Ok(Fence { proof, position: ("fence_offset", offset.to_string()) })
 }
 
@@ -110,6 +122,10 @@ pub(super) async fn promote(node: &mut Node, task: Task<'_>, requested: &mut boo
 /// Lets applications write, and writes the record. A replica accepts no record, so the record comes second.
 pub(super) async fn accept_writes(node: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<()> {
     let name = node.name(task);
+    // Sentinels that monitor in a region without a writer have another master, and would make this server follow it.
+    if node.state.role != ServerRole::Primary {
+        sentinels::stop(task, &node.spec.region).await;
+    }
     let library = record::next(node, task, Stage::Writer, entry).await?;
     let commands: [&[&str]; 3] = [&["REPLICAOF", "NO", "ONE"], &record::load(&library), REWRITE];
     match node.run(task, &commands).await {
@@ -121,10 +137,12 @@ pub(super) async fn accept_writes(node: &mut Node, task: Task<'_>, entry: &Entry
 
 /// Proves that the new primary acknowledges a write. Returns a description.
 pub(super) async fn prove(node: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+    // The proof's record marks the promotion as complete, so an attempt that ends before this is repeated.
+    let monitored = sentinels::resume(node, task).await.map(|said| format!("; {said}")).unwrap_or_default();
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     let library = record::next(node, task, Stage::Writer, &entry).await?;
     match node.run(task, &[&record::load(&library)]).await {
-        Ok(_) => Ok("a write is acknowledged".to_owned()),
+        Ok(_) => Ok(format!("a write is acknowledged{monitored}")),
         Err(failure) => Err(cannot_write(&node.name(task), &failure.description)),
     }
 }

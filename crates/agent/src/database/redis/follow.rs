@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use pointsman_io::Failure;
-use pointsman_io::redis::{Info, Reply, ServerRole};
+use pointsman_io::redis::ServerRole;
 use pointsman_promotion::{Log, Role, State};
 use pointsman_workflow::DatabaseNode;
 
 use super::changes::DETACH;
-use super::inspect::sentinels;
 use super::node::{Node, REWRITE};
+use super::save::Files;
+use super::sentinels;
 use crate::database::task::{Task, pause};
 
 /// How long a stage waits for a replica to connect, or for an RDB file. Clients may be waiting for the next stage.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// Separates the configured name of the RDB file from the rest of a kept file's name.
-const KEPT: &str = ".pointsman-";
 
 /// Returns what was done or what remains to be done, for operators. The caller holds the server's lock.
 pub(super) async fn follow(
@@ -26,13 +25,13 @@ pub(super) async fn follow(
 ) -> Result<Option<String>, Failure> {
     let (name, new, address) = (node.name(task), task.op.name_of(writer), &writer.target.address);
     let Log::Offsets(history) = &state.log else { return Ok(None) };
-    if sentinels(node, task).await? > 0 {
-        return Ok(Some(format!("{name} was not changed, because Sentinels monitor it")));
-    }
-    let own = node.refresh(task).await?;
-    if own.source.as_ref().is_some_and(|source| source.address == *address) {
+    if node.refresh(task).await?.source.as_ref().is_some_and(|source| source.address == *address) {
         return Ok(None);
     }
+    if let Some(why) = sentinels::release(node, task, writer).await? {
+        return Ok(Some(format!("{name} was not changed, because {why}")));
+    }
+    let own = node.refresh(task).await?;
     if !matches!(own.role, ServerRole::Fenced | ServerRole::Replica) || state.role != Role::Writer {
         return Ok(Some(format!("{name} does not follow {new} yet: their roles are not settled")));
     }
@@ -45,7 +44,7 @@ pub(super) async fn follow(
         let saved = save(node, task).await?;
         return Ok(Some(format!(
             "{name} stays fenced, because following {new} would discard its data. {saved}. Then, to let it follow \
-             {new}, there: REPLICAOF {host} {port}; CONFIG REWRITE"
+             {new}, use a `role: standby` stage, or run there: REPLICAOF {host} {port}; CONFIG REWRITE"
         )));
     }
     node.run(task, &[&["REPLICAOF", host, &port], REWRITE]).await?;
@@ -64,41 +63,28 @@ pub(super) async fn follow(
     }
 }
 
-/// Saves an RDB file, if possible under a name that a resynchronisation does not overwrite. Returns a description.
+/// Saves an RDB file. Returns a description.
 async fn save(node: &mut Node, task: Task<'_>) -> Result<String, Failure> {
-    let (directory, configured) = (node.setting(task, "dir").await?, node.setting(task, "dbfilename").await?);
-    // An interrupted attempt may have left the name of a kept file in place.
-    let usual = configured.split_once(KEPT).map_or(configured.as_str(), |(usual, _)| usual);
-    let end = &node.state.offsets.current;
-    let kept = format!("{usual}{KEPT}{:.8}-{}", end.id, end.offset);
-    // The child process keeps the name that was set when it began.
-    let set_name = |name| ["CONFIG", "SET", "dbfilename", name];
-    let replies = node.send(task, &[&set_name(kept.as_str()), &["BGSAVE"], &set_name(usual)]).await?;
-    let by_hand = format!("run BGSAVE there, and copy {directory}/{usual} to a safe place");
-    let (file, next) = match replies.as_slice() {
-        [_, Reply::Error(why), _] => return Ok(format!("Its data could not be saved ({why}): {by_hand}")),
-        [Reply::Error(_), ..] => (
-            usual,
-            ", which a resynchronisation overwrites: copy that file to a safe place (with \
-             `enable-protected-configs yes`, Pointsman saves under a name of its own)",
-        ),
-        _ => (kept.as_str(), ""),
+    let files = Files::of(node, task).await?;
+    let by_hand = format!("run BGSAVE there, and copy {} to a safe place", files.usual());
+    let saving = match files.begin(node, task).await? {
+        Ok(saving) => saving,
+        Err(why) => return Ok(format!("Its data could not be saved ({why}): {by_hand}")),
     };
-    let until = task.deadline.within(WAIT_MAX);
-    loop {
-        let text = node.text(task, &["INFO", "persistence"]).await?;
-        let info = Info::new(&text);
-        if info.number("rdb_bgsave_in_progress") == Some(0) {
-            return Ok(match info.text("rdb_last_bgsave_status") {
-                Some("ok") => format!("Its data is saved in {directory}/{file}{next}"),
-                _ => format!("Its data could not be saved: see its log, {by_hand}"),
-            });
+    let next = match saving.is_kept {
+        true => "",
+        false => {
+            ", which a resynchronisation overwrites: copy that file to a safe place (with \
+             `enable-protected-configs yes`, Pointsman saves under a name of its own)"
         }
-        if !pause(until).await {
-            return Ok(format!(
-                "Its data is being saved in {directory}/{file}{next}. Wait until INFO shows rdb_bgsave_in_progress:0 \
-                 and rdb_last_bgsave_status:ok"
-            ));
-        }
-    }
+    };
+    Ok(match saving.finish(node, task, task.deadline.within(WAIT_MAX)).await? {
+        Some(true) => format!("Its data is saved in {}{next}", saving.path),
+        Some(false) => format!("Its data could not be saved: see its log, {by_hand}"),
+        None => format!(
+            "Its data is being saved in {}{next}. Wait until INFO shows rdb_bgsave_in_progress:0 and \
+             rdb_last_bgsave_status:ok",
+            saving.path
+        ),
+    })
 }

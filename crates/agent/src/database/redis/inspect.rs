@@ -1,10 +1,11 @@
 //! Finds what would keep a server from being fenced or promoted, and what puts its data at risk.
 
-use pointsman_io::redis::{Info, Reply, ServerRole};
-use pointsman_io::{Class, Failure};
+use pointsman_io::redis::{Info, Reply, ServerRole, Session};
+use pointsman_io::{Class, Contact, Failure};
 use pointsman_promotion::{Concern, Defect, Role, State};
 
 use super::node::{Node, REWRITE};
+use super::sentinels;
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
@@ -33,16 +34,7 @@ pub(super) async fn defects(
     if let Some(defect) = permissions(node, task, &name).await? {
         return Ok(vec![defect]);
     }
-    if sentinels(node, task).await? > 0 {
-        let what = format!(
-            "Sentinels monitor {name}, and would undo a change of its role or start a failover of their own: a \
-             workflow moves only servers without Sentinels. Run SENTINEL REMOVE on each of them"
-        );
-        return Ok([Concern::Cluster, Concern::Fence]
-            .map(|concern| Defect::new(concern, what.clone()))
-            .into());
-    }
-    let mut defects = Vec::new();
+    let mut defects = sentinels::defects(node, task, state.role, depth).await?;
     if node.state.role == ServerRole::WritableReplica {
         let what = format!("{name} is a replica that accepts writes, which no other server gets");
         defects.push(Defect::new(Concern::Cluster, what).fix(set("replica-read-only yes")));
@@ -70,39 +62,43 @@ pub(super) async fn defects(
     Ok(defects)
 }
 
-/// The number of Sentinels that are connected to a server. Each subscribes to this channel on primaries and replicas.
-pub(super) async fn sentinels(node: &mut Node, task: Task<'_>) -> Result<i64, Failure> {
-    let command = ["PUBSUB", "NUMSUB", "__sentinel__:hello"];
-    let Reply::Array(counts) = node.run(task, &[&command]).await? else {
-        return Err(node.unexpected(&command));
-    };
-    match counts.as_slice() {
-        [_, Reply::Number(count)] => Ok(*count),
-        _ => Err(node.unexpected(&command)),
-    }
-}
-
 /// The commands that change a setting for good.
 fn set(setting: &str) -> [String; 2] {
     [format!("CONFIG SET {setting};"), "CONFIG REWRITE;".to_owned()]
 }
 
 /// The commands that Pointsman's user may not run, or that the server does not know because they are renamed.
-async fn permissions(node: &mut Node, task: Task<'_>, name: &str) -> Result<Option<Defect>, Failure> {
+pub(super) async fn permissions(
+    node: &mut Node,
+    task: Task<'_>,
+    name: &str,
+) -> Result<Option<Defect>, Failure> {
     let user = Some(node.spec.target.user.clone()).filter(|user| !user.is_empty());
     let user = user.as_deref().unwrap_or("default");
-    let trials = COMMANDS.map(|(_, example)| [&["ACL", "DRYRUN", user], example].concat());
-    let replies = node.send(task, &trials.each_ref().map(Vec::as_slice)).await?;
-    let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
-    let denied = COMMANDS.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
-    let lacking: Vec<&str> = match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
-        true => vec!["acl|dryrun"],
-        false => denied.map(|((command, _), _)| *command).collect(),
-    };
+    let contact = Contact::new(task.statement().left());
+    let lacking = denied_commands(&mut node.session, &contact, user, &COMMANDS).await?;
     Ok((!lacking.is_empty()).then(|| {
         Defect::new(Concern::Access, format!("{name}: {user} may not run {}", lacking.join(", ")))
             .fix([format!("ACL SETUSER {user} +{};", lacking.join(" +"))])
     }))
+}
+
+/// The names of the commands that a user may not run, out of these names and examples.
+pub(super) async fn denied_commands(
+    session: &mut Session,
+    contact: &Contact,
+    user: &str,
+    commands: &[(&'static str, &[&str])],
+) -> Result<Vec<&'static str>, Failure> {
+    let trials: Vec<Vec<&str>> =
+        commands.iter().map(|(_, example)| [&["ACL", "DRYRUN", user], *example].concat()).collect();
+    let replies = session.send(contact, &trials.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
+    let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
+    let denied = commands.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
+    Ok(match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
+        true => vec!["acl|dryrun"],
+        false => denied.map(|((command, _), _)| *command).collect(),
+    })
 }
 
 /// What a restart of the server would lose: its data, or its role.

@@ -1,7 +1,8 @@
 //! Lets one attempt at a time act on a server. The lock is the name of a connection, so it ends with the session.
 //!
 //! An attempt names its connection, and then lists the others. Of two attempts, at least one therefore sees the other.
-//! The attempt with the newer token closes the older one's connection, and an older attempt stops.
+//! The attempt with the newer token closes the older one's connection, and an older attempt stops. A rejoin has
+//! the lowest token, so it never interrupts a move.
 
 use pointsman_base::Token;
 use pointsman_io::Failure;
@@ -40,9 +41,18 @@ pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     for holder in holders.into_iter().filter(|holder| *holder != own) {
         node.run(task, &[&["CLIENT", "KILL", "ID", &holder.connection.to_string()]]).await.map_err(failed)?;
     }
-    record::not_stale(node, task).await?;
+    // A rejoin writes no record.
+    if token != Token::default() {
+        record::not_stale(node, task).await?;
+    }
     node.locked = true;
     Ok(())
+}
+
+/// Gives the lock up while the session continues. A session that has failed holds no lock either.
+pub(super) async fn release(node: &mut Node, task: Task<'_>) {
+    node.locked = false;
+    drop(node.run(task, &[&["CLIENT", "SETNAME", ""]]).await);
 }
 
 /// The connections that claim the lock.

@@ -14,6 +14,8 @@
 //!
 //! **Other servers** follow the new primary only if it has all of their data, because a resynchronisation discards the
 //! rest. Otherwise they stay fenced, and save an RDB file.
+//!
+//! **Sentinels** stop monitoring before the fence, and those of the new region start after the promotion.
 
 mod changes;
 mod follow;
@@ -21,6 +23,9 @@ mod inspect;
 mod lock;
 mod node;
 mod record;
+pub(super) mod rejoin;
+mod save;
+mod sentinels;
 
 use std::time::Duration;
 
@@ -30,8 +35,9 @@ use pointsman_cluster::Offsets;
 use pointsman_io::redis::{ServerRole, Source};
 use pointsman_io::{Class, Deadline, Failure};
 use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, Stream};
-use pointsman_workflow::{Act, DatabaseNode, TookOver};
+use pointsman_workflow::{Act, DatabaseNode, Outcome, TookOver};
 
+use super::driver;
 use super::pulse::Pulse;
 use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::Task;
@@ -39,6 +45,11 @@ use crate::CallResult;
 
 /// The setting that limits how long a replica waits for a silent primary.
 const TIMEOUT: &str = "repl-timeout";
+
+pub(super) async fn perform(task: Task<'_>) -> Outcome {
+    let outcome = driver::perform::<Node>(Task { deadline: sentinels::steps_deadline(task), ..task }).await;
+    sentinels::settle(task, outcome).await
+}
 
 fn no_answer(failure: Failure) -> NoAnswer {
     NoAnswer { failure, soon: false }
@@ -125,6 +136,10 @@ impl Server for Node {
         shut: &mut Option<Vec<String>>,
     ) -> CallResult<Fence> {
         changes::fence(self, task, fencing, shut).await
+    }
+
+    async fn bar(task: Task<'_>, region: &str) -> CallResult<()> {
+        sentinels::bar(task, region).await
     }
 
     async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {

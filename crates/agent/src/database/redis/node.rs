@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use pointsman_config::PostgresTls;
+use pointsman_base::SecretRef;
+use pointsman_config::{HostPort, PostgresTls};
 use pointsman_io::redis::{Login, Reply, ServerState, Session};
 use pointsman_io::{Contact, Failure, TrustFiles};
 use pointsman_workflow::DatabaseNode;
@@ -13,6 +14,21 @@ use crate::database::task::{Task, stopped};
 /// Writes the server's role and settings to its configuration file.
 pub(super) const REWRITE: &[&str] = &["CONFIG", "REWRITE"];
 
+/// Logs in at a server or a Sentinel. All of them have the same TLS settings.
+pub(super) async fn open(
+    task: Task<'_>,
+    contact: &mut Contact,
+    address: &HostPort,
+    (user, password): (Option<&str>, Option<&SecretRef>),
+) -> Result<Session, Failure> {
+    let op = task.op;
+    let tls = op.nodes.iter().any(|node| node.target.tls != PostgresTls::Disable).then(|| TrustFiles {
+        ca: op.ca.as_deref().map(Into::into),
+        identity: op.identity.as_deref().cloned(),
+    });
+    Session::open(contact, task.net(), &Login { address, user, password, tls: tls.as_ref() }).await
+}
+
 /// A session at a server.
 pub(in crate::database) struct Node {
     pub(super) spec: DatabaseNode,
@@ -20,7 +36,7 @@ pub(in crate::database) struct Node {
     pub(super) state: ServerState,
     /// This session holds the server's lock.
     pub(super) locked: bool,
-    session: Session,
+    pub(super) session: Session,
 }
 
 impl Node {
@@ -29,19 +45,10 @@ impl Node {
         spec: &DatabaseNode,
         budget: Duration,
     ) -> Result<Self, Failure> {
-        let (op, target) = (task.op, &spec.target);
-        let tls = (target.tls != PostgresTls::Disable).then(|| TrustFiles {
-            ca: op.ca.as_deref().map(Into::into),
-            identity: op.identity.as_deref().cloned(),
-        });
-        let login = Login {
-            address: &target.address,
-            user: Some(target.user.as_str()).filter(|user| !user.is_empty()),
-            password: op.password.as_ref(),
-            tls: tls.as_ref(),
-        };
+        let user = Some(spec.target.user.as_str()).filter(|user| !user.is_empty());
         let mut contact = Contact::new(task.deadline.left().min(budget));
-        let mut session = Session::open(&mut contact, task.net(), &login).await?;
+        let mut session =
+            open(task, &mut contact, &spec.target.address, (user, task.op.password.as_ref())).await?;
         let state = session.state(&contact).await?;
         Ok(Self { spec: spec.clone(), state, locked: false, session })
     }

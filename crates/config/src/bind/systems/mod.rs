@@ -19,6 +19,7 @@ mod redis;
 mod redis_cluster;
 mod redis_sentinel;
 mod search;
+mod sentinels;
 mod tikv;
 mod vault;
 mod yugabytedb;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, EtcdOptions, LostMax, MaximumLag, UnreachableWriter};
+use super::{Access, EtcdOptions, LostMax, MaximumLag, RedisSentinels, UnreachableWriter};
 use crate::model::HostPort;
 
 /// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
@@ -20,6 +20,8 @@ pub struct RedisOptions {
     pub unreachable_writer: UnreachableWriter,
     /// How much of the replication stream a promotion may lose without asking an operator.
     pub maximum_lag: MaximumLag,
+    /// The Sentinels that a move stops and starts.
+    pub sentinels: Option<Box<RedisSentinels>>,
 }
 
 /// How to probe Redis and its Sentinels.
@@ -47,7 +49,7 @@ pub struct RedisClusterOptions {
 }
 
 /// How to log in to a Redis server or a Sentinel.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct RedisLogin {
     /// An ACL user; the default user without it.
     pub user: Option<String>,

@@ -11,6 +11,7 @@ mod mysql;
 mod parts;
 mod postgres;
 mod profile;
+mod sentinels;
 mod voters;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub use mysql::*;
 pub use parts::*;
 pub use postgres::*;
 pub use profile::*;
+pub use sentinels::*;
 pub use voters::*;
 
 use pointsman_base::{GroupId, SourceSpan};
@@ -89,7 +91,7 @@ pub enum ClusterKind {
     MysqlGr(MysqlGrOptions),
     /// MySQL or MariaDB: one writer, replicas that follow it by GTID.
     Mysql(Box<MysqlOptions>),
-    /// Redis or Valkey: one primary and its replicas, without Sentinels.
+    /// Redis or Valkey: one primary and its replicas, which a workflow can move.
     Redis(RedisOptions),
     /// Redis under Sentinels.
     RedisSentinel(RedisSentinelOptions),

@@ -9,6 +9,9 @@ use crate::file::shape;
 
 impl Reader<'_> {
     pub(super) fn rejoin(&mut self, spec: &shape::Database, cluster: ClusterId) -> Option<Spec> {
+        if matches!(self.config.clusters[cluster].kind, ClusterKind::Redis(_)) {
+            return self.rejoin_redis(spec, cluster);
+        }
         if let Some(region) = &spec.region {
             self.diagnostics
                 .error(&region.place, "the stage acts on the server of the agent that runs it")
@@ -20,9 +23,20 @@ impl Reader<'_> {
             self.diagnostics
                 .error(
                     &spec.cluster.place,
-                    format!("`role: standby` needs PostgreSQL without Patroni, and `{name}` is not"),
+                    format!("`role: standby` needs Redis, Valkey or PostgreSQL without Patroni, and `{name}` is not"),
                 )
                 .help("a `role: reader` stage makes the old writer follow if it can, or prints how to do so");
+            return None;
+        }
+        let lost_commits = spec.lost_commits.as_ref().map(|policy| policy.value).unwrap_or_default();
+        Some(Spec::Rejoin { cluster, lost_commits })
+    }
+
+    fn rejoin_redis(&mut self, spec: &shape::Database, cluster: ClusterId) -> Option<Spec> {
+        if let Some(region) = &spec.region {
+            self.diagnostics
+                .error(&region.place, "the stage acts on the servers of the workflow's target region")
+                .help("leave out `region`");
             return None;
         }
         let lost_commits = spec.lost_commits.as_ref().map(|policy| policy.value).unwrap_or_default();

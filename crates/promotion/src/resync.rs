@@ -1,0 +1,154 @@
+//! Role `standby` for Redis and Valkey: makes the servers of a region follow the writer.
+//!
+//! The caller performs one step, observes again, and asks again, so it can be interrupted anywhere. A resynchronisation
+//! also overwrites the replicas of a server, so every server with data of its own is detached before any is repointed.
+
+use pointsman_workflow::{Hazard, LostCommits, Retry};
+
+use super::history::{Surplus, surplus};
+use super::rejoin::source;
+use super::request::{Case, Request};
+use super::snapshot::{Log, Reachable, Role, ServerId, Snapshot, State};
+use super::verdict::Verdict;
+
+/// What is known of the servers besides the snapshot.
+#[derive(Clone, Copy, Debug)]
+pub struct Known<'a> {
+    /// For each server, the server that it is set to follow, whether it is connected or not.
+    pub sources: &'a [Option<ServerId>],
+    /// The servers that this attempt has saved, each with its log at that time.
+    pub saved: &'a [(ServerId, Log)],
+}
+
+/// A change to one server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// End its replication, so that its data stays as it is.
+    Detach,
+    /// Make it follow the writer, which has all of its data.
+    Repoint,
+    /// Save its data in a file that a resynchronisation does not overwrite.
+    Save,
+    /// Make it follow the writer, which discards this many bytes of its stream; `None` if that is unknown.
+    Replace(Option<u64>),
+}
+
+/// The next step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Next {
+    /// Change a server.
+    Change(ServerId, Change),
+    /// This server does not answer, or is set to follow the writer and does not yet.
+    Await(ServerId),
+    /// All servers follow the writer. The stage is done once they have caught up.
+    CatchUp,
+}
+
+/// The servers of the request's region, except a writer.
+pub fn targets(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
+    let case = Case { snapshot, request };
+    let writes = |id: ServerId| snapshot.state(id).is_some_and(|state| state.role == Role::Writer);
+    (0..snapshot.servers.len()).filter(|id| case.is_own(*id) && !writes(*id)).collect()
+}
+
+/// The writer, and the next step.
+///
+/// # Errors
+/// There is no undisputed writer to follow, or an operator must approve the loss.
+pub fn next(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    known: Known<'_>,
+    policy: LostCommits,
+) -> Result<(ServerId, Next), Verdict> {
+    let (case, targets) = (Case { snapshot, request }, targets(snapshot, request));
+    let no_server = || Verdict::refuse(format!("{} has no server", case.op().region), Retry::Never);
+    let first = targets.first().copied().or((0..snapshot.servers.len()).find(|id| case.is_own(*id)));
+    let writer = source(snapshot, request, first.ok_or_else(no_server)?)?;
+    let state = snapshot.state(writer).ok_or_else(no_server)?;
+
+    let follows = |server @ (_, own): Reachable<'_>| {
+        snapshot.chain(server).any(|(upstream, _)| upstream == writer) && stream_id(own) == stream_id(state)
+    };
+    let astray = snapshot.reachable().filter(|server @ (id, _)| {
+        targets.contains(id) && !follows(*server) && known.sources[*id] != Some(writer)
+    });
+    let (contained, diverged): (Vec<_>, Vec<_>) =
+        astray.partition(|(_, own)| surplus(own, state) == Surplus::None);
+    let change = |id: ServerId, change| Ok((writer, Next::Change(id, change)));
+    if let Some((id, _)) = diverged.iter().find(|(_, own)| own.role != Role::Fenced) {
+        return change(*id, Change::Detach);
+    }
+    if let Some(server) = contained.first() {
+        spares_replicas(case, known, *server, state)?;
+        return change(server.0, Change::Repoint);
+    }
+    approved(case, &diverged, (writer, state), policy)?;
+    if let Some(server @ (id, own)) = diverged.first() {
+        spares_replicas(case, known, *server, state)?;
+        let is_saved = known.saved.iter().any(|(saved, log)| saved == id && *log == own.log);
+        return change(*id, if is_saved { Change::Replace(bytes(own, state)) } else { Change::Save });
+    }
+    let waiting =
+        targets.into_iter().filter(|id| !snapshot.state(*id).is_some_and(|own| follows((*id, own))));
+    // A server that is down ends the attempt, so it comes last.
+    let awaited = waiting.min_by_key(|id| snapshot.absent().any(|(absent, why)| absent == *id && why.down));
+    Ok((writer, awaited.map_or(Next::CatchUp, Next::Await)))
+}
+
+fn stream_id(state: &State) -> Option<&str> {
+    match &state.log {
+        Log::Offsets(offsets) => Some(&offsets.current.id),
+        Log::Wal { .. } | Log::Gtids { .. } => None,
+    }
+}
+
+fn bytes(own: &State, writer: &State) -> Option<u64> {
+    if let Surplus::Known(bytes) = surplus(own, writer) { Some(bytes) } else { None }
+}
+
+/// Refuses to resynchronise a server whose replica in another region would lose data that is saved nowhere.
+fn spares_replicas(
+    case: Case<'_>,
+    known: Known<'_>,
+    (id, own): Reachable<'_>,
+    writer: &State,
+) -> Result<(), Verdict> {
+    let at_risk = case.others(id).find(|(other, state)| {
+        known.sources[*other] == Some(id)
+            && [own, writer].into_iter().all(|holder| surplus(state, holder) != Surplus::None)
+    });
+    let Some((other, _)) = at_risk else { return Ok(()) };
+    let (name, replica, region) = (case.name(id), case.name(other), case.region(other));
+    let why =
+        format!("{replica} is a replica of {name}, and may have data of its own: rejoin {region} first");
+    Err(Verdict::refuse(why, Retry::Backoff))
+}
+
+fn approved(
+    case: Case<'_>,
+    diverged: &[Reachable<'_>],
+    (writer, state): Reachable<'_>,
+    policy: LostCommits,
+) -> Result<(), Verdict> {
+    // Redis counts the bytes of its stream, but not the writes in them.
+    let hazard = |(id, _): &Reachable<'_>| Hazard::Discards { server: case.address(*id), commits: None };
+    let hazards: Vec<Hazard> = diverged.iter().map(hazard).collect();
+    if policy == LostCommits::Save || !case.needs_approval(&hazards) {
+        return Ok(());
+    }
+    let writer = case.name(writer);
+    let each = diverged.iter().map(|(id, own)| match (case.name(*id), bytes(own, state)) {
+        (name, Some(bytes)) => format!("{name} has {bytes} bytes of replication stream that {writer} lacks"),
+        (name, None) => {
+            format!("{name} shares no replication ID with {writer}, and may have writes that {writer} lacks")
+        }
+    });
+    let question = format!(
+        "{}. Following {writer} discards these writes. Each server first saves an RDB file, so that you can still read \
+         them. Make {} a standby?",
+        each.collect::<Vec<_>>().join(". "),
+        case.op().region
+    );
+    Err(Verdict::Ask { question, hazards })
+}
