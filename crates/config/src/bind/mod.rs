@@ -241,6 +241,7 @@ impl<'a> Binder<'a> {
         let reload_guard = self.reload_guard(&file.reload_guard);
         self.services(file.services, &zones);
         self.warn_of_unused_lag_bounds();
+        self.refuse_checks_of_stopped_sentinels();
         self.warn_of_unused_alertmanagers(&alertmanagers);
         self.dynamic_names(&zones);
         if let Some(place) = site_place {

@@ -92,6 +92,7 @@ impl Daemon {
             patroni: None,
             mysql: has_gtids.then(|| Box::new(MysqlOp { replication })),
             redis: cluster.product == Product::Valkey,
+            sentinels: None,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {
                 UnreachableWriter::Ask
