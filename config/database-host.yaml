@@ -10,7 +10,7 @@ postgres:
   slot: db1                     # optional; used if the server has no primary_slot_name, and created on the writer
 # For saved and unfinished data. It must exist, on the file system of the data directory.
 work: /var/lib/postgresql/pointsman
-# `stop` must shut the server down cleanly. Both must succeed without a password.
+# `stop` must shut the server down cleanly. Both must succeed without a password. Under Patroni, leave both out.
 stop: [systemctl, stop, postgresql@16-main]
 start: [systemctl, start, postgresql@16-main]
 other_stages: false             # true: also perform `exec`, `http` and all other stages, as the server's user

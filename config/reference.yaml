@@ -286,7 +286,7 @@ clusters:
           password: {file: secrets/app}      # a secret; default: none is sent
         database: petstore      # where applications log in; default: the member's dbname
   invoices-db:
-    postgres:                   # without Patroni, so a stage with `role: standby` can rejoin its servers
+    postgres:                   # without Patroni
       across: {eu-west: ["host=10.1.0.19 user=pointsman"], us-east: ["host=10.2.0.19 user=pointsman"]}
   reports-db:
     postgres:                   # an independent primary in each region: monitored, but never moved by a

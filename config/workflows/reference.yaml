@@ -250,7 +250,7 @@ stages:
     needs: [demote]
     runs_on: "in-${deactivate}" # required: an agent with `--database`, whose file names the server
     spec:
-      cluster: invoices-db      # PostgreSQL without Patroni
+      cluster: invoices-db      # PostgreSQL, with or without Patroni
       role: standby             # make that server follow the writer: repoint, rewind or copy
       lost_commits: ask         # commits that the writer lacks are always saved; ask (default): wait for
                                 # approval first · save: continue without approval

@@ -21,7 +21,7 @@ pub const GRANTS: &str = "
 
 /// Runs a program. If the first line of the file `kills` occurs in its arguments, removes that line and kills the agent.
 /// Then waits while the content of the file `hold` occurs in its arguments.
-const WRAPPER: &str = r#"#!/bin/sh
+pub const WRAPPER: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit
 "PROGRAMS/$(basename "$0")" "$@"
 status=$?

@@ -22,6 +22,7 @@ pub mod net;
 pub mod openssl;
 pub mod parted;
 pub mod patroni;
+pub mod patroni_host;
 pub mod ports;
 pub mod postgres;
 pub mod rabbitmq;

@@ -13,7 +13,7 @@ use super::scene::System;
 use super::{Program, Scratch, find, http, until};
 
 const USER: &str = "postgres";
-const BINARIES: &str = "/usr/lib/postgresql/15/bin";
+pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
 pub struct Patroni {
     etcd: PathBuf,
@@ -165,7 +165,22 @@ impl Region {
         self.etcd = None;
     }
 
-    fn start_member(&mut self, n: usize) {
+    /// The directory of a member, which holds its data directory `data`.
+    pub fn directory(&self, n: usize) -> PathBuf {
+        self.scratch.path().join(format!("n{n}"))
+    }
+
+    /// The first process of a member's namespace, once it runs.
+    pub fn first_process(&self, n: usize) -> Option<i32> {
+        super::postgres::children(self.programs[n].as_ref()?.pid()).first().copied()
+    }
+
+    /// Kills a member with all processes of its namespace.
+    pub fn kill_member(&mut self, n: usize) {
+        self.programs[n] = None;
+    }
+
+    pub fn start_member(&mut self, n: usize) {
         let mut patroni = Command::new("unshare");
         unshared(&mut patroni, &self.binaries.1, &self.scratch.path().join(format!("n{n}")));
         let log = self.scratch.path().join(format!("patroni-{n}.log"));

@@ -604,7 +604,7 @@ pub fn give_away(path: &Path) {
     }
 }
 
-fn children(parent: u32) -> Vec<i32> {
+pub fn children(parent: u32) -> Vec<i32> {
     let listed = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
     listed.unwrap_or_default().split_whitespace().map(|pid| pid.parse().unwrap()).collect()
 }

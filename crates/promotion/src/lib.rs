@@ -21,6 +21,7 @@ mod history;
 mod loss;
 mod estimate;
 mod members;
+pub mod patroni_rejoin;
 mod promote;
 mod question;
 mod describe;

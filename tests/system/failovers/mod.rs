@@ -9,6 +9,7 @@ mod losses;
 mod notes;
 mod obstacles;
 mod rejoin;
+mod rejoin_patroni;
 pub mod returns;
 mod stuck;
 pub mod world;

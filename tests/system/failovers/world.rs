@@ -138,7 +138,8 @@ impl World {
         Self::start("mysql", &members, &logins, setup)
     }
 
-    fn start(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
+    /// Each of `members` lists the servers of one region, separated by semicolons.
+    pub(super) fn start(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.unwrap();
         let shops: Vec<_> = members.iter().map(|_| runtime.block_on(Shop::start())).collect();
@@ -146,7 +147,7 @@ impl World {
         for (n, (member, shop)) in members.iter().zip(&shops).enumerate() {
             let (region, page) = (REGIONS[n], shop.url("/healthz"));
             let layers = format!("{{service: [{{http: {{url: {page:?}}}}}], quorum: [db]}}");
-            write!(across, "{region}: [{member:?}], ").unwrap();
+            write!(across, "{region}: {:?}, ", member.split(';').collect::<Vec<_>>()).unwrap();
             write!(regions, "{region}: {{layers: {layers}}}, ").unwrap();
             write!(answers, "{region}: 192.0.2.{n}, ").unwrap();
         }

@@ -26,6 +26,8 @@ use crate::{CallResult, not_applied, unknown};
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest configuration that is read.
 const CONFIGURATION_BYTES_MAX: usize = 256 * 1024;
+/// The key in Patroni's dynamic configuration that holds the phase of an unfinished rejoin.
+pub(super) const REJOIN_KEY: &str = "pointsman_rejoin";
 
 /// Which servers represent their regions.
 pub(super) struct Leadership {
@@ -107,6 +109,13 @@ async fn inspect(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, state:
             );
             Defect::new(concern, what)
         }
+        Ok(Configuration { pointsman_rejoin: Some(_), .. }) => Defect::new(
+            concern,
+            format!(
+                "{region} is rejoining, and may have old or incomplete data: let a stage with `role: standby` finish, \
+                 or accept that with `patronictl edit-config --set {REJOIN_KEY}=null`"
+            ),
+        ),
         Ok(configuration) if configuration.pause => Defect::new(
             concern,
             format!("Patroni is paused in {region}, and promotes nobody there: patronictl resume"),
@@ -177,6 +186,9 @@ struct Configuration {
     standby_cluster: Option<serde_json::Map<String, serde_json::Value>>,
     #[serde(default)]
     pause: bool,
+    /// See [`REJOIN_KEY`].
+    #[serde(default)]
+    pointsman_rejoin: Option<serde::de::IgnoredAny>,
 }
 
 impl Configuration {
@@ -208,7 +220,12 @@ pub(super) async fn promote(task: Task<'_>, rest: &PatroniRest, node: &DatabaseN
 }
 
 /// Changes the dynamic configuration of a region.
-async fn change(task: Task<'_>, rest: &PatroniRest, node: &DatabaseNode, what: &str) -> CallResult<Answer> {
+pub(super) async fn change(
+    task: Task<'_>,
+    rest: &PatroniRest,
+    node: &DatabaseNode,
+    what: &str,
+) -> CallResult<Answer> {
     let region = &node.region;
     let answer = ask(task, rest, node, Method::PATCH, "/config", what).await;
     let answer = answer.map_err(|failure| unknown(format!("{region}: {}", failure.description)))?;
@@ -234,7 +251,7 @@ fn place(rest: &PatroniRest, node: &DatabaseNode) -> HostPort {
     HostPort { host: node.target.address.host.clone(), port: rest.port }
 }
 
-async fn ask(
+pub(super) async fn ask(
     task: Task<'_>,
     rest: &PatroniRest,
     node: &DatabaseNode,

@@ -29,9 +29,9 @@ pub struct DatabaseHost {
     pub login: Conninfo,
     /// The replication slot to use if the server has no `primary_slot_name`.
     pub slot: Option<String>,
-    /// The command that stops the server.
+    /// The command that stops the server; empty under Patroni.
     pub stop: Vec<String>,
-    /// The command that starts the server.
+    /// The command that starts the server; empty under Patroni.
     pub start: Vec<String>,
     /// Whether the agent also performs stages other than `database`.
     pub other_stages: bool,
@@ -44,8 +44,8 @@ struct File {
     server: Placed<String>,
     postgres: Postgres,
     work: Placed<PathBuf>,
-    stop: Placed<Vec<String>>,
-    start: Placed<Vec<String>>,
+    stop: Option<Placed<Vec<String>>>,
+    start: Option<Placed<Vec<String>>>,
     #[serde(default)]
     other_stages: bool,
 }
@@ -83,7 +83,14 @@ impl Binder<'_> {
                 .error(&file.work.place, "`work` and the data directory must not contain each other")
                 .help("use a directory next to the data directory");
         }
-        for command in [&file.stop, &file.start].into_iter().filter(|command| command.value.is_empty()) {
+        if let (Some(only), None) | (None, Some(only)) = (&file.stop, &file.start) {
+            self.diagnostics
+                .error(&only.place, "`stop` and `start` need each other")
+                .help("set both, or neither if Patroni runs the server");
+        }
+        for command in
+            [&file.stop, &file.start].into_iter().flatten().filter(|command| command.value.is_empty())
+        {
             self.diagnostics
                 .error(&command.place, "the command is empty")
                 .help("list a program and its arguments");
@@ -105,8 +112,8 @@ impl Binder<'_> {
             programs: self.path(&programs),
             login: login?,
             slot: slot.map(|slot| slot.value),
-            stop: file.stop.value,
-            start: file.start.value,
+            stop: file.stop.map(|command| command.value).unwrap_or_default(),
+            start: file.start.map(|command| command.value).unwrap_or_default(),
             other_stages: file.other_stages,
         })
     }

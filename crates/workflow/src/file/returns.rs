@@ -15,15 +15,6 @@ pub(super) fn lint(
     diagnostics: &mut Diagnostics,
 ) {
     let (cluster, region) = (config.clusters.name(trigger.cluster), config.regions.name(trigger.region));
-    if config.clusters[trigger.cluster].kind.is_spanning_patroni() {
-        diagnostics
-            .error(
-                &trigger.place,
-                format!("`returns` does not apply to `{cluster}`, which has `spans_regions: true`"),
-            )
-            .help("remove the trigger: Patroni makes its former leader a standby");
-        return;
-    }
     let writers = trigger.other_regions(config);
     if writers.is_empty() {
         let message = format!("`returns` needs servers of `{cluster}` in {region} and in another region");

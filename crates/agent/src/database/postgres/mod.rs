@@ -185,7 +185,7 @@ impl Server for Node {
         let behind = format!("{} is on timeline {own} and the writer on {newest}", self.region());
         Some(match task.op.patroni {
             Some(_) => format!(
-                "{behind}: to let it follow: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
+                "{behind}: to let it follow, run a stage with `role: standby`, or: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
                 address.host, address.port
             ),
             None => format!(

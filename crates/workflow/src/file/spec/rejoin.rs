@@ -14,14 +14,10 @@ impl Reader<'_> {
                 .error(&region.place, "the stage acts on the server of the agent that runs it")
                 .help("leave out `region`, and name that agent in `runs_on`");
         }
-        if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(own) if own.patroni.is_none())
-        {
+        if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(_)) {
             let name = self.config.clusters.name(cluster);
             self.diagnostics
-                .error(
-                    &spec.cluster.place,
-                    format!("`role: standby` needs PostgreSQL without Patroni, and `{name}` is not"),
-                )
+                .error(&spec.cluster.place, format!("`role: standby` needs PostgreSQL, and `{name}` is not"))
                 .help("a `role: reader` stage makes the old writer follow if it can, or prints how to do so");
             return None;
         }

@@ -140,6 +140,13 @@ impl<'a> Directory<'a> {
         self.exchange(&old)
     }
 
+    /// Keeps a complete backup for `execution`.
+    pub fn save(self, backup: &Path, execution: &str) -> io::Result<()> {
+        let saved = self.saved(execution).find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+        at(&saved, fs::rename(backup, &saved))?;
+        sync(self.work)
+    }
+
     /// Swaps the data directory and `other`, unless a server runs on the data.
     fn exchange(self, other: &Path) -> io::Result<()> {
         let swap = || rustix::fs::renameat_with(CWD, self.data, CWD, other, RenameFlags::EXCHANGE);

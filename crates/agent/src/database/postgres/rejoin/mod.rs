@@ -3,6 +3,7 @@
 
 mod directory;
 mod facts;
+mod patroni;
 mod replace;
 mod tools;
 
@@ -42,7 +43,7 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
         let directory = Directory::of(host);
-        if let Some(why) = obstacles(host).into_iter().next() {
+        if let Some(why) = obstacles(host, &op.database).into_iter().next() {
             return Err(not_applied(why, Retry::Backoff));
         }
         let busy =
@@ -55,6 +56,9 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
         let task = Task { agents, call: &observing, op: &op.database, deadline };
+        if let Some(rest) = &op.database.patroni {
+            return patroni::perform(task, call, (op, rest), (host, id)).await;
+        }
         let survey = Survey::open(task, |other| other != id).await;
         let (key, began, policy) = (call.idempotency_key(), Clock.now().wall, op.lost_commits);
         Attempt { task, call, key, began, policy, host, id, survey, locked_by: None, done: Vec::new() }
@@ -70,7 +74,7 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         Ok(found) => found,
         Err(outcome) => return vec![Finding::stops(outcome.kind_and_text().1)],
     };
-    let mut found: Vec<Finding> = obstacles(host).into_iter().map(Finding::stops).collect();
+    let mut found: Vec<Finding> = obstacles(host, &op.database).into_iter().map(Finding::stops).collect();
     if Directory::of(host).has_outside_parts() {
         let what =
             "has tablespaces or a link `pg_wal`, so the server can be repointed, but not rewound or copied";
@@ -78,6 +82,9 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
     }
     let observing = inspection("ready", &op.database, deadline);
     let task = Task { agents, call: &observing, op: &op.database, deadline };
+    if let Some(rest) = &op.database.patroni {
+        found.extend(patroni::ready(task, rest, id).await);
+    }
     let identity = async {
         let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
         is_local(host, &facts::settings(&node, task).await.ok()?).err()
@@ -102,9 +109,14 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
-fn obstacles(host: &DatabaseHost) -> Vec<String> {
-    let tools =
-        tools::PROGRAMS.map(|name| ("programs", host.programs.join(name).to_string_lossy().into_owned()));
+fn obstacles(host: &DatabaseHost, op: &DatabaseOp) -> Vec<String> {
+    if op.patroni.is_some() != host.stop.is_empty() {
+        let fix =
+            if op.patroni.is_some() { "runs the server: remove" } else { "does not run the server: set" };
+        return vec![format!("Patroni {fix} `stop` and `start` in the agent's file")];
+    }
+    let tools = tools::PROGRAMS.into_iter().chain(op.patroni.as_ref().map(|_| "pg_ctl"));
+    let tools = tools.map(|name| ("programs", host.programs.join(name).to_string_lossy().into_owned()));
     let commands = [("stop", &host.stop), ("start", &host.start)];
     let commands = commands.into_iter().filter_map(|(key, command)| Some((key, command.first()?.clone())));
     let missing = commands.chain(tools).filter(|(_, program)| !crate::ready::can_run(program));

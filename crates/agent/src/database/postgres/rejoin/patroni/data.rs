@@ -1,0 +1,127 @@
+//! Compares and saves the data of members. A member may be on another host, so it is read through the agent's login.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use pointsman_config::Lag;
+use pointsman_promotion::Kinship;
+use pointsman_promotion::rejoin::Lineage;
+
+use super::super::directory::{self, Directory};
+use super::super::facts::{self, WriterFiles};
+use super::super::tools::Source;
+
+/// A file in a data directory that names the copy which it is.
+const COPY: &str = "pointsman-copy";
+
+/// A server's log, up to `end`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LogOf<'a> {
+    pub server: Source<'a>,
+    pub timeline: u32,
+    pub end: u64,
+    pub segment_size: u64,
+}
+
+impl LogOf<'_> {
+    /// Compares this log with another server's, byte by byte.
+    pub async fn lineage(self, other: Self) -> io::Result<Lineage> {
+        let own = facts::writer_timelines(self.server, self.timeline).await?;
+        let theirs = facts::writer_timelines(other.server, other.timeline).await?;
+        let Some(kinship) = own.within(&theirs) else { return Ok(Lineage::Differs) };
+        let shared = match kinship {
+            Kinship::Same => self.end,
+            Kinship::ForkedAt(fork) => self.end.min(fork),
+        };
+        let ((own_file, length), (their_file, _)) =
+            (own.segment(shared, self.segment_size), theirs.segment(shared, self.segment_size));
+        Ok(
+            match (
+                self.server.digest(&own_file, length).await?,
+                other.server.digest(&their_file, length).await?,
+            ) {
+                (Some(own), Some(theirs)) if own == theirs => Lineage::Shared(kinship),
+                (Some(_), Some(_)) => Lineage::Differs,
+                _ => Lineage::Unknown,
+            },
+        )
+    }
+
+    /// Whether another server has all of this log.
+    pub async fn is_within(self, other: Self) -> io::Result<bool> {
+        Ok(match self.lineage(other).await? {
+            Lineage::Shared(Kinship::Same) => self.end <= other.end,
+            Lineage::Shared(Kinship::ForkedAt(fork)) => self.end <= fork,
+            Lineage::Differs | Lineage::Unknown => false,
+        })
+    }
+
+    /// Whether a data directory has the end of this log.
+    async fn ends_in(self, data: &Path) -> io::Result<bool> {
+        let timelines = facts::writer_timelines(self.server, self.timeline).await?;
+        let lineage =
+            facts::lineage(data, (self.timeline, self.end), self.segment_size, (self.server, &timelines));
+        Ok(lineage.await? == Lineage::Shared(Kinship::Same))
+    }
+
+    /// Whether this execution has saved the log already.
+    pub async fn is_saved(self, execution: &str) -> io::Result<bool> {
+        for saved in Directory::of(self.server.host).saved_for(execution) {
+            if self.ends_in(&saved).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Saves a base backup of the standby that has this log.
+    pub async fn save(self, execution: &str) -> io::Result<()> {
+        let directory = Directory::of(self.server.host);
+        let backup = directory.scratch();
+        self.server.copy(&backup).await?;
+        // The backup of a standby ends at its minimum recovery point, which can be before its last commit.
+        if !self.ends_in(&backup).await? {
+            return Err(io::Error::other(format!(
+                "the backup of {} lacks the end of its log",
+                self.server.address
+            )));
+        }
+        let timeline = self.timeline.to_string();
+        let settings = [
+            ("primary_conninfo", ""),
+            ("restore_command", ""),
+            ("archive_mode", "off"),
+            ("recovery_target_timeline", &timeline),
+        ];
+        directory::make_standby(&backup, &settings)?;
+        directory.save(&backup, execution)
+    }
+}
+
+/// Tests whether the layout and the free space allow a base backup of a server with these files.
+pub(super) fn check_backup(directory: Directory<'_>, files: WriterFiles) -> io::Result<()> {
+    if files.has_tablespaces {
+        return Err(io::Error::other("data in tablespaces cannot be saved: rebuild this server by hand"));
+    }
+    let (bytes, free) = (files.data_bytes + files.log_bytes, directory.free_space()?);
+    let needed = bytes + bytes / 10;
+    if needed > free {
+        let (work, needed, free) = (directory.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
+        return Err(io::Error::other(format!(
+            "{work} has {free} free, and {needed} are needed: remove old `saved-*` directories there, or add space"
+        )));
+    }
+    Ok(())
+}
+
+/// The copy that a data directory holds.
+pub(super) fn copy_in(data: &Path) -> Option<u32> {
+    fs::read_to_string(data.join(COPY)).ok()?.parse().ok()
+}
+
+/// Names a new copy, and makes it start as a standby. Patroni writes the other settings.
+pub(super) fn prepare_copy(data: &Path, copy: u32) -> io::Result<()> {
+    directory::make_standby(data, &[])?;
+    directory::write(&data.join(COPY), &copy.to_string())
+}

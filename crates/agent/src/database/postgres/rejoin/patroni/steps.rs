@@ -1,0 +1,303 @@
+//! The steps that change a Patroni cluster, each with the checks that precede it.
+
+use pointsman_promotion::ServerId;
+use pointsman_promotion::patroni_rejoin::{Awaited, LeaderStep, Phase, Situation, for_leader};
+use pointsman_promotion::rejoin::{self, Comparison, Method, Replacement};
+use pointsman_workflow::Retry;
+use serde_json::json;
+
+use super::super::{facts, failed, replace, tools};
+use super::api::Cluster;
+use super::data::{self, LogOf};
+use super::{Attempt, OBSERVE_EVERY, Turn};
+use crate::database::driver::ended_by;
+use crate::database::patroni::REJOIN_KEY;
+use crate::database::postgres::commits;
+use crate::database::server::Depth;
+use crate::{CallResult, not_applied};
+
+impl Attempt<'_> {
+    /// Takes the lock that a promotion needs, and reads the server again. `Some`: the attempt must wait.
+    async fn lock(&mut self, id: ServerId) -> CallResult<Option<Turn>> {
+        self.check_local().await?;
+        if !facts::try_lock(self.survey.session(id)?, self.task).await.map_err(failed)? {
+            return Ok(Some(Turn::Wait(format!("another stage is acting on {}", self.name(id)))));
+        }
+        self.survey.read_state(id).await?;
+        let facts = &self.survey.session(id)?.facts;
+        // Neither the count nor a backup covers what is not replayed.
+        let is_replayed = facts.replayed >= facts.received || facts.starved;
+        Ok((!is_replayed).then(|| Turn::Wait(format!("{} has not replayed all of its log", self.name(id)))))
+    }
+
+    /// Counts and compares, and asks the rules for the method.
+    async fn method(&mut self, id: ServerId, writer: ServerId, may_rewind: bool) -> CallResult<rejoin::Next> {
+        let (task, name) = (self.task, self.name(id));
+        let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
+        let node = self.survey.session(id)?;
+        let counted = match &cut {
+            Some(cut) => Some(commits::beyond(node, task, cut).await.map_err(|error| {
+                not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
+            })?),
+            None => None,
+        };
+        let can_rewind = may_rewind && facts::settings(node, task).await.map_err(failed)?.can_rewind;
+        let end = node.facts.received.into();
+        let own = LogOf { end, ..self.log(id).await? };
+        let lineage = own.lineage(self.log(writer).await?).await.map_err(failed)?;
+        // The callers make sure that the log does not change.
+        let comparison = Comparison { lineage, counted, is_detached: true, can_rewind };
+        rejoin::method(self.survey.snapshot(), &self.request(), (id, writer), comparison, self.policy)
+            .map_err(ended_by)
+    }
+
+    pub(super) async fn examine_leader(
+        &mut self,
+        leader: ServerId,
+        situation: &Situation,
+        cluster: &Cluster,
+    ) -> CallResult<Turn> {
+        if let Some(turn) = self.lock(leader).await? {
+            return Ok(turn);
+        }
+        let (writer, node) = (situation.writer, self.survey.session(leader)?);
+        let settings = facts::settings(node, self.task).await.map_err(failed)?;
+        let has_no_source =
+            node.facts.in_recovery && node.facts.receiver.is_none() && settings.primary_conninfo.is_empty();
+        let method = self.method(leader, writer, situation.may_rewind() && cluster.uses_rewind()).await?;
+        let step = for_leader(situation, leader, method, has_no_source);
+        if !matches!(step, LeaderStep::Wait(_) | LeaderStep::Detach(_))
+            && let Some(turn) = self.find_uncounted(leader, writer).await?
+        {
+            return Ok(turn);
+        }
+        match step {
+            LeaderStep::Wait(awaited) => return Ok(self.wait(awaited)),
+            LeaderStep::Lead => return Ok(self.lead(cluster).await),
+            LeaderStep::Detach(plan) => {
+                self.check(leader, writer, plan, cluster).await?;
+                self.recheck(situation, &[]).await?;
+                pointsman_log::info!(server = self.name(leader), "asking Patroni to detach its cluster");
+                self.api.change(&cluster.detaching(situation.may_rewind())).await?;
+            }
+            LeaderStep::Attach(plan) => {
+                self.check(leader, writer, plan, cluster).await?;
+                let files =
+                    facts::writer_files(self.survey.session(writer)?, self.task).await.map_err(failed)?;
+                if plan.is_some() && !files.is_checkpointed && self.source(writer).checkpoint().await.is_err()
+                {
+                    return Ok(Turn::Wait(format!("a rewind needs a checkpoint on {}", self.name(writer))));
+                }
+                self.save(leader, plan).await?;
+                self.recheck(situation, &[leader]).await?;
+                self.attach(writer, cluster).await?;
+                self.note(if plan.is_some() { "rewind" } else { "repoint" }, plan);
+            }
+            LeaderStep::Copy(plan) => {
+                self.check(leader, writer, Some(plan), cluster).await?;
+                let copied = self.copy(plan, situation, cluster).await;
+                self.directory().remove_scratch().await;
+                copied?;
+                self.note("copy", Some(plan));
+            }
+        }
+        self.has_asked_to_lead = false;
+        Ok(Turn::Again)
+    }
+
+    pub(super) async fn examine_member(&mut self, id: ServerId, situation: &Situation) -> CallResult<Turn> {
+        if let Some(turn) = self.lock(id).await? {
+            return Ok(turn);
+        }
+        let rejoin::Next::Replace(plan) = self.method(id, situation.writer, false).await? else {
+            return Ok(self.wait(Awaited::Stream(id)));
+        };
+        self.save(id, Some(plan)).await?;
+        self.recheck(situation, &[id]).await?;
+        self.api.reinitialize(id, false).await?;
+        self.note(self.method.unwrap_or("copy"), Some(plan));
+        Ok(Turn::Again)
+    }
+
+    fn note(&mut self, method: &'static str, plan: Option<Replacement>) {
+        (self.method, self.goal) = (Some(method), None);
+        self.lost = self.lost.or(plan.map(|plan| plan.lost).filter(|lost| !lost.is_nothing()));
+    }
+
+    /// Finds a member with log that neither the leader nor the writer has. Only the leader is counted and saved.
+    async fn find_uncounted(&mut self, leader: ServerId, writer: ServerId) -> CallResult<Option<Turn>> {
+        let (leaders, writers) = (self.log(leader).await?, self.log(writer).await?);
+        for id in self.members.clone().into_iter().filter(|id| *id != leader) {
+            let own = self.log(id).await?;
+            if !own.is_within(leaders).await.map_err(failed)?
+                && !own.is_within(writers).await.map_err(failed)?
+            {
+                return Ok(Some(Turn::Wait(format!(
+                    "{} may have commits that its leader lacks: save what you need, and run `patronictl reinit` for it",
+                    self.name(id)
+                ))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Tests what would stop the rejoin of a region halfway.
+    async fn check(
+        &mut self,
+        leader: ServerId,
+        writer: ServerId,
+        plan: Option<Replacement>,
+        cluster: &Cluster,
+    ) -> CallResult<()> {
+        const HAS_SLOT: &str = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
+        let (task, refuse) = (self.task, |why: String| Err(not_applied(why, Retry::Backoff)));
+        if let Some(slot) = cluster.slot(self.host.slot.as_deref()) {
+            let row = self.survey.session(writer)?.session.row(HAS_SLOT, &[&slot], task.statement()).await;
+            if !row.map_err(|why| not_applied(why.to_string(), Retry::Backoff))?.get::<_, bool>(0) {
+                let name = self.name(writer);
+                return refuse(format!(
+                    "{name} has no slot `{slot}`: add it to `slots` in Patroni's configuration there"
+                ));
+            }
+        }
+        match plan {
+            Some(Replacement { method: Method::Copy, .. }) => {
+                if let Some(member) = cluster.clone_source(self.local).filter(|_| self.members.len() > 2) {
+                    return refuse(format!(
+                        "members would copy the old data of {member}: remove its tag `clonefrom`"
+                    ));
+                }
+                let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
+                replace::check(self.directory(), Method::Copy, files).await.map_err(failed)
+            }
+            Some(Replacement { save: true, .. }) => self.check_backup(leader).await,
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    async fn check_backup(&mut self, id: ServerId) -> CallResult<()> {
+        if self.log(id).await?.is_saved(&self.call.execution.0).await.map_err(failed)? {
+            return Ok(());
+        }
+        let files = facts::writer_files(self.survey.session(id)?, self.task).await.map_err(failed)?;
+        data::check_backup(self.directory(), files).map_err(failed)
+    }
+
+    /// Saves a member's data, if the plan demands it and no earlier step has.
+    async fn save(&mut self, id: ServerId, plan: Option<Replacement>) -> CallResult<()> {
+        let (log, execution) = (self.log(id).await?, &self.call.execution.0);
+        if plan.is_none_or(|plan| !plan.save) || log.is_saved(execution).await.map_err(failed)? {
+            return Ok(());
+        }
+        self.check_backup(id).await?;
+        let saved = log.save(execution).await;
+        self.directory().remove_scratch().await;
+        saved.map_err(failed)
+    }
+
+    /// Asks the rules again, immediately before a change. The logs of the servers in `counted` must not have grown.
+    async fn recheck(&mut self, situation: &Situation, counted: &[ServerId]) -> CallResult<()> {
+        let logs = |attempt: &Self| counted.iter().map(|id| attempt.position(*id)).collect::<Vec<_>>();
+        let before = logs(self);
+        self.recheck_writer(situation.writer).await?;
+        let patroni = self.api.cluster().await?.report(self.source(situation.writer).address);
+        if patroni != situation.patroni || logs(self) != before {
+            return Err(not_applied("Patroni's cluster has changed meanwhile", Retry::Backoff));
+        }
+        Ok(())
+    }
+
+    async fn recheck_writer(&mut self, writer: ServerId) -> CallResult<()> {
+        let history = |attempt: &Self| {
+            attempt.survey.snapshot().state(writer).map(|it| (it.timeline(), it.promotion()))
+        };
+        let before = history(self);
+        self.survey.retry(Depth::State).await;
+        if self.writer()? != writer || history(self) != before {
+            return Err(not_applied("the writer has changed meanwhile", Retry::Backoff));
+        }
+        Ok(())
+    }
+
+    /// Names the writer, and then the other servers of its region, so that the cluster follows a failover there.
+    async fn attach(&self, writer: ServerId, cluster: &Cluster) -> CallResult<()> {
+        let (writer, port) = (&self.op.nodes[writer], self.op.nodes[writer].target.address.port);
+        let others = self.op.nodes.iter().filter(|node| {
+            *node != writer && node.region == writer.region && node.target.address.port == port
+        });
+        let hosts: Vec<&str> =
+            [writer].into_iter().chain(others).map(|node| &*node.target.address.host).collect();
+        pointsman_log::info!(hosts = hosts.join(","), "asking Patroni to follow the writer");
+        self.api.change(&cluster.attaching(&hosts, port, self.host.slot.as_deref())).await.map(drop)
+    }
+
+    pub(super) async fn lead(&mut self, cluster: &Cluster) -> Turn {
+        let why = format!("{} has not become the standby leader", self.name(self.local));
+        if self.has_asked_to_lead {
+            return Turn::Wait(format!("{why}: see Patroni's log"));
+        }
+        match self.api.lead(cluster).await {
+            Ok(()) => self.has_asked_to_lead = true,
+            Err(refusal) => return Turn::Wait(format!("{why}: {refusal}")),
+        }
+        Turn::Again
+    }
+
+    /// Replaces the data of the agent's server, which is the leader. Patroni is paused for the exchange, so that it
+    /// neither starts the server in the middle of it nor elects a member that has the old data.
+    async fn copy(&mut self, plan: Replacement, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
+        let (writer, execution, copy) = (situation.writer, &self.call.execution.0, fastrand::u32(..));
+        let must_save =
+            plan.save && !self.log(self.local).await?.is_saved(execution).await.map_err(failed)?;
+        let new = replace::fetch(self.source(writer), Method::Copy).await.map_err(failed)?;
+        data::prepare_copy(&new, copy).map_err(failed)?;
+        self.recheck(situation, &[self.local]).await?;
+        self.check_local().await?;
+        self.api.change(&cluster.entering(Phase::Copying { copy })).await?;
+        let exchanged = async {
+            self.stop(cluster).await?;
+            self.recheck_writer(writer).await?;
+            self.directory().install(&new, must_save.then_some(execution)).map_err(failed)
+        };
+        let exchanged = exchanged.await;
+        if exchanged.is_ok() {
+            self.api.start().await;
+        } else if data::copy_in(&self.host.data) != Some(copy) {
+            // The old data is intact, and is needed if the writer has failed. Patroni starts the server once it resumes.
+            self.api.change(&self.api.cluster().await?.detaching(false)).await?;
+        }
+        exchanged
+    }
+
+    /// Stops the agent's server, once every member has noticed the pause.
+    async fn stop(&self, cluster: &Cluster) -> CallResult<()> {
+        let until = self.task.deadline.within(cluster.patience());
+        for id in &self.members {
+            while !self.api.is_paused(*id).await {
+                let why = || format!("Patroni at {} has not paused", self.name(*id));
+                until.sleep(OBSERVE_EVERY / 4).await.map_err(|_| not_applied(why(), Retry::Backoff))?;
+            }
+        }
+        pointsman_log::info!(server = %self.host.server, "stopping the database server");
+        let (program, data) = (self.host.programs.join("pg_ctl"), self.host.data.to_string_lossy());
+        let command =
+            [&*program.to_string_lossy(), "-D", &data, "-m", "fast", "-t", "600", "stop"].map(str::to_owned);
+        tools::run(&command, None, self.task.deadline).await.map(drop).map_err(failed)
+    }
+
+    /// Reinitialises the other members however sound they look, before Patroni could rewind them by timeline numbers.
+    pub(super) async fn spread(&mut self, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
+        self.recheck(situation, &[]).await?;
+        for id in self.members.iter().filter(|id| **id != self.local) {
+            self.api.reinitialize(*id, true).await?;
+        }
+        self.attach(situation.writer, cluster).await?;
+        self.note("copy", None);
+        Ok(())
+    }
+
+    /// Allows promotions again.
+    pub(super) async fn release(&self) -> CallResult<()> {
+        self.api.change(&json!({REJOIN_KEY: null})).await.map(drop)
+    }
+}

@@ -1,0 +1,334 @@
+//! Role `standby` under Patroni: the order in which Patroni is asked. [`rejoin::method`] decides what may be given up.
+//!
+//! ```text
+//!  leader apart ──► Detached ──repoint, rewind──────────► Attached ──leader has caught up──► no phase
+//!                    ▲   └──copy──► Copying ──────────────▲   │
+//!                    └────────Patroni's rewind has failed─────┘
+//! ```
+//! Patroni rewinds every member as soon as `standby_cluster` names a host, so a host is named last. Patroni never
+//! reinitialises a leader, and takes equal timeline numbers for equal histories, so the agent makes that copy itself.
+//! Other members, and those of a cluster that spans regions, are reinitialised by Patroni.
+
+use serde::{Deserialize, Serialize};
+
+use super::rejoin::{self, Method, Replacement};
+use super::snapshot::{ServerId, State};
+
+/// How far the rejoin of a region has come. Patroni's configuration holds it, and no promotion runs while it does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "phase", rename_all = "snake_case")]
+pub enum Phase {
+    /// The region is a standby cluster of no server, so its commits cannot change.
+    Detached {
+        /// No rewind has failed.
+        may_rewind: bool,
+    },
+    /// Patroni is paused, and the agent's server gets or has a copy.
+    Copying {
+        /// Identifies the copy.
+        copy: u32,
+    },
+    /// The region is a standby cluster of the writer.
+    Attached,
+}
+
+/// What Patroni reports about the cluster of the agent's server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Patroni {
+    /// The holder of the leader key.
+    pub leader: Option<ServerId>,
+    /// It is in maintenance mode.
+    pub is_paused: bool,
+    /// `standby_cluster` is set.
+    pub is_standby_cluster: bool,
+    /// `standby_cluster` names the writer first.
+    pub names_writer: bool,
+    /// The phase of an unfinished rejoin.
+    pub phase: Option<Phase>,
+}
+
+/// How a member relates to the writer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Standing {
+    /// It does not answer.
+    Silent,
+    /// It is not in recovery.
+    Primary,
+    /// It is a standby that does not receive the writer's log.
+    Apart,
+    /// It seems to follow the writer.
+    Behind,
+    /// It has replayed what the writer had, and their logs are equal.
+    CaughtUp,
+}
+
+/// One observation.
+#[derive(Clone, Debug)]
+pub struct Situation {
+    /// What Patroni reports.
+    pub patroni: Patroni,
+    /// The servers that must follow: those of the region, or only the agent's if one cluster spans the regions.
+    pub members: Vec<(ServerId, Standing)>,
+    /// The agent's server.
+    pub local: ServerId,
+    /// The result of [`rejoin::source`].
+    pub writer: ServerId,
+    /// One cluster spans the regions.
+    pub spans_regions: bool,
+    /// No process runs on the agent's data directory.
+    pub is_stopped: bool,
+    /// The copy that this directory holds.
+    pub copy: Option<u32>,
+    /// Patroni has had enough time to act, and nothing has changed.
+    pub is_stalled: bool,
+}
+
+/// What an attempt waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Awaited {
+    /// An operator resumes Patroni.
+    Resumption,
+    /// Patroni has a leader, which is the writer if the cluster spans regions.
+    Leader,
+    /// Patroni gives this server the role that its configuration demands.
+    Role(ServerId),
+    /// This server answers.
+    Answer(ServerId),
+    /// This server replicates.
+    Stream(ServerId),
+    /// This server catches up.
+    Replay(ServerId),
+}
+
+/// The next step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Next {
+    /// All members have caught up.
+    Done,
+    /// Observe again.
+    Wait(Awaited),
+    /// Compare this leader with the writer, and call [`for_leader`].
+    ExamineLeader(ServerId),
+    /// Compare this member with the writer, and reinitialise it if [`rejoin::method`] replaces its data.
+    ExamineMember(ServerId),
+    /// Return to [`Phase::Detached`], because the copy was not installed.
+    AbandonCopy,
+    /// Start the agent's server.
+    Start,
+    /// Make the agent's server the standby leader.
+    Lead,
+    /// Reinitialise all other members from the copy, and enter [`Phase::Attached`].
+    Spread,
+    /// Remove the phase.
+    Release,
+}
+
+/// What to do about a leader that does not follow the writer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LeaderStep {
+    /// Observe again.
+    Wait(Awaited),
+    /// Enter [`Phase::Detached`], in preparation for this replacement.
+    Detach(Option<Replacement>),
+    /// Make the agent's server the standby leader.
+    Lead,
+    /// Save the data if the replacement demands it, and enter [`Phase::Attached`].
+    Attach(Option<Replacement>),
+    /// Copy the writer's data, and enter [`Phase::Copying`].
+    Copy(Replacement),
+}
+
+/// Whether a server seems to follow the writer. Only a comparison of the logs proves it.
+pub fn seems_to_follow(own: &State, writer: &State) -> bool {
+    own.stream.is_some() && own.timeline() == writer.timeline() && own.promotion() == writer.promotion()
+}
+
+impl Situation {
+    fn standing(&self, id: ServerId) -> Standing {
+        self.members.iter().find(|(member, _)| *member == id).map_or(Standing::Silent, |(_, it)| *it)
+    }
+
+    /// Whether Patroni may be left to rewind the region.
+    pub fn may_rewind(&self) -> bool {
+        match self.patroni.phase {
+            None => true,
+            Some(Phase::Detached { may_rewind }) => may_rewind,
+            Some(Phase::Attached) => !self.patroni.names_writer,
+            Some(Phase::Copying { .. }) => false,
+        }
+    }
+
+    /// The next step, as far as it does not depend on a comparison.
+    pub fn next(&self) -> Next {
+        let Patroni { leader, is_paused, is_standby_cluster, phase, .. } = self.patroni;
+        if phase.is_none() && self.members.iter().all(|(_, standing)| *standing == Standing::CaughtUp) {
+            return Next::Done;
+        }
+        if let (Some(Phase::Copying { copy }), true) = (phase, is_standby_cluster) {
+            return self.while_copying(copy);
+        }
+        let leader = match leader {
+            _ if is_paused => return Next::Wait(Awaited::Resumption),
+            Some(leader) if self.spans_regions == (leader == self.writer) => leader,
+            _ => return Next::Wait(Awaited::Leader),
+        };
+        if self.spans_regions {
+            return self.for_members();
+        }
+        let is_detached = matches!(phase, Some(Phase::Detached { .. }));
+        match self.standing(leader) {
+            Standing::Silent => Next::Wait(Awaited::Answer(leader)),
+            // Patroni is about to demote or to promote it.
+            standing if (standing == Standing::Primary) == is_standby_cluster => {
+                Next::Wait(Awaited::Role(leader))
+            }
+            Standing::Behind if !is_detached => Next::Wait(Awaited::Replay(leader)),
+            Standing::CaughtUp if phase.is_none() => self.for_members(),
+            Standing::CaughtUp if !is_detached => Next::Release,
+            Standing::Apart if phase == Some(Phase::Attached) && !self.is_stalled => {
+                Next::Wait(Awaited::Stream(leader))
+            }
+            // A member that is down may have commits of its own, and Patroni would rewind it on its return.
+            _ => match self.members.iter().find(|(_, standing)| *standing == Standing::Silent) {
+                Some((silent, _)) => Next::Wait(Awaited::Answer(*silent)),
+                None => Next::ExamineLeader(leader),
+            },
+        }
+    }
+
+    fn while_copying(&self, copy: u32) -> Next {
+        if self.is_stopped {
+            Next::Start
+        } else if self.copy != Some(copy) {
+            Next::AbandonCopy
+        } else if self.standing(self.local) == Standing::Silent {
+            Next::Wait(Awaited::Answer(self.local))
+        } else if self.patroni.leader == Some(self.local) {
+            Next::Spread
+        } else {
+            Next::Lead
+        }
+    }
+
+    fn for_members(&self) -> Next {
+        let next = |(id, standing): &(ServerId, Standing)| match standing {
+            Standing::CaughtUp => None,
+            Standing::Silent => Some(Next::Wait(Awaited::Answer(*id))),
+            Standing::Primary => Some(Next::Wait(Awaited::Role(*id))),
+            Standing::Behind => Some(Next::Wait(Awaited::Replay(*id))),
+            Standing::Apart if self.is_stalled => Some(Next::ExamineMember(*id)),
+            Standing::Apart => Some(Next::Wait(Awaited::Stream(*id))),
+        };
+        self.members.iter().find_map(next).unwrap_or(Next::Done)
+    }
+}
+
+/// The step for a leader, given the result of [`rejoin::method`] and whether the leader is a standby without a source.
+pub fn for_leader(
+    situation: &Situation,
+    leader: ServerId,
+    method: rejoin::Next,
+    has_no_source: bool,
+) -> LeaderStep {
+    let plan = match method {
+        rejoin::Next::Repoint => None,
+        rejoin::Next::Detach(plan) | rejoin::Next::Replace(plan) => Some(plan),
+        _ => return LeaderStep::Wait(Awaited::Answer(leader)),
+    };
+    match (situation.patroni.phase, plan) {
+        // Neither its data nor its source is wrong, so another round would change nothing.
+        (Some(Phase::Attached), None) if situation.patroni.names_writer => {
+            LeaderStep::Wait(Awaited::Stream(leader))
+        }
+        (Some(Phase::Detached { .. }), _) if !has_no_source => LeaderStep::Wait(Awaited::Role(leader)),
+        (Some(Phase::Detached { .. }), Some(plan)) if plan.method == Method::Copy => {
+            if leader == situation.local { LeaderStep::Copy(plan) } else { LeaderStep::Lead }
+        }
+        (Some(Phase::Detached { .. }), _) => LeaderStep::Attach(plan),
+        _ => LeaderStep::Detach(plan),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Standing::*;
+    use super::*;
+    use crate::Counted;
+
+    const WRITER: ServerId = 2;
+
+    /// Every situation of a region with the servers 0, which is the agent's, and 1.
+    fn situations() -> impl Iterator<Item = Situation> {
+        let detached = |may_rewind| Some(Phase::Detached { may_rewind });
+        let phases =
+            [None, detached(true), detached(false), Some(Phase::Copying { copy: 7 }), Some(Phase::Attached)];
+        (0..4 * 5 * 5 * 5 * 3 * 64).map(move |mut rest| {
+            let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
+            Situation {
+                patroni: Patroni {
+                    leader: [None, Some(0), Some(1), Some(WRITER)][pick(4)],
+                    is_paused: pick(2) == 0,
+                    is_standby_cluster: pick(2) == 0,
+                    names_writer: pick(2) == 0,
+                    phase: phases[pick(5)],
+                },
+                members: (0..2).map(|id| (id, [Silent, Primary, Apart, Behind, CaughtUp][pick(5)])).collect(),
+                local: 0,
+                writer: WRITER,
+                spans_regions: pick(2) == 0,
+                is_stopped: pick(2) == 0,
+                copy: [None, Some(6), Some(7)][pick(3)],
+                is_stalled: pick(2) == 0,
+            }
+        })
+    }
+
+    #[test]
+    fn members_are_overwritten_only_from_a_leader_that_has_the_writers_data() {
+        for it in situations() {
+            let Patroni { leader, is_paused, is_standby_cluster, phase, .. } = it.patroni;
+            let is_sound = |id| if it.spans_regions { id == WRITER } else { it.standing(id) == CaughtUp };
+            let has_copy = phase == Some(Phase::Copying { copy: 7 }) && it.copy == Some(7);
+            let holds = match it.next() {
+                Next::Done => phase.is_none() && it.members.iter().all(|(_, it)| *it == CaughtUp),
+                Next::ExamineMember(id) => {
+                    it.standing(id) == Apart && it.is_stalled && !is_paused && leader.is_some_and(is_sound)
+                }
+                Next::ExamineLeader(id) => {
+                    (leader, is_paused, it.spans_regions) == (Some(id), false, false)
+                        && (it.standing(id) == Primary) != is_standby_cluster
+                        && it.members.iter().all(|(_, it)| *it != Silent)
+                }
+                Next::Spread => has_copy && is_standby_cluster && leader == Some(0),
+                Next::Lead => has_copy && is_standby_cluster,
+                Next::Release => leader.is_some_and(is_sound) && phase == Some(Phase::Attached),
+                Next::Start | Next::AbandonCopy => is_standby_cluster,
+                Next::Wait(_) => true,
+            };
+            assert!(holds, "{:?} in {it:?}", it.next());
+        }
+    }
+
+    #[test]
+    fn patroni_learns_the_writer_only_after_the_final_count_and_never_before_a_copy() {
+        let lost = Counted { transactions: 1, bytes: None, exact: true };
+        let [rewind, copy] =
+            [Method::Rewind, Method::Copy].map(|method| Replacement { method, save: true, lost });
+        for it in situations() {
+            let Next::ExamineLeader(leader) = it.next() else { continue };
+            for (plan, has_no_source) in
+                [None, Some(rewind), Some(copy)].into_iter().flat_map(|plan| [(plan, true), (plan, false)])
+            {
+                let is_frozen = has_no_source && matches!(it.patroni.phase, Some(Phase::Detached { .. }));
+                let method = plan.map_or(rejoin::Next::Repoint, rejoin::Next::Replace);
+                let holds = match for_leader(&it, leader, method, has_no_source) {
+                    LeaderStep::Attach(own) => is_frozen && own == plan && plan != Some(copy),
+                    LeaderStep::Copy(own) => is_frozen && Some(own) == plan && leader == it.local,
+                    LeaderStep::Lead => is_frozen,
+                    LeaderStep::Detach(_) | LeaderStep::Wait(_) => !is_frozen,
+                };
+                assert!(holds, "{plan:?}, {has_no_source} in {it:?}");
+            }
+        }
+    }
+}
