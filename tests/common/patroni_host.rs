@@ -75,7 +75,10 @@ impl PatroniHost {
             .arg(format!("--target={}", region.first_process(self.member).unwrap()))
             .args(["--pid", "--mount"]);
         // Patroni has kept the group of the test.
-        agent.args([format!("--setuid={}", owner.uid()), format!("--setgid={}", rustix::process::getegid().as_raw())]);
+        agent.args([
+            format!("--setuid={}", owner.uid()),
+            format!("--setgid={}", rustix::process::getegid().as_raw()),
+        ]);
         // The server's user may not be allowed into the directory of the build.
         agent.stdin(File::open(tested()).unwrap()).arg("/proc/self/fd/0");
         agent.args(["agent", "run", "--listen", &format!("127.0.0.1:{}", self.port)]);

@@ -1,9 +1,9 @@
 //! Role `standby` under Patroni: the order in which Patroni is asked. [`rejoin::method`] decides what may be given up.
 //!
 //! ```text
-//!  leader apart ──► Detached ──repoint, rewind──────────► Attached ──leader has caught up──► no phase
-//!                    ▲   └──copy──► Copying ──────────────▲   │
-//!                    └────────Patroni's rewind has failed─────┘
+//!  leader apart ──► Detached ──repoint, rewind─────────────► Attached ──leader has caught up──► no phase
+//!                    ▲   └──copy──► Gathered ──► Copying ─────▲  │
+//!                    └────────Patroni's rewind has failed────────┘
 //! ```
 //! Patroni rewinds every member as soon as `standby_cluster` names a host, so a host is named last. Patroni never
 //! reinitialises a leader, and takes equal timeline numbers for equal histories, so the agent makes that copy itself.
@@ -23,6 +23,9 @@ pub enum Phase {
         /// No rewind has failed.
         may_rewind: bool,
     },
+    /// The same, and the agent's server has the log of all members. It becomes the leader, and the others are no longer
+    /// needed: a former leader that has seen the writer's timeline may not start again.
+    Gathered,
     /// Patroni is paused, and the agent's server gets or has a copy.
     Copying {
         /// Identifies the copy.
@@ -111,7 +114,7 @@ pub enum Next {
     ExamineLeader(ServerId),
     /// Compare this member with the writer, and reinitialise it if [`rejoin::method`] replaces its data.
     ExamineMember(ServerId),
-    /// Return to [`Phase::Detached`], because the copy was not installed.
+    /// Return to [`Phase::Gathered`], because the copy was not installed.
     AbandonCopy,
     /// Start the agent's server.
     Start,
@@ -130,8 +133,8 @@ pub enum LeaderStep {
     Wait(Awaited),
     /// Enter [`Phase::Detached`], in preparation for this replacement.
     Detach(Option<Replacement>),
-    /// Make the agent's server the standby leader.
-    Lead,
+    /// Enter [`Phase::Gathered`], once the agent's server has the leader's log.
+    Gather,
     /// Save the data if the replacement demands it, and enter [`Phase::Attached`].
     Attach(Option<Replacement>),
     /// Copy the writer's data, and enter [`Phase::Copying`].
@@ -154,7 +157,7 @@ impl Situation {
             None => true,
             Some(Phase::Detached { may_rewind }) => may_rewind,
             Some(Phase::Attached) => !self.patroni.names_writer,
-            Some(Phase::Copying { .. }) => false,
+            Some(Phase::Gathered | Phase::Copying { .. }) => false,
         }
     }
 
@@ -167,8 +170,10 @@ impl Situation {
         if let (Some(Phase::Copying { copy }), true) = (phase, is_standby_cluster) {
             return self.while_copying(copy);
         }
+        let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
         let leader = match leader {
             _ if is_paused => return Next::Wait(Awaited::Resumption),
+            _ if is_gathered => return self.while_gathered(),
             Some(leader) if self.spans_regions == (leader == self.writer) => leader,
             _ => return Next::Wait(Awaited::Leader),
         };
@@ -184,7 +189,7 @@ impl Situation {
             }
             Standing::Behind if !is_detached => Next::Wait(Awaited::Replay(leader)),
             Standing::CaughtUp if phase.is_none() => self.for_members(),
-            Standing::CaughtUp if !is_detached => Next::Release,
+            Standing::CaughtUp if phase == Some(Phase::Attached) => Next::Release,
             Standing::Apart if phase == Some(Phase::Attached) && !self.is_stalled => {
                 Next::Wait(Awaited::Stream(leader))
             }
@@ -196,11 +201,20 @@ impl Situation {
         }
     }
 
+    fn while_gathered(&self) -> Next {
+        match self.standing(self.local) {
+            Standing::Silent => Next::Wait(Awaited::Answer(self.local)),
+            Standing::Primary => Next::Wait(Awaited::Role(self.local)),
+            _ if self.patroni.leader == Some(self.local) => Next::ExamineLeader(self.local),
+            _ => Next::Lead,
+        }
+    }
+
     fn while_copying(&self, copy: u32) -> Next {
-        if self.is_stopped {
-            Next::Start
-        } else if self.copy != Some(copy) {
+        if self.copy != Some(copy) {
             Next::AbandonCopy
+        } else if self.is_stopped {
+            Next::Start
         } else if self.standing(self.local) == Standing::Silent {
             Next::Wait(Awaited::Answer(self.local))
         } else if self.patroni.leader == Some(self.local) {
@@ -235,17 +249,18 @@ pub fn for_leader(
         rejoin::Next::Detach(plan) | rejoin::Next::Replace(plan) => Some(plan),
         _ => return LeaderStep::Wait(Awaited::Answer(leader)),
     };
-    match (situation.patroni.phase, plan) {
+    // If an operator has promoted the region meanwhile, the phase says nothing about its data.
+    let phase = situation.patroni.phase.filter(|_| situation.patroni.is_standby_cluster);
+    match (phase, plan) {
         // Neither its data nor its source is wrong, so another round would change nothing.
         (Some(Phase::Attached), None) if situation.patroni.names_writer => {
             LeaderStep::Wait(Awaited::Stream(leader))
         }
-        (Some(Phase::Detached { .. }), _) if !has_no_source => LeaderStep::Wait(Awaited::Role(leader)),
-        (Some(Phase::Detached { .. }), Some(plan)) if plan.method == Method::Copy => {
-            if leader == situation.local { LeaderStep::Copy(plan) } else { LeaderStep::Lead }
-        }
-        (Some(Phase::Detached { .. }), _) => LeaderStep::Attach(plan),
-        _ => LeaderStep::Detach(plan),
+        (None | Some(Phase::Attached | Phase::Copying { .. }), _) => LeaderStep::Detach(plan),
+        _ if !has_no_source => LeaderStep::Wait(Awaited::Role(leader)),
+        (_, Some(plan)) if plan.method == Method::Copy && leader == situation.local => LeaderStep::Copy(plan),
+        (_, Some(plan)) if plan.method == Method::Copy => LeaderStep::Gather,
+        _ => LeaderStep::Attach(plan),
     }
 }
 
@@ -260,9 +275,15 @@ mod tests {
     /// Every situation of a region with the servers 0, which is the agent's, and 1.
     fn situations() -> impl Iterator<Item = Situation> {
         let detached = |may_rewind| Some(Phase::Detached { may_rewind });
-        let phases =
-            [None, detached(true), detached(false), Some(Phase::Copying { copy: 7 }), Some(Phase::Attached)];
-        (0..4 * 5 * 5 * 5 * 3 * 64).map(move |mut rest| {
+        let phases = [
+            None,
+            detached(true),
+            detached(false),
+            Some(Phase::Gathered),
+            Some(Phase::Copying { copy: 7 }),
+            Some(Phase::Attached),
+        ];
+        (0..4 * 6 * 5 * 5 * 3 * 64).map(move |mut rest| {
             let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
             Situation {
                 patroni: Patroni {
@@ -270,7 +291,7 @@ mod tests {
                     is_paused: pick(2) == 0,
                     is_standby_cluster: pick(2) == 0,
                     names_writer: pick(2) == 0,
-                    phase: phases[pick(5)],
+                    phase: phases[pick(6)],
                 },
                 members: (0..2).map(|id| (id, [Silent, Primary, Apart, Behind, CaughtUp][pick(5)])).collect(),
                 local: 0,
@@ -289,6 +310,7 @@ mod tests {
             let Patroni { leader, is_paused, is_standby_cluster, phase, .. } = it.patroni;
             let is_sound = |id| if it.spans_regions { id == WRITER } else { it.standing(id) == CaughtUp };
             let has_copy = phase == Some(Phase::Copying { copy: 7 }) && it.copy == Some(7);
+            let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster;
             let holds = match it.next() {
                 Next::Done => phase.is_none() && it.members.iter().all(|(_, it)| *it == CaughtUp),
                 Next::ExamineMember(id) => {
@@ -297,10 +319,10 @@ mod tests {
                 Next::ExamineLeader(id) => {
                     (leader, is_paused, it.spans_regions) == (Some(id), false, false)
                         && (it.standing(id) == Primary) != is_standby_cluster
-                        && it.members.iter().all(|(_, it)| *it != Silent)
+                        && (is_gathered && id == 0 || it.members.iter().all(|(_, it)| *it != Silent))
                 }
                 Next::Spread => has_copy && is_standby_cluster && leader == Some(0),
-                Next::Lead => has_copy && is_standby_cluster,
+                Next::Lead => (has_copy || is_gathered) && is_standby_cluster,
                 Next::Release => leader.is_some_and(is_sound) && phase == Some(Phase::Attached),
                 Next::Start | Next::AbandonCopy => is_standby_cluster,
                 Next::Wait(_) => true,
@@ -319,12 +341,14 @@ mod tests {
             for (plan, has_no_source) in
                 [None, Some(rewind), Some(copy)].into_iter().flat_map(|plan| [(plan, true), (plan, false)])
             {
-                let is_frozen = has_no_source && matches!(it.patroni.phase, Some(Phase::Detached { .. }));
+                let is_frozen = has_no_source
+                    && it.patroni.is_standby_cluster
+                    && matches!(it.patroni.phase, Some(Phase::Detached { .. } | Phase::Gathered));
                 let method = plan.map_or(rejoin::Next::Repoint, rejoin::Next::Replace);
                 let holds = match for_leader(&it, leader, method, has_no_source) {
                     LeaderStep::Attach(own) => is_frozen && own == plan && plan != Some(copy),
                     LeaderStep::Copy(own) => is_frozen && Some(own) == plan && leader == it.local,
-                    LeaderStep::Lead => is_frozen,
+                    LeaderStep::Gather => is_frozen,
                     LeaderStep::Detach(_) | LeaderStep::Wait(_) => !is_frozen,
                 };
                 assert!(holds, "{plan:?}, {has_no_source} in {it:?}");

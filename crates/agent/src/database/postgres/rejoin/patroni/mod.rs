@@ -11,7 +11,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_config::{DatabaseHost, PatroniRest};
 use pointsman_io::Clock;
-use pointsman_promotion::patroni_rejoin::{Awaited, Next, Situation, Standing, seems_to_follow};
+use pointsman_promotion::patroni_rejoin::{Awaited, Next, Phase, Situation, Standing, seems_to_follow};
 use pointsman_promotion::rejoin::{self, Installation, Lineage};
 use pointsman_promotion::{Counted, Kinship, Log, Request, ServerId, State};
 use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
@@ -253,7 +253,7 @@ impl<'a> Attempt<'a> {
                 self.api.start().await;
                 tokio::time::sleep(OBSERVE_EVERY).await;
             }
-            Next::AbandonCopy => drop(self.api.change(&cluster.detaching(false)).await?),
+            Next::AbandonCopy => drop(self.api.change(&cluster.entering(Phase::Gathered)).await?),
             Next::Spread => self.spread(situation, cluster).await?,
             Next::Release => self.release().await?,
         }

@@ -30,6 +30,15 @@ impl Attempt<'_> {
         Ok((!is_replayed).then(|| Turn::Wait(format!("{} has not replayed all of its log", self.name(id)))))
     }
 
+    async fn has_no_source(&mut self, id: ServerId) -> CallResult<bool> {
+        // A receiver that has reached the end of its timeline stays, but is not used again without `primary_conninfo`.
+        const HAS_NO_SOURCE: &str = "
+            SELECT pg_is_in_recovery() AND current_setting('primary_conninfo') = ''
+                   AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status IS DISTINCT FROM 'waiting')";
+        let row = self.survey.session(id)?.session.row(HAS_NO_SOURCE, &[], self.task.statement()).await;
+        Ok(row.map_err(|why| not_applied(format!("{}: {why}", self.name(id)), Retry::Backoff))?.get(0))
+    }
+
     /// Counts and compares, and asks the rules for the method.
     async fn method(&mut self, id: ServerId, writer: ServerId, may_rewind: bool) -> CallResult<rejoin::Next> {
         let (task, name) = (self.task, self.name(id));
@@ -60,20 +69,23 @@ impl Attempt<'_> {
         if let Some(turn) = self.lock(leader).await? {
             return Ok(turn);
         }
-        let (writer, node) = (situation.writer, self.survey.session(leader)?);
-        let settings = facts::settings(node, self.task).await.map_err(failed)?;
-        let has_no_source =
-            node.facts.in_recovery && node.facts.receiver.is_none() && settings.primary_conninfo.is_empty();
+        let (writer, has_no_source) = (situation.writer, self.has_no_source(leader).await?);
         let method = self.method(leader, writer, situation.may_rewind() && cluster.uses_rewind()).await?;
         let step = for_leader(situation, leader, method, has_no_source);
         if !matches!(step, LeaderStep::Wait(_) | LeaderStep::Detach(_))
+            && situation.patroni.phase != Some(Phase::Gathered)
             && let Some(turn) = self.find_uncounted(leader, writer).await?
         {
             return Ok(turn);
         }
         match step {
             LeaderStep::Wait(awaited) => return Ok(self.wait(awaited)),
-            LeaderStep::Lead => return Ok(self.lead(cluster).await),
+            LeaderStep::Gather => {
+                if !self.log(leader).await?.is_within(self.log(self.local).await?).await.map_err(failed)? {
+                    return Ok(Turn::Wait(format!("{} lacks log of its leader", self.name(self.local))));
+                }
+                self.api.change(&cluster.entering(Phase::Gathered)).await?;
+            }
             LeaderStep::Detach(plan) => {
                 self.check(leader, writer, plan, cluster).await?;
                 self.recheck(situation, &[]).await?;
@@ -257,6 +269,8 @@ impl Attempt<'_> {
         let exchanged = async {
             self.stop(cluster).await?;
             self.recheck_writer(writer).await?;
+            // The saved data must not try to follow the writer's timeline when an operator starts it.
+            replace::detach(&self.host.data).map_err(failed)?;
             self.directory().install(&new, must_save.then_some(execution)).map_err(failed)
         };
         let exchanged = exchanged.await;
@@ -264,7 +278,7 @@ impl Attempt<'_> {
             self.api.start().await;
         } else if data::copy_in(&self.host.data) != Some(copy) {
             // The old data is intact, and is needed if the writer has failed. Patroni starts the server once it resumes.
-            self.api.change(&self.api.cluster().await?.detaching(false)).await?;
+            self.api.change(&self.api.cluster().await?.entering(Phase::Gathered)).await?;
         }
         exchanged
     }
