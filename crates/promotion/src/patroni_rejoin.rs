@@ -283,25 +283,30 @@ mod tests {
             Some(Phase::Copying { copy: 7 }),
             Some(Phase::Attached),
         ];
-        (0..4 * 6 * 5 * 5 * 3 * 64).map(move |mut rest| {
-            let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
-            Situation {
-                patroni: Patroni {
-                    leader: [None, Some(0), Some(1), Some(WRITER)][pick(4)],
-                    is_paused: pick(2) == 0,
-                    is_standby_cluster: pick(2) == 0,
-                    names_writer: pick(2) == 0,
-                    phase: phases[pick(6)],
-                },
-                members: (0..2).map(|id| (id, [Silent, Primary, Apart, Behind, CaughtUp][pick(5)])).collect(),
-                local: 0,
-                writer: WRITER,
-                spans_regions: pick(2) == 0,
-                is_stopped: pick(2) == 0,
-                copy: [None, Some(6), Some(7)][pick(3)],
-                is_stalled: pick(2) == 0,
-            }
-        })
+        (0..4 * 6 * 5 * 5 * 3 * 64)
+            .map(move |mut rest| {
+                let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
+                Situation {
+                    patroni: Patroni {
+                        leader: [None, Some(0), Some(1), Some(WRITER)][pick(4)],
+                        is_paused: pick(2) == 0,
+                        is_standby_cluster: pick(2) == 0,
+                        names_writer: pick(2) == 0,
+                        phase: phases[pick(6)],
+                    },
+                    members: (0..2)
+                        .map(|id| (id, [Silent, Primary, Apart, Behind, CaughtUp][pick(5)]))
+                        .collect(),
+                    local: 0,
+                    writer: WRITER,
+                    spans_regions: pick(2) == 0,
+                    is_stopped: pick(2) == 0,
+                    copy: [None, Some(6), Some(7)][pick(3)],
+                    is_stalled: pick(2) == 0,
+                }
+            })
+            // A cluster that spans regions is never given a phase.
+            .filter(|it| !it.spans_regions || it.patroni.phase.is_none())
     }
 
     #[test]
