@@ -22,6 +22,7 @@ mod loss;
 mod estimate;
 mod members;
 mod overwritten;
+pub mod patroni_rejoin;
 mod promote;
 mod question;
 mod describe;

@@ -172,7 +172,7 @@ pub(super) fn summary(
     let saved = directory.saved_for(&call.execution.0);
     let saved: Vec<String> = saved.iter().map(|path| path.display().to_string()).collect();
     if !saved.is_empty() {
-        sentences.push(format!("its old data is saved on its host, in {}", saved.join(" and ")));
+        sentences.push(format!("its old data is saved on the agent's host, in {}", saved.join(" and ")));
         outputs.insert("saved".to_owned(), saved.join(", "));
     }
     (sentences, outputs)
