@@ -4,7 +4,7 @@ stages:
   rejoin:
     agent: database
     runs_on: "db-${activate}"
-    timeout: 36h
+    timeout: 72h
     attempt_timeout: 6h         # enough for a complete copy
-    retry: {max_attempts: 100, max_interval: 1m}        # outlasts a reboot of the host
+    retry: {max_attempts: 10, initial_interval: 10s, max_interval: 10m, jitter: none}   # outlasts a reboot
     spec: {cluster: orders-db, role: standby}
