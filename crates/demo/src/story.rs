@@ -80,6 +80,10 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
 
     client.abort();
     let _ = client.await;
+    // The daemon would wait for a rejoin, which waits for a start that nobody performs any more.
+    if let Some(servers) = world.database.real() {
+        servers.end_agents().await;
+    }
     handle.stop().await;
     let _ = timeout(STEP_WAIT, daemon).await;
     listener.abort();

@@ -300,7 +300,7 @@ fn patroni_rewinds_only_after_lost_commits_are_approved_and_saved() {
 }
 
 #[test]
-#[ignore = "waits until Patroni's time to rewind is over"]
+#[ignore = "long: waits until Patroni's time to rewind is over"]
 fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
     let Some(mut regions) = Regions::start("", ("lost_commits: save", 3)) else { return };
     regions.move_and_diverge();
@@ -316,7 +316,7 @@ fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
 }
 
 #[test]
-#[ignore = "waits for an election, and until Patroni's time to rewind is over"]
+#[ignore = "long: waits for an election, and until Patroni's time to rewind is over"]
 fn a_member_of_a_cluster_across_regions_is_saved_and_reinitialised() {
     let Some(mut cluster) = first_cluster() else { return };
     cluster.patronictl("patronictl edit-config --set postgresql.use_pg_rewind=false");

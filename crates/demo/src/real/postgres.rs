@@ -32,8 +32,8 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Settings for small servers that start fast; their data does not have to survive a power cut.
 /// `wal_log_hints` and `wal_keep_size` let an old primary be rewound (PostgreSQL, pg_rewind): it needs the
-/// log from before the promotion, and the checkpoint after it. Automatic `ANALYZE` on a fenced server would count as a
-/// commit, for which a rejoin asks.
+/// log from before the promotion, and the checkpoint after it. Automatic `ANALYZE` between a server's return and
+/// its fence would count as a commit, for which a rejoin asks.
 const SETTINGS: [&str; 10] = [
     "autovacuum=off",
     "checkpoint_completion_target=0",
@@ -70,7 +70,7 @@ pub struct Servers {
     tools: Tools,
     ports: [u16; 2],
     agent_ports: [u16; 2],
-    agents: Vec<Agent>,
+    agents: Mutex<Vec<Agent>>,
     programs: Mutex<[Option<Program>; 2]>,
     /// After the programs, so that they end before it is removed.
     directory: Arc<Directory>,
@@ -91,7 +91,7 @@ impl Servers {
             directory: Arc::clone(directory),
             ports: [ports::free()?, ports::free()?],
             agent_ports: [ports::free()?, ports::free()?],
-            agents: Vec::new(),
+            agents: Mutex::default(),
             programs: Mutex::default(),
             sessions: Mutex::default(),
             net: Net::new(),
@@ -114,7 +114,7 @@ impl Servers {
         Program::run(&mut copy, "pg_basebackup", directory).await?;
         servers.launch(east, DATABASE, "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'").await?;
         let agents = tokio::try_join!(servers.start_agent(west), servers.start_agent(east))?;
-        servers.agents = <[Agent; 2]>::from(agents).into();
+        servers.agents = Mutex::new(<[Agent; 2]>::from(agents).into());
         Ok(servers)
     }
 
@@ -146,6 +146,11 @@ impl Servers {
     /// Ports of both agents, by region.
     pub fn agent_ports(&self) -> [u16; 2] {
         self.agent_ports
+    }
+
+    /// Ends the agents, and with them their calls.
+    pub async fn end_agents(&self) {
+        self.agents.lock().await.clear();
     }
 
     /// Ends the primary as a crash would. The client's last write reaches the standby first, so that every run of the demo
