@@ -3,6 +3,7 @@
 
 pub(super) mod command;
 pub(super) mod directory;
+pub(super) mod progress;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

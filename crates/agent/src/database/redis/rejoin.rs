@@ -77,7 +77,7 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
 fn cannot_keep(name: &str) -> String {
     format!(
         "{name} cannot save its data under a name that a resynchronisation does not overwrite: start it with \
-         `enable-protected-configs yes`"
+         `enable-protected-configs yes`, or copy its RDB file and rejoin it by hand"
     )
 }
 

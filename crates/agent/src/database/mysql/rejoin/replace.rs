@@ -22,6 +22,7 @@ use super::super::{follow, settings};
 use super::attempt::{Attempt, Change, is_detached};
 use super::installation::{self, Variables};
 use super::{backup, clone, source};
+use crate::database::host::progress::{SILENT_MAX, while_writing};
 use crate::database::host::{self, Turn, command, failed};
 use crate::database::server::Depth;
 use crate::database::task::{Task, stopped};
@@ -174,7 +175,8 @@ impl Attempt<'_> {
             CopyMethod::Backup { command, tools } => {
                 let before = self.executed(writer)?;
                 let fetch = backup::fetch((command, tools), &servers.1.target.address, new, task.deadline);
-                let position = self.watching(basis, fetch).await?.map_err(failed)?;
+                let fetch = while_writing(new, SILENT_MAX, fetch);
+                let position = self.watching(basis, fetch).await?.flatten().map_err(failed)?;
                 self.recheck(basis).await?;
                 if !gtids::is_copy_of(&position, &before, &self.executed(writer)?) {
                     let why = format!(
@@ -191,9 +193,9 @@ impl Attempt<'_> {
             CopyMethod::Clone { user, password } => {
                 let cannot = |error| stopped("the clone has failed", &error);
                 clone::allow(node, task, servers.1).await.map_err(cannot)?;
-                self.watching(basis, clone::fetch(task, servers, (user, password), new))
-                    .await?
-                    .map_err(cannot)?;
+                let fetch =
+                    while_writing(new, SILENT_MAX, clone::fetch(task, servers, (user, password), new));
+                self.watching(basis, fetch).await?.map_err(failed)?.map_err(cannot)?;
             }
         }
         self.directory().copy_local_files(new).map_err(failed)?;

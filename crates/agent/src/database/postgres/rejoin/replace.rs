@@ -13,6 +13,7 @@ use super::directory::{self, Directory, at};
 use super::facts::{Settings, WriterFiles};
 use super::tools::Source;
 use crate::database::host::command;
+use crate::database::host::progress::{SILENT_MAX, while_writing};
 
 /// How the server connects to its source. This is kept in the work directory, because a detached server has no source.
 #[derive(Default, Serialize, Deserialize)]
@@ -105,7 +106,7 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
     let directory = Directory::of(source.host);
     let new = directory.scratch();
     match method {
-        Method::Copy => source.copy(&new).await?,
+        Method::Copy => while_writing(&new, SILENT_MAX, source.copy(&new)).await??,
         Method::Rewind => {
             let copy = [
                 "cp",
