@@ -422,7 +422,7 @@ async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it()
     let started = now();
     let done = applied(apply(PROMOTE, op).await, "west was promoted, on timeline 2");
     assert!(now() - started > Duration::from_secs(3), "one lost packet does not make it unreachable");
-    assert!(done.detail.contains("at least 0 bytes of the old writer's log are lost"), "{}", done.detail);
+    assert!(done.detail.contains("has everything up to"), "{}", done.detail);
     assert_eq!((&*done.outputs["lost_bytes_at_least"], &*done.outputs["lost_seconds_at_least"]), ("0", "0"));
     assert_eq!(done.owed.unwrap().region, "east");
     assert!(done.detail.contains("east could not be fenced: no answer within"), "{}", done.detail);

@@ -212,7 +212,7 @@ async fn an_old_writer_that_lost_nothing_follows_automatically() {
         writer_log: log,
         ..writer(&servers, "west")
     };
-    let done = applied(apply(PROMOTE, unasked).await, "at least 0 transactions of the old writer are lost");
+    let done = applied(apply(PROMOTE, unasked).await, "has everything up to");
     assert!(done.detail.contains("south follows west"), "{}", done.detail);
     let Op::Database(debt) = done.owed.unwrap().op else { panic!() };
     servers[0].start();

@@ -399,7 +399,7 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
     servers[0].wait_for(&servers[1]);
     let op = unattended(&servers);
     lose_east(&mut servers);
-    let done = applied(apply(PROMOTE, op).await, "at least 0 bytes");
+    let done = applied(apply(PROMOTE, op).await, "has everything up to");
     let Op::Database(fence) = done.owed.unwrap().op else { panic!("a fence is owed") };
     servers[0].start();
     let fenced = applied(apply("owed", fence).await, "an unknown number of transactions");

@@ -31,7 +31,7 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
     let question = asks(perform(first.clone()).await, "west is still connected to the old writer");
-    for words in ["receives messages, the last one", "the old writer is alive", "at least 0 bytes"] {
+    for words in ["receives messages, the last one", "the old writer is alive", "has everything up to"] {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
     assert!(in_recovery(&pair.west));

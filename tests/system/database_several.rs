@@ -178,7 +178,7 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
         perform(approved(call(PROMOTE, promote.clone()), &question)).await,
         "bytes of log that west lacks",
     );
-    assert!(in_recovery(&west) && !question.contains("at least 0 bytes"), "{question}");
+    assert!(in_recovery(&west) && !question.contains("has everything up to"), "{question}");
     applied(perform(approved(call(PROMOTE, promote), &question)).await, ") had committed is missing in west");
 }
 

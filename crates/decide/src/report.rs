@@ -227,7 +227,8 @@ impl<'e> Timeline<'e> {
                 }
             }
             Event::Trigger { workflow, state, words } if *workflow == self.execution.workflow => {
-                self.add_entry(at, workflow, format!("{state}: {words}"));
+                let entry = if words.is_empty() { state.clone() } else { format!("{state}: {words}") };
+                self.add_entry(at, workflow, entry);
             }
             Event::Dialled { service, shares, by, reason }
                 if by.starts_with(&format!("{}/", self.execution.id)) =>

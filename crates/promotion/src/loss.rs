@@ -56,6 +56,13 @@ impl Loss {
             }
             _ => (format!("{} of the old writer", amount(bytes, unit)), amount(self.known, unit)),
         };
+        // "At least 0 bytes" would read as no loss.
+        if bytes == 0 {
+            return format!(
+                "the loss is unknown: {new} has everything up to the old writer's last known position, {position}, \
+                 but that is {age} old, and later commits are unknown"
+            );
+        }
         format!(
             "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's last known position, \
              {position}, is {age} old, and later commits are unknown"

@@ -4,6 +4,8 @@
 //! The line is based on current observations or, without those, on the reports of all stages and attempts. An agent's
 //! newest text is not enough, because it covers only the last attempt.
 
+use std::time::Duration;
+
 use std::collections::BTreeMap;
 
 use super::call::Shut;
@@ -11,6 +13,9 @@ use super::moves::{Move, Moved};
 use super::prompt::{quoted, run};
 use super::seen::{NodeRole, Seen, SeenDatabase, SeenService, moment};
 use super::{ExecutionView, State};
+
+/// The time after a move within which probes see its writer.
+const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Returns the line; it is empty if the execution moves nothing.
 pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
@@ -47,8 +52,10 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
     let writers: Vec<_> = seen.writers().collect();
     match writers.as_slice() {
         [(region, writer)] => {
+            // A later change of the writer within the region had an outage of its own.
+            let is_from_move = each.done.is_none_or(|done| writer.since <= done + NOTICED_WITHIN);
             let gap = match &each.gap {
-                Some(gap) if each.to.iter().any(|to| to == region) => {
+                Some(gap) if is_from_move && each.to.iter().any(|to| to == region) => {
                     format!("; writes were unavailable for {gap} s before that")
                 }
                 _ => String::new(),
