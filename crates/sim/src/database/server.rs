@@ -3,7 +3,6 @@
 use pointsman_promotion::{Role, Stage};
 
 use super::log::{Commits, Contents, Log, Product};
-use super::valkey::Ids;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Power {
@@ -151,4 +150,14 @@ impl Server {
         self.log.truncate(entries);
         self.replayed = self.replayed.min(entries);
     }
+}
+
+/// The replication IDs that a Valkey server knows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ids {
+    pub current: u32,
+    /// The ID before it, and the offset at which the server left that stream.
+    pub previous: Option<(u32, u64)>,
+    /// The position in the log at which the offset is zero.
+    pub origin: u64,
 }

@@ -8,17 +8,7 @@ use pointsman_promotion::Log;
 use super::World;
 use super::attempt::Attempt;
 use super::cluster::Cluster;
-use super::server::Server;
-
-/// The replication IDs that a server knows.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ids {
-    current: u32,
-    /// The ID before it, and the offset at which the server left that stream.
-    previous: Option<(u32, u64)>,
-    /// The position in the log at which the offset is zero.
-    origin: u64,
-}
+use super::server::{Ids, Server};
 
 impl Server {
     /// The end of its log, as the server reports it.

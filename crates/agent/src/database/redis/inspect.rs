@@ -1,10 +1,10 @@
 //! Finds what would keep a server from being fenced or promoted, and what puts its data at risk.
 
-use pointsman_io::redis::{Info, Reply, ServerRole, Session};
+use pointsman_io::redis::{Info, ServerRole};
 use pointsman_io::{Class, Contact, Failure};
 use pointsman_promotion::{Concern, Defect, Role, State};
 
-use super::node::{Node, REWRITE};
+use super::node::{Node, REWRITE, denied_commands};
 use super::sentinels;
 use crate::database::server::Depth;
 use crate::database::task::Task;
@@ -81,24 +81,6 @@ pub(super) async fn permissions(
         Defect::new(Concern::Access, format!("{name}: {user} may not run {}", lacking.join(", ")))
             .fix([format!("ACL SETUSER {user} +{};", lacking.join(" +"))])
     }))
-}
-
-/// The names of the commands that a user may not run, out of these names and examples.
-pub(super) async fn denied_commands(
-    session: &mut Session,
-    contact: &Contact,
-    user: &str,
-    commands: &[(&'static str, &[&str])],
-) -> Result<Vec<&'static str>, Failure> {
-    let trials: Vec<Vec<&str>> =
-        commands.iter().map(|(_, example)| [&["ACL", "DRYRUN", user], *example].concat()).collect();
-    let replies = session.send(contact, &trials.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
-    let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
-    let denied = commands.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
-    Ok(match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
-        true => vec!["acl|dryrun"],
-        false => denied.map(|((command, _), _)| *command).collect(),
-    })
 }
 
 /// What a restart of the server would lose: its data, or its role.

@@ -120,3 +120,21 @@ impl Node {
         ))
     }
 }
+
+/// The names of the commands that a user may not run, out of these names and examples.
+pub(super) async fn denied_commands(
+    session: &mut Session,
+    contact: &Contact,
+    user: &str,
+    commands: &[(&'static str, &[&str])],
+) -> Result<Vec<&'static str>, Failure> {
+    let trials: Vec<Vec<&str>> =
+        commands.iter().map(|(_, example)| [&["ACL", "DRYRUN", user], *example].concat()).collect();
+    let replies = session.send(contact, &trials.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
+    let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
+    let denied = commands.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
+    Ok(match replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
+        true => vec!["acl|dryrun"],
+        false => denied.map(|((command, _), _)| *command).collect(),
+    })
+}

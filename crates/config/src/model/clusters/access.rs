@@ -1,4 +1,4 @@
-//! Trust and credentials for members that are probed over HTTP or TLS.
+//! Trust and credentials for the members of clusters.
 
 use std::path::PathBuf;
 
@@ -32,4 +32,13 @@ pub enum Credential {
     ApiKey(SecretRef),
     /// A token in a header of the system's own, named in lower case.
     Header(&'static str, SecretRef),
+}
+
+/// How to log in to a Redis server or a Sentinel.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct RedisLogin {
+    /// An ACL user; the default user without it.
+    pub user: Option<String>,
+    /// Where the password is kept; without it there is no login.
+    pub password: Option<SecretRef>,
 }

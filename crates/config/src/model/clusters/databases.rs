@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, EtcdOptions, LostMax, MaximumLag, RedisSentinels, UnreachableWriter};
+use super::{Access, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels, UnreachableWriter};
 use crate::model::HostPort;
 
 /// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
@@ -46,15 +46,6 @@ pub struct RedisClusterOptions {
     pub tls: Option<Access>,
     /// How many slots may be lost.
     pub parts_lost_max: LostMax,
-}
-
-/// How to log in to a Redis server or a Sentinel.
-#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct RedisLogin {
-    /// An ACL user; the default user without it.
-    pub user: Option<String>,
-    /// Where the password is kept; without it there is no login.
-    pub password: Option<SecretRef>,
 }
 
 /// How to probe Cassandra, and which of its keyspaces matter.

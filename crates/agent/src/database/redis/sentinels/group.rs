@@ -10,8 +10,7 @@ use pointsman_io::redis::{Reply, Session};
 use pointsman_io::{Contact, Failure, read_secret};
 use pointsman_promotion::sentinels::{Monitoring, Sentinel, Watch};
 
-use crate::database::redis::inspect::denied_commands;
-use crate::database::redis::node::{Node, open};
+use crate::database::redis::node::{Node, denied_commands, open};
 use crate::database::task::Task;
 
 /// Time limit of an exchange with a Sentinel. Clients may be without a writer meanwhile.
