@@ -62,6 +62,9 @@ const EXPECTED: &[&str] = &[
     "the old writer rejoins without a question after a planned move",
     "a rejoin is disturbed at every step",
     "rejoins make every server follow the writer",
+    "resync: commits saved",
+    "resync: interrupted",
+    "resync: done",
     "valkey: repointed",
     "valkey: stays fenced",
 ];

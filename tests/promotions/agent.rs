@@ -15,9 +15,9 @@ use crate::common::daemon::tested;
 use crate::common::postgres::{command, give_away};
 use crate::layout::Product;
 use crate::mocks::Background;
-use crate::postgres;
 use crate::server::{Server, kill_descendants};
 use crate::story::{sleep, within};
+use crate::{mariadb, postgres};
 
 const PORT: u16 = 8055;
 
@@ -34,12 +34,12 @@ exit $status
 /// Asks the test to stop or start the server, and waits until it has.
 const REQUEST: &str = r#": > "$0.requested"; while [ -e "$0.requested" ]; do sleep 0.1; done"#;
 
-/// What differs between the products that can rejoin.
+/// What differs between the products that have agents.
 struct Kit {
     /// The keys of the agent's file that describe the server. The agent's directory has the programs.
     keys: String,
-    /// The programs that the agent runs.
-    programs: Vec<PathBuf>,
+    /// The programs that the agent runs, each with its name and the start of its command line.
+    programs: Vec<(&'static str, String)>,
     /// Makes a command that runs as the owner of the server's data.
     as_owner: fn(&Path) -> Command,
 }
@@ -54,11 +54,31 @@ impl Kit {
                     server.data()
                 ),
                 programs: ["psql", "pg_rewind", "pg_basebackup", "pg_receivewal"]
-                    .map(|name| Path::new(postgres::BINARIES).join(name))
+                    .map(|name| (name, format!("{}/{name}", postgres::BINARIES)))
                     .into(),
                 as_owner: command,
             },
-            product => unreachable!("{product:?} has no `role: standby` stage in this test"),
+            Product::Mariadb => Self {
+                keys: format!(
+                    "server: {}:3306\nmariadb: {{data: {:?}, options: {:?}, program: {:?}, tools: ., backup: [{:?}, '--host=${{host}}']}}",
+                    server.host.address,
+                    server.data(),
+                    mariadb::options(server),
+                    directory(server).join("mariadbd"),
+                    directory(server).join("backup"),
+                ),
+                programs: [
+                    ("mariadbd", mariadb::SERVER),
+                    ("mbstream", "/usr/bin/mbstream"),
+                    ("mariadb-backup", "/usr/bin/mariadb-backup"),
+                    // All hosts share their files, so the backup needs no SSH.
+                    ("backup", "/usr/bin/mariadb-backup --no-defaults --backup --stream=xbstream --user=root --tmpdir=."),
+                ]
+                .map(|(name, command)| (name, command.to_owned()))
+                .into(),
+                as_owner: |program| Command::new(program),
+            },
+            product => unreachable!("{product:?} has no agents in this test"),
         }
     }
 }
@@ -90,9 +110,8 @@ impl Agent {
             fs::write(here.join(name), text).unwrap();
             fs::set_permissions(here.join(name), fs::Permissions::from_mode(0o700)).unwrap();
         };
-        for program in &kit.programs {
-            let wrapper = WRAPPER.replace("COMMAND", &format!("{program:?} \"$@\""));
-            write(program.file_name().unwrap().to_str().unwrap(), &wrapper);
+        for (name, command) in &kit.programs {
+            write(name, &WRAPPER.replace("COMMAND", &format!("{command} \"$@\"")));
         }
         ["stop", "start"].into_iter().for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
         let commands = format!("stop: [{0}/stop]\nstart: [{0}/start]", here.display());

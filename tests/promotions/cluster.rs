@@ -29,6 +29,7 @@ impl Models {
     pub fn create() -> Option<Self> {
         find("postgres", "postgresql-15", &[postgres::BINARIES])?;
         find("mariadbd", "mariadb-server", &["/usr/sbin"])?;
+        find("mariadb-backup", "mariadb-backup", &[])?;
         find("patroni", "patroni", &[])?;
         find("openssl", "openssl", &[])?;
         valkey::program()?;
@@ -52,7 +53,7 @@ pub struct Cluster<'a> {
     pub story: &'a Story,
     pub sites: Sites<'a>,
     pub applications: Applications,
-    /// One for each server, if the product rejoins.
+    /// One for each server, if the product has agents.
     pub agents: Vec<Agent>,
     pub guards: Vec<Guard>,
     pub servers: Vec<Arc<Server>>,
@@ -79,7 +80,7 @@ impl<'a> Cluster<'a> {
             |region| Server::new(layout.product, region, net.host(region), story.log(REGIONS[region]));
         let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
         let url = store.as_ref().filter(|_| layout.shares_store()).map(|store| store.url(0));
-        let rejoining = || servers.iter().filter(|_| layout.product.rejoins());
+        let rejoining = || servers.iter().filter(|_| layout.product.has_agents());
         let agent = |server: &Arc<Server>| {
             Agent::prepare(server, story.log(&format!("agent-{}", REGIONS[server.region])))
         };
@@ -165,7 +166,7 @@ impl<'a> Cluster<'a> {
         let (server, writer) = (&self.servers[region], &self.servers[writer]);
         match self.layout.product {
             Product::Postgres => postgres::rebuild(server, writer),
-            Product::Mariadb => mariadb::rebuild(server, writer, &self.models.mariadb.data()),
+            Product::Mariadb => mariadb::rebuild(server, writer),
             Product::Valkey => {
                 valkey::create(server, Some(writer));
                 server.start();

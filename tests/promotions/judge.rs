@@ -196,7 +196,7 @@ pub struct Rejoined {
     pub writers: BTreeSet<u64>,
     /// Those in the saved data.
     pub saved: BTreeSet<u64>,
-    /// The output `saved_transactions`.
+    /// The output `saved_transactions`, or the most commits that `saved_bytes` has room for.
     pub counted: Option<usize>,
     /// An operator has approved a question, or the workflow waives that.
     pub is_allowed: bool,

@@ -25,10 +25,14 @@ impl Product {
         matches!(self, Self::RegionalPatroni | Self::SpanningPatroni)
     }
 
-    /// Whether its servers have agents, and are repaired by a `role: standby` stage. The test rebuilds the others itself.
-    /// `agent::Kit` describes each of these products.
+    /// Whether its servers are repaired by a `role: standby` stage. The test rebuilds the others itself.
     pub fn rejoins(self) -> bool {
-        matches!(self, Self::Postgres)
+        !self.has_patroni()
+    }
+
+    /// Whether that stage needs an agent on each server's host. `agent::Kit` describes each of these products.
+    pub fn has_agents(self) -> bool {
+        matches!(self, Self::Postgres | Self::Mariadb)
     }
 }
 
@@ -210,12 +214,12 @@ stages:
     /// The text of `rejoin.yaml`.
     pub fn rejoin_workflow(self) -> String {
         let policy = if self.waives_approval { "save" } else { "ask" };
+        let place = if self.product.has_agents() { "\n    runs_on: 'db-${activate}'" } else { "" };
         format!(
             "version: 1
 stages:
   rejoin:
-    agent: database
-    runs_on: 'db-${{activate}}'
+    agent: database{place}
     timeout: 10m
     attempt_timeout: 2m
     retry: {{max_attempts: 15, initial_interval: 500ms, max_interval: 2s}}

@@ -29,6 +29,7 @@ mod patroni;
 mod plan;
 mod postgres;
 mod rejoin;
+mod restored;
 mod round;
 mod server;
 mod sites;

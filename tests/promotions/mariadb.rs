@@ -1,14 +1,13 @@
 //! Creates, starts and copies MariaDB servers.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::server::Server;
 use crate::story::within;
 
-/// A file in the data directory with the server's id, so that a restore brings back the id too.
-const ID_FILE: &str = "server-id";
+pub const SERVER: &str = "/usr/sbin/mariadbd";
 
 /// Settings that keep the files small.
 const STORAGE: [&str; 6] = [
@@ -21,8 +20,7 @@ const STORAGE: [&str; 6] = [
 ];
 
 /// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive writer.
-const REPLICATION: [&str; 6] = [
-    "--read-only=ON",
+const REPLICATION: [&str; 5] = [
     "--log-bin=binlog",
     "--relay-log=relay",
     "--log-slave-updates=ON",
@@ -42,16 +40,30 @@ CREATE TABLE shop.orders (id BIGINT PRIMARY KEY);
 GRANT ALL ON shop.* TO app@'%';
 ";
 
+/// The option file is in the data directory, so that a restore brings back the server's id too.
+pub fn options(server: &Server) -> PathBuf {
+    server.data().join("server.cnf")
+}
+
+/// Keeps a server on saved data from replicating.
+pub fn isolate(server: &Server) {
+    write_options(server, "skip-slave-start\n");
+}
+
+/// Gives the server a new id, because a replica skips the transactions that have its own.
+fn write_options(server: &Server, more: &str) {
+    static NEXT_ID: AtomicU32 = AtomicU32::new(1);
+    let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+    std::fs::write(options(server), format!("[mysqld]\nread-only=ON\nserver-id={id}\n{more}")).unwrap();
+}
+
 pub fn command_line(server: &Server) -> Vec<String> {
-    let common = ["/usr/sbin/mariadbd", "--no-defaults", "--user=root", "--skip-name-resolve"];
+    let file = format!("--defaults-file={}", options(server).display());
+    let common = [SERVER, &file, "--user=root", "--skip-name-resolve"];
     let mut words: Vec<String> =
         common.into_iter().chain(STORAGE).chain(REPLICATION).map(str::to_owned).collect();
     let directory = server.directory().display();
     words.extend([
-        format!(
-            "--server-id={}",
-            std::fs::read_to_string(server.data().join(ID_FILE)).unwrap_or("1".to_owned())
-        ),
         format!("--bind-address={}", server.host.address),
         format!("--datadir={}", server.data().display()),
         format!("--socket={directory}/socket"),
@@ -76,21 +88,23 @@ pub fn create_model(server: &Server) {
     install.arg(format!("--extra-file={}", schema.display()));
     let output = install.args(STORAGE).env("TMPDIR", server.directory()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    write_options(server, "");
 }
 
-/// Makes the server a replica that starts from the model and applies the writer's whole binary log.
-pub fn rebuild(server: &Server, writer: &Server, model: &Path) -> Result<(), String> {
-    // With its old id, the server would skip the transactions that it wrote as a writer.
-    static NEXT_ID: AtomicU32 = AtomicU32::new(2);
-    server.load(model);
-    std::fs::write(server.data().join(ID_FILE), NEXT_ID.fetch_add(1, Ordering::Relaxed).to_string()).unwrap();
+/// Makes the server a replica that starts from a snapshot of the writer.
+pub fn rebuild(server: &Server, writer: &Server) -> Result<(), String> {
+    writer.take_snapshot();
+    server.load(&writer.snapshot());
+    write_options(server, "");
     server.start();
     within(60.0, || server.answers());
     let source = format!(
         "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
         writer.host.address
     );
-    server.sql(&[&source, "START SLAVE"]).map(drop)
+    server
+        .sql(&["STOP SLAVE", "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos", &source, "START SLAVE"])
+        .map(drop)
 }
 
 pub fn promote(server: &Server) -> Result<(), String> {

@@ -7,27 +7,26 @@ use std::path::PathBuf;
 use fastrand::Rng;
 use serde_json::Value;
 
+use crate::agent::Agent;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::judge::{self, Breach, Flag, History, Rejoined};
-use crate::layout::REGIONS;
+use crate::layout::{Product, REGIONS};
 use crate::server::Server;
 use crate::sites::{is_open, list, text};
 use crate::story::{now, sleep, within};
+use crate::{mariadb, valkey};
 
 /// The name of the workflow.
 pub const WORKFLOW: &str = "rejoin";
 /// Maximum number of kills in one rejoin.
 const KILLS_MAX: usize = 3;
-/// Maximum number of steps from one kill to the next. A step is the beginning or the end of one of the agent's commands,
-/// and a rewind has about 30.
-const STEPS_MAX: usize = 30;
 
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     Agent,
     Daemon,
     Both,
-    /// The agent and the server. Both start again, as after a reboot.
+    /// The server, and its agent if it has one. They start again, as after a reboot.
     Host,
 }
 
@@ -89,9 +88,13 @@ pub fn run(
     let outputs = &execution["stages"][0]["outputs"];
     cluster.story.note(format!("{name} has rejoined: {outputs}"));
     history.events.insert(format!("rejoin: {}", text(&outputs["method"])));
+    let (kept, mut named) = (saved(cluster, region), text(&outputs["saved"]).split_terminator(", "));
+    if let Some(path) = named.find(|path| !kept.contains(&PathBuf::from(path))) {
+        return Err(Flag(Breach::UnsavedCommits, format!("{id} names {path}, which does not exist")));
+    }
     let saved = take_saved(cluster, history, region)?;
     // Nothing else may stay behind, or the disk would fill up.
-    if let [left, ..] = &cluster.agents[region].kept()[..] {
+    if let Some(left) = cluster.agents.get(region).and_then(|agent| agent.kept().pop()) {
         return Err(Flag(Breach::Leftover, format!("{id} has left {}", left.display())));
     }
     let rows = |region: usize| cluster.servers[region].rows();
@@ -99,7 +102,9 @@ pub fn run(
     let commits = cluster.applications.commits();
     let earlier =
         commits.iter().filter(|commit| commit.acknowledged < began).map(|commit| commit.row).collect();
-    let counted = text(&outputs["saved_transactions"]).parse().ok();
+    let number = |output: &str| text(&outputs[output]).parse::<usize>().ok();
+    let counted =
+        number("saved_transactions").or(number("saved_bytes").map(|bytes| bytes / valkey::COMMIT_BYTES));
     let is_allowed = cluster.layout.waives_approval || !questions.is_empty();
     let rejoined = Rejoined { had, earlier, own, writers, saved, counted, is_allowed };
     let given_up = judge::check_rejoin(name, &rejoined)?;
@@ -127,15 +132,26 @@ impl Rejoin<'_, '_> {
         asks
     }
 
+    /// The beginnings and ends of the agent's commands, or what a server without an agent has logged.
+    fn steps(&self) -> Vec<String> {
+        let Cluster { agents, servers, .. } = &*self.cluster;
+        agents.get(self.region).map_or_else(|| valkey::steps(&servers[self.region]), Agent::steps)
+    }
+
     /// Waits for a random number of steps, and kills unless the execution has ended before.
     fn kill_at_a_step(&mut self, random: &mut Rng) {
-        let victim = random
-            .choice([Victim::Agent, Victim::Agent, Victim::Daemon, Victim::Both, Victim::Host])
-            .unwrap();
+        use Victim::*;
+        // The second value is about the number of steps in a rejoin that replaces the data.
+        let (victims, steps): (&[Victim], usize) = match self.cluster.layout.product {
+            Product::Valkey => (&[Daemon, Host], 5),
+            Product::Mariadb => (&[Agent, Agent, Daemon, Both, Host], 16),
+            _ => (&[Agent, Agent, Daemon, Both, Host], 30),
+        };
+        let victim = *random.choice(victims).unwrap();
         let (region, delay) = (self.region, random.f64().powi(3) * 0.3);
-        let step = self.cluster.agents[region].steps().len() + random.usize(..=STEPS_MAX);
+        let step = self.steps().len() + random.usize(..=steps);
         let (deadline, mut attended) = (now() + PATIENCE, now());
-        while self.cluster.agents[region].steps().len() < step {
+        while self.steps().len() < step {
             if now() > attended + 0.5 {
                 if !self.attend() || now() > deadline {
                     return;
@@ -145,42 +161,55 @@ impl Rejoin<'_, '_> {
             sleep(0.01);
         }
         sleep(delay);
+        let step = self.steps().pop().unwrap_or_default();
         let Cluster { agents, servers, sites, story, .. } = &mut *self.cluster;
-        let (agent, server) = (&agents[region], &servers[region]);
-        let step = agent.steps().pop().unwrap_or_default();
+        let (agent, server) = (agents.get(region).filter(|_| !matches!(victim, Daemon)), &servers[region]);
         story.note(format!("** {victim:?} is killed when {step}"));
         self.history
             .events
             .extend([format!("rejoin: kill of {victim:?}"), format!("rejoin: kill when {step}")]);
-        if !matches!(victim, Victim::Daemon) {
+        if let Some(agent) = agent {
             agent.kill();
         }
         match victim {
-            Victim::Agent => {}
-            Victim::Daemon | Victim::Both => {
+            Agent => {}
+            Daemon | Both => {
                 sites.kill_leader();
                 sites.start();
             }
-            Victim::Host => {
+            Host => {
                 server.kill();
                 server.start();
             }
         }
-        if !matches!(victim, Victim::Daemon) {
+        if let Some(agent) = agent {
             agent.start();
         }
     }
 }
 
+/// The directories or files with saved data on a server's host.
+fn saved(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
+    let Some(agent) = cluster.agents.get(region) else { return valkey::saved(&cluster.servers[region]) };
+    let is_saved = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("saved-");
+    agent.kept().into_iter().filter(is_saved).collect()
+}
+
 /// Reads and removes the data that rejoins have saved on a server's host, as the manual describes. Checks that it has the
 /// lost commits of that server, which follows the writer by now.
 pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
-    let is_saved = |path: &&PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("saved-");
     let mut rows = BTreeSet::new();
-    for path in cluster.agents[region].kept().iter().filter(is_saved) {
+    for path in &saved(cluster, region) {
         let host = cluster.net.host(cluster.layout.test_host());
         let server = Server::new(cluster.layout.product, region, host, cluster.story.log("saved"));
-        server.load(path);
+        match server.product {
+            Product::Valkey => valkey::load_saved(&server, path),
+            Product::Mariadb => {
+                server.load(path);
+                mariadb::isolate(&server);
+            }
+            _ => server.load(path),
+        }
         server.start();
         within(PATIENCE, || server.answers() || !server.runs());
         rows.extend(
@@ -188,7 +217,7 @@ pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Re
                 .rows()
                 .map_err(|why| Flag(Breach::UnsavedCommits, format!("{}: {why}", path.display())))?,
         );
-        std::fs::remove_dir_all(path).unwrap();
+        if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }.unwrap();
     }
     let lost = history.lost_in(region);
     if !lost.is_subset(&rows) {

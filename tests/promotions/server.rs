@@ -49,6 +49,10 @@ impl Server {
         self.scratch.path()
     }
 
+    pub fn log(&self) -> &Path {
+        &self.log
+    }
+
     pub fn data(&self) -> PathBuf {
         self.directory().join("data")
     }
@@ -91,7 +95,7 @@ impl Server {
         let mut command = Command::new("unshare");
         command.args(["--ipc", "--fork", "--kill-child=KILL"]);
         // An agent has to find the server's processes by their numbers. `end` kills the children of such a server.
-        if !self.product.rejoins() {
+        if !self.product.has_agents() {
             command.args(["--pid", "--mount-proc"]);
         }
         if self.product == Product::Postgres {

@@ -1,12 +1,13 @@
 //! Creates, starts and copies Valkey servers. Redis stands in where Valkey is not installed.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::common::{cache, find};
 use crate::server::Server;
 
-/// The settings that docs/how-to/fail-over-redis.md asks for, and a short timeout for an unresponsive primary.
+/// The settings that docs/how-to/fail-over-redis.md asks for, and a short timeout for an unresponsive primary. Saving
+/// is slow, so that faults can hit it.
 const SETTINGS: &str = "protected-mode no
 appendonly yes
 appendfsync always
@@ -15,7 +16,22 @@ enable-protected-configs yes
 repl-diskless-sync-delay 0
 repl-ping-replica-period 1
 repl-timeout 4
+rdb-key-save-delay 200000
 ";
+
+/// What the server logs at the steps of a rejoin.
+const STEPS: [&str; 7] = [
+    "CONFIG REWRITE executed",
+    "MODE enabled",
+    "Background saving started",
+    "DB saved on disk",
+    "Full resync from",
+    "Loading DB in memory",
+    "Finished with success",
+];
+
+/// The least number of bytes that a commit adds to the replication stream.
+pub const COMMIT_BYTES: usize = "*3\r\n$4\r\nSADD\r\n$6\r\norders\r\n$1\r\n1\r\n".len();
 
 pub fn program() -> Option<PathBuf> {
     let valkey = cache().join("conda/bin/valkey-server");
@@ -39,6 +55,27 @@ pub fn create(server: &Server, writer: Option<&Server>) {
         writer.map_or_else(String::new, |writer| format!("replicaof {} 6379\n", writer.host.address));
     let text = format!("bind {}\ndir {}\n{SETTINGS}{source}", server.host.address, server.data().display());
     std::fs::write(configuration(server), text).unwrap();
+}
+
+/// The steps of all rejoins, among other things that the server has done.
+pub fn steps(server: &Server) -> Vec<String> {
+    let log = std::fs::read_to_string(server.log()).unwrap();
+    let found = log.lines().filter_map(|line| STEPS.into_iter().find(|step| line.contains(step)));
+    found.map(|step| format!("the log has `{step}`")).collect()
+}
+
+/// The files that fences and rejoins have saved.
+pub fn saved(server: &Server) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(server.data()).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.to_string_lossy().contains("dump.rdb.pointsman-")).collect()
+}
+
+/// Makes the server a primary with the data of a saved file.
+pub fn load_saved(server: &Server, file: &Path) {
+    create(server, None);
+    std::fs::copy(file, server.data().join("dump.rdb")).unwrap();
+    let text = std::fs::read_to_string(configuration(server)).unwrap();
+    std::fs::write(configuration(server), text + "appendonly no\n").unwrap();
 }
 
 pub fn promote(server: &Server) -> Result<(), String> {

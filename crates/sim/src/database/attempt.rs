@@ -9,6 +9,7 @@ use pointsman_promotion::{
 use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, OwedFence, TookOver};
 
 use super::World;
+use super::log::Product;
 use super::observe::{server_of, wall};
 use super::server::Holder;
 use super::truth::Sight;
@@ -164,6 +165,9 @@ impl Attempt {
     /// Takes a server's lock, which the attempt keeps until it ends or the server stops.
     pub fn lock(&self, world: &mut World, id: ServerId) -> Result<(), End> {
         let server = &mut world.cluster.servers[self.server(id)];
+        if server.product == Product::Valkey {
+            server.lock.take_if(|holder| *holder == Holder::Rejoin);
+        }
         if server.is_running() && *server.lock.get_or_insert(Holder::Move) == Holder::Rejoin {
             world.reach("rejoin: its lock stops a move");
             return Err(End::NotApplied);

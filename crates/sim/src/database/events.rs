@@ -11,7 +11,7 @@ impl World {
         match self.rng.u32(..100) {
             0..22 => self.fault(),
             22..34 => self.repair(),
-            34..44 if self.cluster.product != Product::Postgres || self.rng.u32(..3) == 0 => self.rebuild(),
+            34..44 if self.cluster.product.has_gtids() || self.rng.u32(..3) == 0 => self.rebuild(),
             34..44 | 94.. => self.run_rejoin(),
             44..74 => self.operate(),
             74..84 => self.settle(),

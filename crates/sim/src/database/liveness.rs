@@ -153,7 +153,7 @@ impl World {
 
     /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an execution with
     /// approvals, if need be after the other primaries were stopped, as its refusals advise. Rejoins then make every
-    /// PostgreSQL server follow that writer.
+    /// PostgreSQL or Valkey server follow that writer.
     pub fn check_recovery(&mut self) {
         if self.violation.is_some() {
             return;
@@ -185,9 +185,17 @@ impl World {
         }
         if let Some((copy, has_recovered)) = last {
             self.judge(copy.clone(), has_recovered, "offered actions lead to one writer");
-            if let ([writer], Product::Postgres) = (&copy.cluster.writers()[..], self.cluster.product) {
+            if let ([writer], Product::Postgres | Product::Valkey) =
+                (&copy.cluster.writers()[..], self.cluster.product)
+            {
                 let mut copy = copy.clone();
-                let all_follow = self.cluster.all().all(|at| at == *writer || copy.rejoin(at, *writer, true));
+                // Valkey's stage may advise to rejoin another region first.
+                let passes =
+                    if self.cluster.product == Product::Valkey { self.cluster.regions.len() } else { 1 };
+                let all_follow = (0..passes).any(|_| {
+                    let others = self.cluster.all().filter(|at| at != writer);
+                    others.filter(|at| !copy.rejoin(*at, *writer, true)).count() == 0
+                });
                 self.judge(copy, all_follow, "rejoins make every server follow the writer");
             }
         }

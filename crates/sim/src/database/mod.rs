@@ -6,7 +6,7 @@
 //! | `log`, `server`, `cluster` | the database: logs, timelines, GTIDs, replication, the network and guards |
 //! | `observe` | what agents and probes see of it |
 //! | `attempt`, `steps` | the agent: asks the rules and performs their steps, as `agent::database` does |
-//! | `rejoin` | the agents on PostgreSQL's hosts, and what they must never do |
+//! | `rejoin` | the `role: standby` stages of PostgreSQL and Valkey, and what they must never do |
 //! | `valkey` | replication IDs and resynchronisation |
 //! | `daemon` | executions, approvals, obligations, probes and crashes |
 //! | `events` | what a seed lets happen, also between two steps of an attempt |

@@ -75,9 +75,8 @@ impl Run {
         }
     }
 
-    pub fn check_done(&self, world: &mut World) {
-        world.reach("rejoin: done");
-        let (at, writer) = (self.at, self.writer);
+    pub fn check_done(&self, world: &mut World, at: usize) {
+        let writer = self.writer;
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
         // Unknowable: what the writer has lost in a restart after the server began to follow it.
         if writers.starts != self.goal_starts {

@@ -1,12 +1,13 @@
-//! `role: standby` stages for PostgreSQL. They follow `agent::database::postgres::rejoin`, one step at a time, so that
+//! `role: standby` stages for PostgreSQL and Valkey. They follow the agent's code one step at a time, so that
 //! faults and whole moves can happen between two steps, and steps between those of a move.
 //!
-//! The agent runs on the server's host. It sees the servers that its region is linked to, and it continues when the
-//! daemon dies.
+//! PostgreSQL's agent runs on the server's host. It sees the servers that its region is linked to, and it continues when
+//! the daemon dies. `resync` has Valkey's stage.
 
 mod checks;
 mod disturbances;
 mod lineage;
+mod resync;
 mod run;
 
 use pointsman_workflow::{DatabaseOp, Hazard, LostCommits};
@@ -17,7 +18,7 @@ use super::log::Product;
 use super::server::{Holder, Power};
 
 /// How many steps an attempt without faults may need.
-const STEPS_MAX: u32 = 40;
+const STEPS_MAX: u32 = 44;
 
 /// A stage that is not done.
 #[derive(Clone)]
@@ -44,12 +45,20 @@ impl World {
         let is_apart =
             |at: &usize| cluster.servers[*at].connection.is_none() && !cluster.servers[*at].accepts_writes();
         let servers: Vec<usize> = cluster.all().filter(|at| !is_sensible || is_apart(at)).collect();
-        let Some(at) = self.rng.choice(servers).filter(|_| cluster.product == Product::Postgres) else {
+        let Some(at) = self.rng.choice(servers).filter(|_| !cluster.product.has_gtids()) else {
             return;
         };
+        let at = self.rejoined_with(at)[0];
         let policy = if self.rng.u32(..3) == 0 { LostCommits::Save } else { LostCommits::Ask };
         self.rejoins.entry(at).or_insert(Rejoin::new(policy));
         self.call_agent(at);
+    }
+
+    /// The servers that one stage changes together with this one.
+    fn rejoined_with(&self, at: usize) -> Vec<usize> {
+        let (cluster, is_regional) = (&self.cluster, self.cluster.product == Product::Valkey);
+        let is_near = |other: &usize| cluster.servers[*other].region == cluster.servers[at].region;
+        cluster.all().filter(|other| *other == at || (is_regional && is_near(other))).collect()
     }
 
     /// Approves the open question, and starts an attempt unless one is running.
@@ -59,7 +68,9 @@ impl World {
             && server.power != Power::Dead
             && !self.cluster.regions[server.region].is_hidden;
         let promoted = self.daemon.promotion.map(|(_, token)| token);
-        let (op, token) = (DatabaseOp { promoted, ..self.daemon.op.clone() }, self.daemon.next_token());
+        let region = format!("r{}", server.region);
+        let (op, token) =
+            (DatabaseOp { promoted, region, ..self.daemon.op.clone() }, self.daemon.next_token());
         let Some(rejoin) = self.rejoins.get_mut(&at).filter(|it| can_call && it.run.is_none()) else {
             return;
         };
@@ -80,15 +91,18 @@ impl World {
             let Some(mut run) = self.rejoins.get_mut(&at).and_then(|rejoin| rejoin.run.take()) else {
                 continue;
             };
-            let dies =
-                self.cluster.servers[at].power == Power::Dead || self.rng.u32(..200) < self.interference;
+            let is_on_host = self.cluster.product == Product::Postgres;
+            let dies = (is_on_host && self.cluster.servers[at].power == Power::Dead)
+                || self.rng.u32(..200) < self.interference;
             let result = if dies { Err(Ended::Killed) } else { run.step(self) };
+            for locked in self.rejoined_with(at).into_iter().filter(|_| result.is_err()) {
+                self.cluster.servers[locked].lock.take_if(|holder| *holder == Holder::Rejoin);
+            }
             let Some(rejoin) = self.rejoins.get_mut(&at) else { continue };
             let Err(ended) = result else {
                 rejoin.run = Some(run);
                 continue;
             };
-            self.cluster.servers[at].lock.take_if(|holder| *holder == Holder::Rejoin);
             match &ended {
                 Ended::Done => drop(self.rejoins.remove(&at)),
                 Ended::Asked(hazards) => rejoin.asked = Some(hazards.clone()),

@@ -8,8 +8,9 @@ use pointsman_promotion::{Request, Server, Snapshot, State, Verdict};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, LostCommits};
 
 use super::lineage::lineage;
+use super::resync::Resync;
 use crate::database::World;
-use crate::database::log::{Change, Commits, Log};
+use crate::database::log::{Change, Commits, Log, Product};
 use crate::database::observe::wall;
 use crate::database::server::{Holder, Power};
 use crate::database::steps::count_by_ids;
@@ -48,7 +49,7 @@ pub(super) struct Run {
     token: Token,
     pub policy: LostCommits,
     pub approved: Vec<Hazard>,
-    snapshot: Snapshot,
+    pub snapshot: Snapshot,
     pub writer: usize,
     /// How often each server had been stopped at the last observation, or when the agent stopped its own.
     pub starts: Vec<u32>,
@@ -63,7 +64,9 @@ pub(super) struct Run {
     fetched: Option<Log>,
     /// The server was repointed, or its data was replaced.
     is_changed: bool,
-    observations: u32,
+    pub observations: u32,
+    /// Valkey only.
+    pub resync: Resync,
 }
 
 impl Run {
@@ -85,10 +88,11 @@ impl Run {
             fetched: None,
             is_changed: false,
             observations: 0,
+            resync: Resync::default(),
         }
     }
 
-    fn request(&self) -> Request<'_> {
+    pub fn request(&self) -> Request<'_> {
         Request {
             op: &self.op,
             act: Act::Apply,
@@ -106,6 +110,9 @@ impl Run {
     }
 
     pub fn step(&mut self, world: &mut World) -> Result<(), Ended> {
+        if world.cluster.product == Product::Valkey {
+            return self.resync(world);
+        }
         let Some(action) = self.actions.pop_front() else { return self.turn(world) };
         trace!(world, "rejoin of s{}: {action:?}", self.at);
         let accepted_writes = world.cluster.servers[self.at].accepts_writes();
@@ -136,7 +143,7 @@ impl Run {
             .map_err(|verdict| self.ended_by(world, verdict))
     }
 
-    fn ended_by(&self, world: &mut World, verdict: Verdict) -> Ended {
+    pub fn ended_by(&self, world: &mut World, verdict: Verdict) -> Ended {
         trace!(world, "rejoin of s{}: {verdict:?}", self.at);
         let Verdict::Ask { hazards, .. } = verdict else {
             world.reach("rejoin: refused");
@@ -170,7 +177,8 @@ impl Run {
                 let (_, goal, _) =
                     *self.goal.get_or_insert((self.writer, writer.position(), writer.commits()));
                 if server.applied().position >= goal {
-                    self.check_done(world);
+                    world.reach("rejoin: done");
+                    self.check_done(world, self.at);
                     return Err(Ended::Done);
                 }
             }

@@ -1,0 +1,150 @@
+//! One attempt to rejoin a region of Valkey servers, as in `agent::database::redis::rejoin`, and what it must never do.
+//!
+//! The daemon runs it, so it sees what the daemon sees and ends with the daemon. A move takes its locks away.
+
+use pointsman_promotion::resync::{self, Change, Known, Next};
+use pointsman_promotion::{Log, Server, Snapshot, State};
+use pointsman_workflow::{Hazard, LostCommits};
+
+use super::run::{Ended, Run};
+use crate::database::World;
+use crate::database::log::Commits;
+use crate::database::observe::{address, wall};
+use crate::database::server::Holder;
+use crate::database::truth::numbers;
+
+/// After this many observations an attempt counts as stalled.
+const OBSERVATIONS_MAX: u32 = 20;
+
+#[derive(Clone, Default)]
+pub(super) struct Resync {
+    /// The change that the rules have chosen under the lock.
+    chosen: Option<(usize, Change)>,
+    saved: Vec<(usize, Log)>,
+    /// The commits in the saved files.
+    in_files: Commits,
+    /// The commits and the source of each server that answered at the last observation.
+    seen: Vec<Option<(Commits, Option<usize>)>>,
+}
+
+impl Run {
+    pub fn resync(&mut self, world: &mut World) -> Result<(), Ended> {
+        if !world.daemon.is_running {
+            return Err(Ended::Killed);
+        }
+        if let Some((at, change)) = self.resync.chosen.take() {
+            return self.change(world, at, change);
+        }
+        self.observations += 1;
+        if self.observations > OBSERVATIONS_MAX {
+            return Err(Ended::Refused);
+        }
+        let next = self.survey(world)?;
+        trace!(world, "rejoin of s{} with s{}: {next:?}{}", self.at, self.writer, world.cluster);
+        match next {
+            Next::Change(at, change) => match world.cluster.servers[at].lock {
+                None => world.cluster.servers[at].lock = Some(Holder::Rejoin),
+                Some(Holder::Rejoin) => self.resync.chosen = Some((at, change)),
+                Some(Holder::Move) => return Err(Ended::Refused),
+            },
+            Next::Await(_) => {}
+            Next::CatchUp => {
+                let (servers, writer) = (&world.cluster.servers, self.writer);
+                if self.goal.is_none() {
+                    self.goal_starts = servers[writer].starts;
+                }
+                let (_, goal, _) =
+                    *self.goal.get_or_insert((writer, servers[writer].position(), servers[writer].commits()));
+                let targets = resync::targets(&self.snapshot, &self.request());
+                if targets.iter().all(|at| servers[*at].position() >= goal) {
+                    targets.into_iter().for_each(|at| self.check_done(world, at));
+                    world.reach("resync: done");
+                    return Err(Ended::Done);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn survey(&mut self, world: &mut World) -> Result<Next, Ended> {
+        let cluster = &world.cluster;
+        let observe = |at: usize| match cluster.answers(at) {
+            true => {
+                let busy = cluster.servers[at].lock == Some(Holder::Move);
+                Server::Answers(State { busy, ..cluster.state(at) })
+            }
+            false => cluster.absent(),
+        };
+        self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
+        self.starts = cluster.servers.iter().map(|server| server.starts).collect();
+        let servers = cluster.servers.iter().enumerate();
+        self.resync.seen = servers
+            .map(|(at, server)| cluster.answers(at).then(|| (server.commits(), server.source)))
+            .collect();
+        let sources: Vec<_> =
+            self.resync.seen.iter().map(|seen| seen.and_then(|(_, source)| source)).collect();
+        let known = Known { sources: &sources, saved: &self.resync.saved };
+        let next = resync::next(&self.snapshot, &self.request(), known, self.policy);
+        let (writer, next) = next.map_err(|verdict| self.ended_by(world, verdict))?;
+        (self.writer, self.writers_commits) = (writer, world.cluster.servers[writer].commits());
+        Ok(next)
+    }
+
+    fn change(&mut self, world: &mut World, at: usize, change: Change) -> Result<(), Ended> {
+        let (cluster, writer) = (&world.cluster, self.writer);
+        let has_session = |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
+        let is_locked = has_session(at) && cluster.servers[at].lock == Some(Holder::Rejoin);
+        // Unknowable: a promotion by hand in the moment between two commands. The attempt ends instead.
+        let is_opened = cluster.servers[at].is_open();
+        if !is_locked || is_opened || !has_session(writer) || cluster.servers[writer].lock.is_some() {
+            world.reach("resync: interrupted");
+            return Err(Ended::Refused);
+        }
+        trace!(world, "rejoin of s{}: {change:?} at s{at}", self.at);
+        let server = &mut world.cluster.servers[at];
+        match change {
+            Change::Detach => (server.source, server.connection) = (None, None),
+            Change::Save => {
+                self.resync.saved.push((at, Log::Offsets(server.offsets())));
+                self.resync.in_files |= server.commits();
+            }
+            Change::Repoint | Change::Replace(_) => {
+                server.lock = None;
+                self.check_resync(world, at, change);
+                world.cluster.repoint(at, writer);
+                world.note_overwritten(at);
+            }
+        }
+        Ok(())
+    }
+
+    /// Rule 8, for the server and for all that replicate through it. Unknowable: what a server that does not answer has
+    /// and follows, and what has arrived since the last observation.
+    fn check_resync(&self, world: &mut World, at: usize, change: Change) {
+        let Resync { seen, in_files, .. } = &self.resync;
+        let lost = |at: usize| seen[at].map_or(0, |(commits, _)| commits & !self.writers_commits);
+        let chain = |from: usize| std::iter::successors(Some(from), |at| seen[*at]?.1).take(seen.len());
+        for other in world.cluster.all().filter(|other| chain(*other).any(|source| source == at)) {
+            let unsaved = numbers(lost(other) & !in_files);
+            if !unsaved.is_empty() {
+                world.violate(format!(
+                    "rule 8: the commits {unsaved:?} of s{other} are overwritten and not saved"
+                ));
+            }
+        }
+        if lost(at) == 0 {
+            return;
+        }
+        world.reach("resync: commits saved");
+        let covers =
+            |hazard: &Hazard| matches!(hazard, Hazard::Discards { server, .. } if *server == address(at));
+        if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) {
+            world.violate(format!("rule 8: commits of s{at} are given up without an approval"));
+        } else if matches!(change, Change::Replace(Some(bytes)) if bytes < world.truth.size(lost(at))) {
+            world.violate(format!(
+                "rule 8: the commits {:?} of s{at} are counted as {change:?}",
+                numbers(lost(at))
+            ));
+        }
+    }
+}
