@@ -107,15 +107,19 @@ fn bytes(own: &State, writer: &State) -> Option<u64> {
     if let Surplus::Known(bytes) = surplus(own, writer) { Some(bytes) } else { None }
 }
 
-/// Refuses to resynchronise a server whose replica in another region would lose data that is saved nowhere.
+/// Refuses to resynchronise a server whose replica in another region would lose data that is saved nowhere. The
+/// resynchronisation also reaches the replicas of its replicas.
 fn spares_replicas(
     case: Case<'_>,
     known: Known<'_>,
     (id, own): Reachable<'_>,
     writer: &State,
 ) -> Result<(), Verdict> {
+    let sources = |of: ServerId| {
+        std::iter::successors(known.sources[of], |source| known.sources[*source]).take(known.sources.len())
+    };
     let at_risk = case.others(id).find(|(other, state)| {
-        known.sources[*other] == Some(id)
+        sources(*other).any(|source| source == id)
             && [own, writer].into_iter().all(|holder| surplus(state, holder) != Surplus::None)
     });
     let Some((other, _)) = at_risk else { return Ok(()) };

@@ -68,6 +68,12 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
     assert_eq!(of("old:90", "old:100"), Ok(Next::Change(0, Change::Repoint)));
     assert_eq!(of("old:130", "old:90"), Ok(Next::Change(1, Change::Detach)));
     assert!(matches!(of("old:90", "old:130"), Err(Verdict::Refuse(_))));
+
+    // The third server replicates through the second one.
+    let servers =
+        [server(Role::Fenced, "old:90"), server(Role::Standby, "old:90"), server(Role::Standby, "old:130")];
+    let known = Known { sources: &[None, Some(0), Some(1), None], saved: &[] };
+    assert!(matches!(step(servers, known, Approval::None, LostCommits::Save), Err(Verdict::Refuse(_))));
 }
 
 #[test]
