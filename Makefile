@@ -24,7 +24,7 @@ test-long:
 	./tests/install-tools-long.sh
 	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1} CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
 	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) --workspace -- --test-threads 6 || failed=1; \
-	$(LONG) --test clusters --test system -- --ignored --test-threads 4 --skip schedule:: || failed=1; \
+	$(LONG) --test clusters --test system --test promotions -- --ignored --test-threads 4 --skip schedule:: || failed=1; \
 	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --test clusters --test system -- --ignored --test-threads 2 database_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
 	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --test clusters --test system -- --test-threads 6 postgres:: database:: rejoin:: || failed=1; \

@@ -18,6 +18,9 @@ use crate::verdict::Verdict;
 pub enum Trial {
     /// The attempt has not repointed the server.
     NotMade,
+    /// The writer had refused the server before this attempt. If the writer was restored, it may have given the server's
+    /// GTIDs to other transactions since, so that a repoint would succeed.
+    RefusedEarlier,
     /// Replication has not failed for good.
     Running,
     /// The writer cannot send its binary log from the server's position.
@@ -59,7 +62,7 @@ pub fn next(
         Trial::NotMade if lost.is_nothing() && !follows => return Ok(Next::Repoint),
         Trial::NotMade | Trial::Running if lost.is_nothing() => return Ok(Next::CatchUp),
         Trial::NotMade | Trial::Running | Trial::Refused => lost,
-        Trial::Conflicts => Counted { exact: false, ..lost },
+        Trial::RefusedEarlier | Trial::Conflicts => Counted { exact: false, ..lost },
     };
     approved(case, (id, writer), lost, policy)?;
     // GTIDs do not cover changes outside the binary log, so the old data is kept even if the count is zero.
@@ -92,13 +95,16 @@ fn surplus(own: &State, writer: &State, follows: bool) -> Option<Counted> {
         (GtidSet::Mysql(_), GtidSet::Mysql(_)) => {
             // A writer sends a transaction before it lists it, and refuses a replica that really has more of its own.
             let settled = series(ours, |name| !follows || !is_of(name, writer));
-            (theirs.lacks(&settled), ours.lacks(&series(theirs, |name| is_of(name, own))) > 0)
+            let is_writer_restored = theirs.lacks(&series(&settled, |name| is_of(name, writer))) > 0;
+            let is_restored = ours.lacks(&series(theirs, |name| is_of(name, own))) > 0;
+            (theirs.lacks(&settled), is_restored || is_writer_restored)
         }
         // If the server's last source was promoted again, it may have given the same GTIDs to other transactions.
         (GtidSet::Mariadb(_), GtidSet::Mariadb(_)) => {
             let has_missed_promotions = own.timeline().saturating_add(1) < writer.timeline();
-            let is_doubtful =
-                has_missed_promotions || own.lacks_own(writer) || hides_errant(own, ours, theirs);
+            // A restored server uses the numbers of its lost transactions again.
+            let is_either_restored = own.lacks_own(writer) || writer.lacks_own(own);
+            let is_doubtful = has_missed_promotions || is_either_restored || hides_errant(own, ours, theirs);
             (theirs.lacks(ours), is_doubtful)
         }
         _ => return None,

@@ -48,6 +48,8 @@ fn mariadb_is_repointed_only_if_the_writer_has_all_of_its_transactions() {
         ("0-1-100,7-1-2", "0-1-100,0-2-120", 1, "2"),
         // It has lost the end of its log, and may have written another one.
         ("0-1-90", "0-1-100,0-2-120", 1, "0+"),
+        // The writer has lost the end of its log.
+        ("0-2-125", "0-2-120", 1, "5+"),
         // It has replicated past an errant transaction.
         ("0-1-101,0-2-110", "0-1-100,0-2-120", 1, "0+"),
         ("0-1-50,0-2-110", "0-2-120", 1, "0+"),
@@ -72,7 +74,7 @@ fn mysql_gets_a_copy_for_an_errant_transaction_even_while_it_follows() {
         ("O:1-100", false, "Repoint"),
         ("O:1-103", false, "3"),
         ("O:1-90", false, "0+"),
-        ("O:1-100,W:1-21", false, "1"),
+        ("O:1-100,W:1-21", false, "1+"),
         ("O:1-100,W:1-21", true, "CatchUp"),
         ("O:1-101,W:1-20", true, "1"),
     ] {
@@ -86,9 +88,9 @@ fn mysql_gets_a_copy_for_an_errant_transaction_even_while_it_follows() {
 fn a_repoint_that_fails_for_good_leads_to_a_copy() {
     let (own, writer) = (gtids(Role::Standby, "1", "0-2-5"), gtids(Role::Writer, "2", "0-2-9"));
     let stalled = State { stalled: Some("stopped".to_owned()), ..following(own, &writer) };
-    let steps = [Trial::NotMade, Trial::Running, Trial::Refused, Trial::Conflicts]
+    let steps = [Trial::NotMade, Trial::Running, Trial::Refused, Trial::Conflicts, Trial::RefusedEarlier]
         .map(|trial| step(stalled.clone(), writer.clone(), trial));
-    assert_eq!(steps, ["Repoint", "CatchUp", "0", "0+"]);
+    assert_eq!(steps, ["Repoint", "CatchUp", "0", "0+", "0+"]);
 }
 
 #[test]

@@ -131,7 +131,10 @@ impl<'a> Attempt<'a> {
             Some((_, Trial::Running)) => Some((writer, source::trial(node, task).await?)),
             other => other,
         };
-        let trial = self.trial.map_or(Trial::NotMade, |(_, trial)| trial);
+        let trial = match self.trial {
+            Some((_, trial)) => trial,
+            None => source::earlier_trial(node, task, &task.op.nodes[writer]).await?,
+        };
         let replication = Replication { trial, is_detached: is_detached(node) };
         let next =
             gtids::next(self.survey.snapshot(), &self.request(), (id, writer), replication, self.policy);

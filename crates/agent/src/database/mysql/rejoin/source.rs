@@ -62,6 +62,20 @@ pub(super) async fn trial(node: &mut Node, task: Task<'_>) -> CallResult<Trial> 
     })
 }
 
+/// What the server's replication shows before a repoint clears its errors.
+pub(super) async fn earlier_trial(
+    node: &mut Node,
+    task: Task<'_>,
+    writer: &DatabaseNode,
+) -> CallResult<Trial> {
+    let (status, address) = (status(node, task).await?, &writer.target.address);
+    let column = |name: &str| status.get(name).map_or("", String::as_str);
+    let is_writer =
+        column("source_host") == address.host && column("source_port") == address.port.to_string();
+    let is_refused = is_writer && NOT_IN_LOG.contains(&column("last_io_errno"));
+    Ok(if is_refused { Trial::RefusedEarlier } else { Trial::NotMade })
+}
+
 /// The user and password for replication, as they are written in SQL.
 async fn login(task: Task<'_>) -> CallResult<(String, String)> {
     let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
