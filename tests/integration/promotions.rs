@@ -63,7 +63,6 @@ const EXPECTED: &[&str] = &[
     "a rejoin is disturbed at every step",
     "rejoins make every server follow the writer",
     "resync: commits saved",
-    "resync: interrupted",
     "resync: done",
     "valkey: repointed",
     "valkey: stays fenced",

@@ -270,17 +270,25 @@ pub fn repair_standbys(
         }
         // The daemon may have been killed during the last rejoin.
         let is_writer = |cluster: &Cluster| within(GRACE / 4.0, || sole_writer(cluster) == Some(writer));
-        if cluster.layout.product.rejoins()
-            && is_writer(cluster)
-            && rejoin::run(cluster, history, kills, (region, writer))?
-        {
-            continue;
-        }
         if !is_writer(cluster) {
             return Ok(false);
         }
+        if cluster.layout.product.rejoins() {
+            if rejoin::run(cluster, history, kills, (region, writer))? {
+                continue;
+            }
+            if !is_writer(cluster) {
+                return Ok(false);
+            }
+            // A rebuild must not hide what a rejoin has destroyed, such as one that a trigger has started meanwhile.
+            if let Ok(rows) = cluster.servers[region].rows() {
+                history.lost.retain(|commit| commit.region != region || !rows.contains(&commit.row));
+                rejoin::take_saved(cluster, history, region)?;
+            }
+        }
         let result = cluster.rebuild(region, writer);
         history.restored[region] = Some(now());
+        history.events.insert("rebuilt by the test".to_owned());
         cluster.story.note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
     }
     let all_follow = || standbys().all(|region| cluster.follows(region, writer));

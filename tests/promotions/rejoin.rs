@@ -196,7 +196,7 @@ fn saved(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
 }
 
 /// Reads and removes the data that rejoins have saved on a server's host, as the manual describes. Checks that it has the
-/// lost commits of that server, which follows the writer by now.
+/// lost commits of that server, which no longer has them itself.
 pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
     let mut rows = BTreeSet::new();
     for path in &saved(cluster, region) {
@@ -222,7 +222,7 @@ pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Re
     let lost = history.lost_in(region);
     if !lost.is_subset(&rows) {
         let details =
-            format!("{} follows the writer, and {:?} are not saved", REGIONS[region], &lost - &rows);
+            format!("{} no longer has {:?}, and they are not saved", REGIONS[region], &lost - &rows);
         return Err(Flag(Breach::UnsavedCommits, details));
     }
     history.events.extend((!lost.is_empty()).then(|| "rejoin: lost commits found in saved data".to_owned()));
