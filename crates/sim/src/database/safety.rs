@@ -262,7 +262,9 @@ impl Attempt {
 
     /// Checks the advice, or the step, that makes a server follow the writer.
     pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
-        let lacked = self.lacked(world, at, writer) & !world.truth.given_up;
+        // A Valkey replica discards its data unasked if its source returns without it. A repoint cannot destroy that again.
+        let lacked =
+            self.lacked(world, at, writer) & !world.truth.given_up & world.cluster.servers[at].commits();
         if lacked != 0
             && !self.has_changed(world, at)
             && !self.has_changed(world, writer)
