@@ -285,6 +285,9 @@ pub fn repair_standbys(
                 history.lost.retain(|commit| commit.region != region || !rows.contains(&commit.row));
                 rejoin::take_saved(cluster, history, region)?;
             }
+            if cluster.follows(region, writer) {
+                continue;
+            }
         }
         let result = cluster.rebuild(region, writer);
         history.restored[region] = Some(now());
