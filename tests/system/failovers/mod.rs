@@ -10,6 +10,7 @@ mod notes;
 mod obstacles;
 mod rejoin;
 mod rejoin_mysql;
+mod rejoin_patroni;
 pub mod returns;
 mod stuck;
 pub mod world;

@@ -25,9 +25,9 @@ pub struct DatabaseHost<P = HostProduct> {
     pub work: PathBuf,
     /// The settings that depend on the database product.
     pub product: P,
-    /// The command that stops the server.
+    /// The command that stops the server; empty under Patroni.
     pub stop: Vec<String>,
-    /// The command that starts the server.
+    /// The command that starts the server; empty under Patroni.
     pub start: Vec<String>,
     /// Whether the agent also performs stages other than `database`.
     pub other_stages: bool,
@@ -100,8 +100,8 @@ struct File {
     mariadb: Option<Mariadb>,
     mysql: Option<Mysql>,
     work: Placed<PathBuf>,
-    stop: Placed<Vec<String>>,
-    start: Placed<Vec<String>>,
+    stop: Option<Placed<Vec<String>>>,
+    start: Option<Placed<Vec<String>>>,
     #[serde(default)]
     other_stages: bool,
 }
@@ -175,7 +175,19 @@ impl Binder<'_> {
                 .error(&file.work.place, "`work` and the data directory must not contain each other")
                 .help("use a directory next to the data directory");
         }
-        for command in [&file.stop, &file.start].into_iter().filter(|command| command.value.is_empty()) {
+        if let (Some(only), None) | (None, Some(only)) = (&file.stop, &file.start) {
+            self.diagnostics
+                .error(&only.place, "`stop` and `start` need each other")
+                .help("set both, or neither if Patroni runs the server");
+        }
+        if file.stop.is_none() && matches!(product, Some(HostProduct::Mysql(_))) {
+            self.diagnostics
+                .error(&file.cluster.place, "the agent cannot stop and start this server")
+                .help("set `stop` and `start`");
+        }
+        for command in
+            [&file.stop, &file.start].into_iter().flatten().filter(|command| command.value.is_empty())
+        {
             self.diagnostics
                 .error(&command.place, "the command is empty")
                 .help("list a program and its arguments");
@@ -186,8 +198,8 @@ impl Binder<'_> {
             data,
             work,
             product: product?,
-            stop: file.stop.value,
-            start: file.start.value,
+            stop: file.stop.map(|command| command.value).unwrap_or_default(),
+            start: file.start.map(|command| command.value).unwrap_or_default(),
             other_stages: file.other_stages,
         })
     }

@@ -24,15 +24,14 @@ impl Reader<'_> {
                     .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
                 return None;
             }
-        } else if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(own) if own.patroni.is_none())
-        {
+        } else if !matches!(&self.config.clusters[cluster].kind, ClusterKind::Postgres(_)) {
             let name = self.config.clusters.name(cluster);
             self.diagnostics
                 .error(
                     &spec.cluster.place,
-                    format!("`role: standby` needs MySQL, MariaDB or PostgreSQL without Patroni, and `{name}` is not"),
+                    format!("`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and `{name}` is not"),
                 )
-                .help("a `role: reader` stage makes the old writer follow if it can, or prints how to do so");
+                .help("name a `postgres`, `mysql` or `redis` cluster");
             return None;
         }
         let lost_commits = spec.lost_commits.as_ref().map(|policy| policy.value).unwrap_or_default();

@@ -4,6 +4,7 @@
 mod analyze;
 mod directory;
 mod facts;
+mod patroni;
 mod replace;
 mod tools;
 
@@ -11,8 +12,8 @@ use pointsman_base::Timestamp;
 use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::rejoin::{self, Comparison, Installation, Method, Next, Replacement};
-use pointsman_promotion::{Log, Request, ServerId, Timelines, log_is_intact, lsn};
-use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
+use pointsman_promotion::{Counted, Log, Request, ServerId, Timelines, log_is_intact, lsn};
+use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry, TookOver};
 
 use self::directory::Directory;
 use self::facts::Settings;
@@ -31,7 +32,7 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
         let (host, directory) = (&host, Directory::of(&host));
-        if let Some(why) = obstacles(host).into_iter().next() {
+        if let Some(why) = obstacles(host, &op.database).into_iter().next() {
             return Err(not_applied(why, Retry::Backoff));
         }
         let _alone = host::begin(directory, call)?;
@@ -39,6 +40,9 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
         let task = Task { agents, call: &observing, op: &op.database, deadline };
+        if let Some(rest) = &op.database.patroni {
+            return patroni::perform(task, call, (op, rest), (host, id)).await;
+        }
         let survey = Survey::open(task, |other| other != id).await;
         let (key, began, policy) = (call.idempotency_key(), Clock.now().wall, op.lost_commits);
         Attempt { task, call, key, began, policy, host, id, survey, locked_by: None, done: Vec::new() }
@@ -55,7 +59,7 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
         Err(outcome) => return vec![Finding::stops(outcome.kind_and_text().1)],
     };
     let host = &host;
-    let mut found: Vec<Finding> = obstacles(host).into_iter().map(Finding::stops).collect();
+    let mut found: Vec<Finding> = obstacles(host, &op.database).into_iter().map(Finding::stops).collect();
     if Directory::of(host).has_outside_parts() {
         let what =
             "has tablespaces or a link `pg_wal`, so the server can be repointed, but not rewound or copied";
@@ -63,6 +67,9 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
     }
     let observing = inspection("ready", &op.database, deadline);
     let task = Task { agents, call: &observing, op: &op.database, deadline };
+    if let Some(rest) = &op.database.patroni {
+        found.extend(patroni::ready(task, rest, id).await);
+    }
     let identity = async {
         let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
         is_local(host, &facts::settings(&node, task).await.ok()?).err()
@@ -87,8 +94,14 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
-fn obstacles(host: &DatabaseHost<PostgresHost>) -> Vec<String> {
-    let tools = tools::PROGRAMS.map(|name| ("programs", host.product.programs.join(name)));
+fn obstacles(host: &DatabaseHost<PostgresHost>, op: &DatabaseOp) -> Vec<String> {
+    if op.patroni.is_some() != host.stop.is_empty() {
+        let fix =
+            if op.patroni.is_some() { "runs the server: remove" } else { "does not run the server: set" };
+        return vec![format!("Patroni {fix} `stop` and `start` in the agent's file")];
+    }
+    let tools = tools::PROGRAMS.into_iter().chain(op.patroni.as_ref().map(|_| "pg_ctl"));
+    let tools = tools.map(|name| ("programs", host.product.programs.join(name)));
     host::obstacles(host, Directory::of(host), tools)
 }
 
@@ -103,6 +116,25 @@ fn is_local(host: &DatabaseHost<PostgresHost>, settings: &Settings) -> Result<()
         host.server,
         host.data.display()
     ))
+}
+
+/// Counts the commits of a server beyond the cut, if there is one. `host`: the server's own, if it is this one.
+async fn lost_commits(
+    node: &Node,
+    task: Task<'_>,
+    host: Option<&DatabaseHost<PostgresHost>>,
+    cut: Option<&TookOver>,
+    name: &str,
+) -> CallResult<Option<Counted>> {
+    let Some(cut) = cut else { return Ok(None) };
+    let mut lost = commits::beyond(node, task, cut).await.map_err(|error| {
+        not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
+    })?;
+    if let Some(host) = host.filter(|_| lost.exact && lost.transactions > 0) {
+        let harmless = analyze::count(node, task, (&host.product.programs, &host.data), cut).await;
+        lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
+    }
+    Ok(Some(lost))
 }
 
 fn lacks_privileges(statements: &str) -> String {
@@ -253,17 +285,7 @@ impl<'a> Attempt<'a> {
         let (source, timelines) = (self.source(writer), self.timelines(writer).await?);
         let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
         let node = self.survey.session(id)?;
-        let mut counted = None;
-        if let Some(cut) = &cut {
-            let lost = counted.insert(commits::beyond(node, task, cut).await.map_err(|error| {
-                not_applied(format!("the commits of {name} cannot be counted: {error}"), Retry::Backoff)
-            })?);
-            if lost.exact && lost.transactions > 0 {
-                let harmless =
-                    analyze::count(node, task, (&self.host.product.programs, &self.host.data), cut).await;
-                lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
-            }
-        }
+        let counted = lost_commits(node, task, Some(self.host), cut.as_ref(), &name).await?;
         let log = (node.facts.timeline, node.facts.received.into());
         let is_detached =
             node.facts.in_recovery && node.facts.receiver.is_none() && settings.primary_conninfo.is_empty();
