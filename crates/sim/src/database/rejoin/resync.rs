@@ -6,26 +6,14 @@ use pointsman_promotion::resync::{self, Change, Known, Next};
 use pointsman_promotion::{Log, Server, Snapshot, State};
 use pointsman_workflow::{Hazard, LostCommits};
 
-use super::run::{Ended, Run};
+use super::run::{Ended, Resync, Run};
 use crate::database::World;
-use crate::database::log::Commits;
 use crate::database::observe::{address, wall};
 use crate::database::server::Holder;
 use crate::database::truth::numbers;
 
 /// After this many observations an attempt counts as stalled.
 const OBSERVATIONS_MAX: u32 = 20;
-
-#[derive(Clone, Default)]
-pub(super) struct Resync {
-    /// The change that the rules have chosen under the lock.
-    chosen: Option<(usize, Change)>,
-    saved: Vec<(usize, Log)>,
-    /// The commits in the saved files.
-    in_files: Commits,
-    /// The commits and the source of each server that answered at the last observation.
-    seen: Vec<Option<(Commits, Option<usize>)>>,
-}
 
 impl Run {
     pub fn resync(&mut self, world: &mut World) -> Result<(), Ended> {

@@ -4,11 +4,10 @@ use std::collections::VecDeque;
 
 use pointsman_base::Token;
 use pointsman_promotion::rejoin::{self, Comparison, Installation, Lineage, Method, Next, Replacement};
-use pointsman_promotion::{Request, Server, Snapshot, State, Verdict};
+use pointsman_promotion::{Request, Server, Snapshot, State, Verdict, resync};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, LostCommits};
 
 use super::lineage::lineage;
-use super::resync::Resync;
 use crate::database::World;
 use crate::database::log::{Change, Commits, Log, Product};
 use crate::database::observe::wall;
@@ -285,4 +284,16 @@ impl Run {
             Err(Ended::Refused)
         }
     }
+}
+
+/// The state of a rejoin of Valkey.
+#[derive(Clone, Default)]
+pub(super) struct Resync {
+    /// The change that the rules have chosen under the lock.
+    pub chosen: Option<(usize, resync::Change)>,
+    pub saved: Vec<(usize, pointsman_promotion::Log)>,
+    /// The commits in the saved files.
+    pub in_files: Commits,
+    /// The commits and the source of each server that answered at the last observation.
+    pub seen: Vec<Option<(Commits, Option<usize>)>>,
 }
