@@ -1,7 +1,6 @@
 //! Clusters, as written.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use pointsman_base::SecretRef;
@@ -329,7 +328,7 @@ pub struct Sentinels {
     pub password: Option<SecretRef>,
     pub down_after: Option<Placed<Span>>,
     pub failover_timeout: Option<Placed<Span>>,
-    pub parallel_syncs: Option<NonZeroU32>,
+    pub parallel_syncs: Option<Placed<usize>>,
     pub regions: Entries<SentinelGroup>,
 }
 
@@ -337,7 +336,7 @@ pub struct Sentinels {
 #[serde(deny_unknown_fields)]
 pub struct SentinelGroup {
     pub addresses: Vec<Placed<String>>,
-    pub quorum: Option<NonZeroU32>,
+    pub quorum: Option<Placed<usize>>,
     pub auth_user: Option<Placed<String>>,
     pub auth_pass: SecretRef,
 }

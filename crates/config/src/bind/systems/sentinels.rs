@@ -1,7 +1,6 @@
 //! The `sentinels` of a `redis` cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use pointsman_base::SourceSpan;
@@ -14,6 +13,9 @@ use crate::spec;
 /// Sentinel's own defaults.
 const DOWN_AFTER: Duration = Duration::from_secs(30);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The allowed numbers of Sentinels or replicas.
+const COUNTS: std::ops::RangeInclusive<usize> = 1..=1000;
 
 impl Binder<'_> {
     pub(super) fn sentinels(&mut self, own: spec::Sentinels, frame: &spec::Frame) -> RedisSentinels {
@@ -38,7 +40,7 @@ impl Binder<'_> {
             }
             let addresses = self.sentinel_addresses(&group.addresses, &mut listed);
             let count = u32::try_from(group.addresses.len()).unwrap_or(u32::MAX);
-            let quorum = group.quorum.map_or(count / 2 + 1, NonZeroU32::get);
+            let quorum = self.within(&group.quorum, COUNTS, count as usize / 2 + 1) as u32;
             if quorum > count {
                 self.diagnostics
                     .error(&region.place, format!("{count} Sentinels cannot reach a quorum of {quorum}"))
@@ -62,7 +64,7 @@ impl Binder<'_> {
                 .filter(|(name, _)| name.value != region.value);
             let slots =
                 u32::try_from(1 + others.flat_map(|(_, servers)| servers).count()).unwrap_or(u32::MAX);
-            let parallel_syncs = own.parallel_syncs.map_or(slots, NonZeroU32::get);
+            let parallel_syncs = self.within(&own.parallel_syncs, COUNTS, slots as usize) as u32;
             let options = SentinelOptions { quorum, down_after, failover_timeout, parallel_syncs };
             groups.insert(region.value, SentinelGroup { addresses, auth, options });
         }
