@@ -10,7 +10,6 @@ listen:
   http: "127.0.0.1:8053"                     # read-only: status, /metrics, /healthz
   # The control socket and the state directory are created next to this file; under systemd, in /run and /var/lib.
 
-reload_guard: {enforce: true}   # refuse a zone file that has lost over 30 % of its names
 zones:
   - {name: gtm.example.com, file: zones/gtm.example.com.zone}
 
@@ -73,3 +72,5 @@ services:
 
 workflows:
   - {file: workflows/petstore-failover.yaml, when: {region: eu-west, turns: [no_quorum, unreachable], for: 10s}}
+
+reload_guard: {enforce: true}   # refuse a zone file that has lost over 30 % of its names

@@ -716,6 +716,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_site_same_config",
         "pointsman_store_quota_bytes",
         "pointsman_store_size_bytes",
+        "pointsman_zone_shrunk_timestamp_seconds",
     ];
     let source = concat!(
         include_str!("../../crates/control/src/telemetry.rs"),
