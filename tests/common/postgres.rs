@@ -303,6 +303,10 @@ impl Postgres {
     /// Kills every process, as if the machine had lost power.
     pub fn kill(&mut self) {
         let Some(mut program) = self.program.take() else { return };
+        // A child that started after this list would survive, and its shared memory would prevent the next start.
+        if !program.has_ended() {
+            program.signal(Signal::STOP);
+        }
         let children = children(program.pid());
         program.kill();
         for child in children {
