@@ -76,7 +76,8 @@ impl Daemon {
         let schedules = use_.schedules.iter().map(move |scheduled| {
             let what = if scheduled.drill.is_some() { "a drill " } else { "" };
             let next = scheduled.when.next(now).map(|next| format!(" (next: {})", moment(next)));
-            let condition = if scheduled.if_writer_of.is_some() { " if the writer is away" } else { "" };
+            let condition =
+                if scheduled.if_writer_of.is_some() { " if its `from` has the writer" } else { "" };
             format!("{what}{}{condition}{}", scheduled.when, next.unwrap_or_default())
         });
         schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
