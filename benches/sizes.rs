@@ -27,13 +27,14 @@ struct Part {
     command: &'static str,
 }
 
-const PARTS: [Part; 7] = [
+const PARTS: [Part; 8] = [
     Part { name: "services", size: 1000, write: services, command: "check" },
     Part { name: "services with checks of their own", size: 1000, write: own_checks, command: "check" },
     Part { name: "regions of one service", size: 20, write: regions, command: "check" },
     Part { name: "zones", size: 100, write: zones, command: "check" },
     Part { name: "records", size: 100_000, write: records, command: "check" },
     Part { name: "networks", size: 10_000, write: networks, command: "check" },
+    Part { name: "changed services in five regions, compared", size: 1000, write: changed, command: "diff" },
     Part { name: "signed records, served", size: 10_000, write: signed, command: "serve" },
 ];
 
@@ -87,6 +88,7 @@ fn measure(home: &Path, command: &str) -> (f64, f64) {
     let mut child = Command::new(BINARY)
         .args([command, "--config"])
         .arg(home.join("pointsman.yaml"))
+        .args(["pointsman.yaml", "new.yaml"].map(|file| home.join(file)).iter().filter(|_| command == "diff"))
         .stdout(Stdio::null())
         .stderr(fs::File::create(&log).unwrap())
         .spawn()
@@ -144,6 +146,20 @@ fn service(nth: usize, more: &str) -> String {
 fn services(home: &Path, size: usize) {
     let each: String = (0..size).map(|nth| service(nth, "")).collect();
     configure(home, X, &format!("{TWO}services:\n{each}"));
+}
+
+/// Two configurations in which every service has another order of regions.
+fn changed(home: &Path, size: usize) {
+    let config = |order: &str| {
+        let answers = "a: 192.0.2.1, b: 192.0.2.2, c: 192.0.2.3, d: 192.0.2.4, e: 192.0.2.5";
+        let each = (0..size)
+            .map(|nth| format!("  s{nth}: {{names: [s{nth}.x.test], policy: {{failover: [{order}]}}, answers: {{{answers}}}}}\n"));
+        let regions = "regions: {a: {}, b: {}, c: {}, d: {}, e: {}}";
+        configure(home, X, &format!("{regions}\nservices:\n{}", each.collect::<String>()));
+    };
+    config("e, d, c, b, a");
+    fs::rename(home.join("pointsman.yaml"), home.join("new.yaml")).unwrap();
+    config("a, b, c, d, e");
 }
 
 fn own_checks(home: &Path, size: usize) {

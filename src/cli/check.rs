@@ -36,8 +36,7 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, al
     if secrets {
         read_secrets(&setup.config)?;
         // `serve` also checks their content, for example that a TSIG secret is Base64.
-        sys::load_to_serve(file, None, &[])
-            .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
+        sys::load_to_serve(file).map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
     }
     let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
     let guarantees = setup.guarantees();

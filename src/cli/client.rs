@@ -61,12 +61,13 @@ pub(super) fn order(
     Ok(answer.said)
 }
 
-/// Asks the daemon to reload everything or one zone, and returns its description of the changes.
-pub(super) fn reload(common: &Common, zone: Option<&str>, accepted: &[String]) -> Result<String, Exit> {
-    let accepted = accepted.join(",");
-    let query: Vec<_> = zone.iter().map(|zone| ("zone", *zone)).chain([("accept", &*accepted)]).collect();
-    let answer: OrderAnswer = ask(common, Method::POST, "/v1/reload", &query, None::<&()>)?;
-    Ok(answer.said)
+/// Asks the daemon to do something that may take as long as loading its configuration.
+pub(super) fn post<T: DeserializeOwned>(
+    common: &Common,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<T, Exit> {
+    ask_for(UPGRADE_WAIT, common, Method::POST, path, query, None::<&()>)
 }
 
 /// Has the daemon test a workflow, or all, and waits for that. Returns whether the test has ended in time.
@@ -179,7 +180,7 @@ async fn exchange(
 }
 
 /// Default owner of an order: the user who ran `sudo`, or who is logged in.
-fn whoami() -> String {
+pub(super) fn whoami() -> String {
     ["SUDO_USER", "USER", "LOGNAME"]
         .iter()
         .find_map(|variable| std::env::var(variable).ok().filter(|name| !name.is_empty()))

@@ -3,6 +3,7 @@
 mod agent;
 mod agent_test;
 mod args;
+mod change;
 mod check;
 mod client;
 mod convert;
@@ -49,7 +50,7 @@ pub fn run() -> ExitCode {
         sys::name_site(site.clone());
     }
     let done = match command {
-        Command::Serve { log } => serve::run(&common, log),
+        Command::Serve { log, accept } => serve::run(&common, log, &accept),
         Command::Check { file, secrets, resolve, all_services } => {
             check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve, all_services)
         }
@@ -74,7 +75,8 @@ pub fn run() -> ExitCode {
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
         Command::Store(command) => store::run(&common, command),
-        Command::Reload { zone, accept } => order::reload(&common, zone.as_deref(), &accept),
+        Command::Reload(arguments) => change::reload(&common, &arguments),
+        Command::Diff(arguments) => change::diff(&common, &arguments),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),

@@ -40,12 +40,6 @@ pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done
     }
 }
 
-pub(super) fn reload(common: &Common, zone: Option<&str>, accepted: &[String]) -> Done {
-    let said = client::reload(common, zone, accepted)?;
-    text::print_message(common.output, &said);
-    Ok(())
-}
-
 /// Gives an order, and prints the daemon's answer.
 pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
     text::print_message(common.output, &ask(common, why, what)?);

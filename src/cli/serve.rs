@@ -11,9 +11,9 @@ use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
 use pointsman_io::{Certificate, PemFiles};
-use pointsman_log::{info, warn};
+use pointsman_log::warn;
 use pointsman_serve::Sockets;
-use pointsman_sys::{self as sys, Format, PassedSockets, Predecessor, Starting, Succession, Systemd};
+use pointsman_sys::{self as sys, Format, Origin, PassedSockets, Predecessor, Starting, Succession, Systemd};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -22,7 +22,7 @@ use super::exit::{Done, Exit};
 use super::text::{colour, complain};
 use super::upgrade;
 
-pub(super) fn run(common: &Common, log: Format) -> Done {
+pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     let refused = |diagnostics: Diagnostics| {
         let config = common.config.display();
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
@@ -40,13 +40,13 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
         let _inside = runtime.enter();
         Signals::listen().map_err(no_signal)?
     };
-    // Errors in the configuration are reported by the full load below.
-    if let Ok((config, _)) = sys::load_config(&common.config)
-        && let Err(why) = runtime.block_on(control::fetch_keys(&config))
-    {
+    let (config, _) = sys::load_config(&common.config).map_err(refused)?;
+    if let Err(why) = runtime.block_on(control::fetch_keys(&config)) {
         complain(&format!("{why}\n"));
     }
-    let (setup, warnings) = sys::load_to_serve(&common.config, None, &[]).map_err(refused)?;
+    let ((setup, warnings), origin) =
+        sys::load_at_start(&common.config, &config, accepted).map_err(refused)?;
+    drop(config);
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
     complain(&warnings.render(colour(true)));
     for (zone, diagnostics) in &setup.refused {
@@ -79,7 +79,7 @@ pub(super) fn run(common: &Common, log: Format) -> Done {
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, setup, signals, (sockets, http), predecessor, starting))
+    runtime.block_on(serve(common, (setup, origin), signals, (sockets, http), predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
@@ -163,7 +163,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
 
 async fn serve(
     common: &Common,
-    setup: Arc<Setup>,
+    (setup, origin): (Arc<Setup>, Origin),
     mut signals: Signals,
     (mut sockets, http): (Option<Sockets>, Option<std::net::TcpListener>),
     predecessor: Option<Predecessor>,
@@ -201,6 +201,7 @@ async fn serve(
     if succeeds && serves_dns && handle.serving().await.is_err() {
         return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
     }
+    reloader.started(origin).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
     if let Some(listener) = http {
@@ -209,9 +210,13 @@ async fn serve(
     tokio::spawn({
         let reloader = Arc::clone(&reloader);
         async move {
-            // An error only means that the daemon is gone.
-            let _ = reloader.settle().await;
-            tokio::join!(reloader.watch_geo(), reloader.watch_zones())
+            reloader.settle().await;
+            tokio::join!(
+                reloader.watch_geo(),
+                reloader.watch_zones(),
+                reloader.watch_trial(),
+                reloader.watch_conditions()
+            )
         }
     });
     if let Some(predecessor) = predecessor {
@@ -244,12 +249,7 @@ async fn serve(
             }
             Some(()) = signals.reload.recv() => {
                 let reloader = Arc::clone(&reloader);
-                tokio::spawn(async move {
-                    // Errors are logged where the reload is refused.
-                    if let Ok(said) = reloader.reload(Vec::new()).await {
-                        info!("reloaded: {said}");
-                    }
-                });
+                tokio::spawn(async move { reloader.reload_unattended(None, "SIGHUP").await });
             }
             Some(()) = signals.upgrade.recv() => {
                 let reloader = Arc::clone(&reloader);

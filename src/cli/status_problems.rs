@@ -79,6 +79,13 @@ fn alerts(status: &Status) -> String {
         let why = format!("{what} on disk was not applied (reload failed {since} ago): {}", reload.why);
         out.push_str(&line(&why, Paint::Bad));
     }
+    if let Some(reload) = &status.unconfirmed_reload {
+        let (owner, left) = (&reload.owner, ago(status.at, reload.until));
+        let why = format!(
+            "the reload by {owner} is rolled back in {left} unless `pointsman reload --confirm` is run"
+        );
+        out.push_str(&line(&why, Paint::Warn));
+    }
     if let Some(why) = &status.disarmed {
         out.push_str(&line(why, Paint::Bad));
     }

@@ -7,6 +7,7 @@ mod zoo;
 
 mod alloc;
 mod blindness;
+mod diff;
 mod engine;
 mod fuzz;
 mod layers;

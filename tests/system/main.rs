@@ -13,6 +13,7 @@ mod agents;
 mod alertmanager;
 mod aliases;
 mod bus;
+mod changes;
 mod checks;
 mod conformance;
 mod containers;

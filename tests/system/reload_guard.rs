@@ -1,4 +1,4 @@
-//! The reload guard: a zone file that was cut off does not replace the served version, however it arrives.
+//! The reload guard: a file that was cut off does not replace the served version, however it arrives.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
@@ -120,4 +120,128 @@ fn without_the_key_a_large_removal_is_served_and_reported() {
     daemon.write("a.zone", &zone(10));
     daemon.start();
     assert!(!serves(&daemon, 10) && daemon.metric(SHRUNK).is_some());
+}
+
+const HAZARD: &str = "pointsman_config_hazard_timestamp_seconds";
+
+/// This many services, which each answer one name.
+fn services(count: usize) -> String {
+    let each = (0..count)
+        .map(|nth| format!("  s{nth}: {{names: [s{nth}.a.test], policy: eu, answers: {{eu: 192.0.2.9}}}}\n"));
+    format!("services:\n{}", each.collect::<String>())
+}
+
+/// The hash with which the guard refuses the configuration file, according to `diff`.
+#[track_caller]
+fn hash_of_config(daemon: &Daemon) -> String {
+    let diff: serde_json::Value = daemon.cli_json(&["diff"]);
+    diff["hazards"][0]["hash"].as_str().unwrap_or_else(|| panic!("{diff}")).to_owned()
+}
+
+#[test]
+fn a_configuration_that_is_cut_off_is_refused_by_reloads_and_restarts() {
+    // The key is in the part that is lost.
+    let mut daemon = start("guard-config", &format!("{}{ENFORCED}", services(20)), 1000);
+    until("the configuration to be kept", PATIENCE, || {
+        daemon.directory().join("state/configuration/served.json").is_file()
+    });
+    daemon.write("pointsman.yaml", &format!("{CONFIG}{}", services(13)));
+    let hash = hash_of_config(&daemon);
+    assert_eq!(daemon.cli(&["diff", "--fail-on", "hazard"]).code, Some(1));
+    assert_eq!(daemon.cli(&["reload"]).code, Some(1));
+    for _ in 0..2 {
+        daemon.kill();
+        daemon.start();
+        assert_eq!(daemon.addresses("s19.a.test"), ["192.0.2.9"]);
+        assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
+        assert!(daemon.status().refused_reloads[0].why.contains(&hash));
+    }
+    assert!(daemon.cli(&["reload", "--accept", &hash]).succeeded());
+    daemon.kill();
+    daemon.start();
+    assert!(daemon.addresses("s19.a.test").is_empty() && daemon.status().refused_reloads.is_empty());
+    assert_eq!(daemon.metric(HAZARD), Some(0.0));
+
+    // Without the key the change is served, and reported.
+    daemon.write("pointsman.yaml", &format!("{CONFIG}{}", services(1)));
+    assert!(daemon.cli(&["reload"]).succeeded() && daemon.addresses("s1.a.test").is_empty());
+    assert!(daemon.metric(HAZARD) > Some(0.0));
+}
+
+#[test]
+fn a_removed_zone_can_be_accepted_at_the_start() {
+    let mut daemon = start("guard-zone", ENFORCED, 100);
+    assert!(daemon.cli(&["reload"]).succeeded());
+    let other =
+        CONFIG.replace("name: a.test, file: a.zone", "name: gtm.example.com, file: gtm.example.com.zone");
+    daemon.write("pointsman.yaml", &format!("{other}{ENFORCED}"));
+    let hash = hash_of_config(&daemon);
+    daemon.kill();
+    daemon.start();
+    assert!(serves(&daemon, 99));
+    daemon.kill();
+    let mut command = crate::common::daemon::binary();
+    command.args(["serve", "--log", "json", "--accept", &hash, "--config"]).arg(daemon.config());
+    let log = daemon.directory().join("accepted.log");
+    let _program = crate::common::Program::start(&mut command, "pointsman", &log);
+    until("the new zone", PATIENCE, || daemon.cli(&["zone", "export", "gtm.example.com"]).succeeded());
+}
+
+#[test]
+fn a_change_that_leaves_only_a_failed_region_is_refused() {
+    let alive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = |policy: &str, answers: &str| {
+        let check = |port: u16| format!("{{layers: {{reach: [{{tcp: '127.0.0.1:{port}'}}]}}}}");
+        let regions = format!("{{eu: {}, us: {}}}", check(9), check(alive.local_addr().unwrap().port()));
+        let service =
+            format!("{{names: [shop.a.test], policy: {{failover: [{policy}]}}, answers: {{{answers}}}}}");
+        format!("{}{ENFORCED}services: {{shop: {service}}}\n", CONFIG.replace("{eu: {}}", &regions))
+    };
+    let mut daemon = Daemon::prepare("guard-stranded");
+    daemon.write("a.zone", &zone(3));
+    daemon.write("pointsman.yaml", &config("eu, us", "eu: 192.0.2.1, us: 192.0.2.2"));
+    daemon.start();
+    until("the outage to be kept", PATIENCE, || {
+        let kept = std::fs::read_to_string(daemon.directory().join("state/configuration/conditions.json"));
+        kept.is_ok_and(|kept| kept.contains("\"eu\""))
+    });
+    daemon.write("pointsman.yaml", &config("eu", "eu: 192.0.2.1"));
+    assert_eq!(daemon.cli(&["reload"]).code, Some(1));
+    daemon.kill();
+    daemon.start();
+    assert_eq!(daemon.addresses("shop.a.test"), ["192.0.2.2"]);
+    assert!(daemon.cli(&["reload", "--accept", &hash_of_config(&daemon)]).succeeded());
+    assert_eq!(daemon.addresses("shop.a.test"), ["192.0.2.1"]);
+
+    // The outage does not block further changes.
+    daemon.write("pointsman.yaml", &config("eu", "eu: 192.0.2.11"));
+    assert!(daemon.cli(&["reload"]).succeeded());
+}
+
+#[test]
+fn an_emptied_list_of_networks_is_refused_however_it_arrives() {
+    let policy = "{geo: {rules: [{networks: [here], to: eu}], default: us}}";
+    let more = format!(
+        "{ENFORCED}geo: {{networks: [networks.txt], check_every: 100ms}}\n\
+         services: {{shop: {{names: [shop.a.test], policy: {policy}, answers: {{eu: 192.0.2.1, us: 192.0.2.2}}}}}}\n"
+    );
+    let mut daemon = Daemon::prepare("guard-networks");
+    daemon.write("a.zone", &zone(3));
+    daemon.write("networks.txt", "10.0.0.0/8 here\n");
+    daemon.write("pointsman.yaml", &format!("{}{more}", CONFIG.replace("{eu: {}}", "{eu: {}, us: {}}")));
+    daemon.start();
+    // The version that is kept is the one that was followed last.
+    daemon.write("networks.txt", "127.0.0.0/8 here\n");
+    until("the list to be kept", PATIENCE, || {
+        let kept = std::fs::read_to_string(daemon.directory().join("state/configuration/served.json"));
+        kept.is_ok_and(|kept| kept.contains("127.0.0.0/8 here"))
+    });
+    daemon.write("networks.txt", "");
+    until("the refusal", PATIENCE, || !daemon.event("geo.reload_failed").is_null());
+    assert_eq!(daemon.cli(&["reload"]).code, Some(1));
+    daemon.kill();
+    daemon.start();
+    assert_eq!(daemon.addresses("shop.a.test"), ["192.0.2.1"]);
+    assert!(daemon.cli(&["reload", "--accept", &hash_of_config(&daemon)]).succeeded());
+    assert_eq!(daemon.addresses("shop.a.test"), ["192.0.2.2"]);
 }

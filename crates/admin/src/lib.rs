@@ -15,6 +15,7 @@ mod order;
 mod page;
 mod problem;
 mod shared;
+mod reload;
 mod socket;
 mod start;
 

@@ -15,7 +15,20 @@ use super::problem::problem;
 /// not.
 const ORDER_WAIT: Duration = Duration::from_secs(30);
 
-/// Result of an order, a reload or an upgrade.
+/// The user at the other end of a connection to the control socket.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer {
+    pub(super) uid: Option<u32>,
+}
+
+impl Peer {
+    /// The owner for the journal: the name that the client has given, and the user that the kernel reports.
+    pub(super) fn identify(self, claimed: &str) -> String {
+        self.uid.map_or_else(|| claimed.to_owned(), |uid| format!("{claimed} (uid {uid})"))
+    }
+}
+
+/// Result of an order or an upgrade.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderAnswer {
     /// Description of the result for the operator.

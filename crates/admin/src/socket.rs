@@ -23,8 +23,9 @@ use tokio::net::{UnixListener, UnixStream};
 use super::api::routes;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
-use super::order::{OrderAnswer, carry_out};
-use super::problem::{Problem, problem, problem_in_files, within};
+use super::order::{OrderAnswer, Peer, carry_out};
+use super::problem::{Problem, problem, within};
+use super::reload;
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
@@ -32,12 +33,6 @@ const CONNECTIONS_MAX: usize = 64;
 const MODE: u32 = 0o660;
 /// How long to wait for a readiness test. It continues after that.
 const TEST_WAIT: Duration = Duration::from_secs(30);
-
-/// The user at the other end of a connection.
-#[derive(Clone, Copy, Debug)]
-struct Peer {
-    uid: Option<u32>,
-}
 
 /// Opens the socket, and replaces one that is left over from a process that was killed.
 ///
@@ -94,7 +89,7 @@ pub fn serve(
         .route("/v1/zone", get(zone))
         .route("/v1/updates", get(updates))
         .with_state(handle.clone())
-        .route("/v1/reload", post(reload))
+        .merge(reload::routes(Arc::clone(&reloader)))
         .layer(Extension(reloader));
     let router = routes(handle, metrics).merge(orders);
     let for_peer = move |stream: &UnixStream| {
@@ -151,9 +146,7 @@ async fn order(
     Extension(peer): Extension<Peer>,
     Json(mut order): Json<Order>,
 ) -> Response {
-    if let Some(uid) = peer.uid {
-        order.owner = format!("{} (uid {uid})", order.owner);
-    }
+    order.owner = peer.identify(&order.owner);
     carry_out(&handle, order).await
 }
 
@@ -172,27 +165,6 @@ async fn upgrade(Extension(reloader): Extension<Arc<Reloader>>, Query(asked): Qu
         Ok(Ok(said)) => Json(OrderAnswer { said }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
-    }
-}
-
-/// What to reload: one zone, or everything if there is none.
-#[derive(Deserialize)]
-struct Reload {
-    zone: Option<String>,
-    /// Hashes that the reload guard has printed, separated by commas.
-    #[serde(default)]
-    accept: String,
-}
-
-async fn reload(Extension(reloader): Extension<Arc<Reloader>>, Query(what): Query<Reload>) -> Response {
-    let accepted = what.accept.split(',').map(str::to_owned).collect();
-    let said = match &what.zone {
-        None => reloader.reload(accepted).await,
-        Some(zone) => reloader.reload_zone(zone, accepted).await,
-    };
-    match said {
-        Ok(said) => Json(OrderAnswer { said }).into_response(),
-        Err(why) => problem_in_files(StatusCode::CONFLICT, &why.message, &why.diagnostics),
     }
 }
 

@@ -94,6 +94,42 @@ pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
     found
 }
 
+/// A likely secret that is written in a YAML file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LiteralSecret {
+    /// Its byte offsets.
+    pub range: Range<usize>,
+    /// The file means the same without it.
+    pub is_in_comment: bool,
+}
+
+/// The likely secrets in a YAML file, in order and without overlaps.
+pub fn literal_secrets(text: &str) -> Vec<LiteralSecret> {
+    let mut ranges = written_secrets(text);
+    // Switches, small numbers, anchors and aliases are syntax.
+    ranges.retain(|range| {
+        let value = &text[range.clone()];
+        value.len() > MASK.len()
+            && !["true", "false", "null"].contains(&value)
+            && !value.starts_with(['&', '*'])
+    });
+    ranges.sort_by_key(|range| range.start);
+    let mut secrets: Vec<LiteralSecret> = Vec::new();
+    for range in ranges {
+        match secrets.last_mut().filter(|last| range.start <= last.range.end) {
+            Some(last) => last.range.end = last.range.end.max(range.end),
+            None => {
+                let line = text[..range.start].rsplit('\n').next().unwrap_or_default();
+                // After a quote, a `#` may be part of a string.
+                let unquoted = line.split(['"', '\'']).next().unwrap_or_default();
+                let is_in_comment = unquoted.starts_with('#') || unquoted.contains(" #");
+                secrets.push(LiteralSecret { range, is_in_comment });
+            }
+        }
+    }
+    secrets
+}
+
 /// The scalar that begins at an offset, without its quotes. Only a value of YAML may contain spaces without quotes.
 fn value_at(text: &str, at: usize, is_yaml: bool) -> Range<usize> {
     let line = text[at..].lines().next().unwrap_or_default();

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::file_change::{FileAction, FileChange};
 use super::handle::DaemonStopped;
-use super::reload::Reloader;
+use super::reload::{Reloader, keep_config};
 
 impl Reloader {
     /// Watches the files until the daemon ends.
@@ -36,7 +36,11 @@ impl Reloader {
             FileAction::Read => match read(&base).await {
                 Ok(setup) => {
                     *state = FileChange::Loaded;
-                    self.handle.relocate(base, setup).await.map(drop)
+                    if self.handle.relocate(base, Arc::clone(&setup)).await? {
+                        // A failure is logged.
+                        let _ = keep_config(setup).await;
+                    }
+                    Ok(())
                 }
                 Err(why) => {
                     *state = FileChange::Refused(seen);
@@ -51,12 +55,11 @@ impl Reloader {
 async fn read(base: &Arc<Setup>) -> Result<Arc<Setup>, String> {
     let base = Arc::clone(base);
     let read = tokio::task::spawn_blocking(move || {
-        let (world, warnings) =
-            sys::load_world(&base.config.geo).map_err(|diagnostics| diagnostics.brief())?;
+        let (setup, warnings) = sys::reload_world(&base).map_err(|diagnostics| diagnostics.brief())?;
         for warning in warnings.iter() {
             warn!("{warning}");
         }
-        base.with_world(world).map_err(|diagnostics| diagnostics.brief())
+        Ok(setup)
     });
     read.await.unwrap_or_else(|why| Err(why.to_string()))
 }

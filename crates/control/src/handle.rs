@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Diagnostics, Now, Timestamp};
+use pointsman_decide::view::Unconfirmed;
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
@@ -33,8 +34,11 @@ pub(super) enum ControlMessage {
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
     /// Why newer geo databases cannot be loaded; `None` clears the error.
     GeoTrouble(Option<String>),
-    /// Another configuration, read and validated, with its zones updated and signed.
-    Reconfigure(Arc<Setup>, Compiled, oneshot::Sender<Result<String, String>>),
+    /// Another configuration, read and validated, with its zones updated and signed, and the event that reports it.
+    /// The reply lists what the operator must know.
+    Reconfigure(Arc<Setup>, Compiled, String, oneshot::Sender<Result<Vec<String>, String>>),
+    /// The reload that is rolled back unless it is confirmed.
+    Unconfirmed(Option<Unconfirmed>),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
     Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
@@ -77,6 +81,12 @@ pub struct ReloadRefused {
 impl From<String> for ReloadRefused {
     fn from(message: String) -> Self {
         Self { brief: message.clone(), message, diagnostics: Diagnostics::default() }
+    }
+}
+
+impl From<DaemonStopped> for ReloadRefused {
+    fn from(gone: DaemonStopped) -> Self {
+        gone.to_string().into()
     }
 }
 
@@ -173,13 +183,19 @@ impl Handle {
         &self,
         setup: Arc<Setup>,
         compiled: Compiled,
-    ) -> Result<Result<String, String>, DaemonStopped> {
+        words: String,
+    ) -> Result<Result<Vec<String>, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         self.messages
-            .send(ControlMessage::Reconfigure(setup, compiled, reply))
+            .send(ControlMessage::Reconfigure(setup, compiled, words, reply))
             .await
             .map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)
+    }
+
+    /// Shows the reload that is rolled back unless it is confirmed.
+    pub(super) async fn unconfirmed(&self, reload: Option<Unconfirmed>) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Unconfirmed(reload)).await.map_err(|_| DaemonStopped)
     }
 
     /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they have not changed.

@@ -53,7 +53,7 @@ pub mod telemetry;
 pub use aliases::resolve;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
-pub use reload::Reloader;
+pub use reload::{ReloadRequest, Reloaded, Reloader, Requester, Served, TRIAL_MAX};
 pub use reports::{report_on, report_on_disk};
 pub use restore::executions_on_disk;
 pub use run::{End, Options, STOP_WAIT, start};

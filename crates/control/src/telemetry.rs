@@ -114,6 +114,10 @@ pub(super) fn describe() {
         "Time of the last change that removed more names from a zone than reload_guard allows, and was served."
     );
     describe_gauge!(
+        "pointsman_config_hazard_timestamp_seconds",
+        "Time of the last configuration or network list that was applied although the reload guard warned; 0 if none was."
+    );
+    describe_gauge!(
         "pointsman_zone_history_steps",
         "Older versions of a zone from which an incremental transfer (IXFR) is possible."
     );

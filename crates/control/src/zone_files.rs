@@ -8,7 +8,7 @@ use std::time::Duration;
 use pointsman_base::{FileStamp, Mono, show_span};
 use pointsman_config::{Config, ZoneFile};
 use pointsman_io::Clock;
-use pointsman_log::{info, warn};
+use pointsman_log::warn;
 use pointsman_sys::{self as sys, OpenFiles};
 use pointsman_wire::Name;
 use tokio::task::spawn_blocking;
@@ -142,12 +142,8 @@ impl Reloader {
         let Ok((polled, due)) = polled.await else { return Ok(()) };
         *files = polled;
         for (zone, seen) in due {
-            // Errors are logged where the reload is refused.
-            let said = self.reload_zone(&zone.to_string(), Vec::new()).await;
-            if let Ok(said) = &said {
-                info!("reloaded: {said}");
-            }
-            files.read(&zone, seen, said.is_ok());
+            let is_applied = self.reload_unattended(Some(&zone), "the file has changed").await;
+            files.read(&zone, seen, is_applied);
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
 
 use super::Setup;
+use super::view::Unconfirmed;
 
 #[derive(Debug, Default)]
 pub(super) struct Bulletin {
@@ -17,6 +18,7 @@ pub(super) struct Bulletin {
     /// The result of each workflow's last test.
     readiness: BTreeMap<String, Readiness>,
     geo_trouble: Option<String>,
+    unconfirmed: Option<Unconfirmed>,
     /// When a reload was refused, and why: by zone, or `None` for the whole configuration.
     refused_reloads: BTreeMap<Option<Name>, (Timestamp, String)>,
 }

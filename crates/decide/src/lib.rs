@@ -22,6 +22,7 @@ mod bulletin;
 mod candidate;
 mod command;
 mod conclude;
+mod conditions;
 mod daemon;
 mod dial_book;
 mod dials;
@@ -64,6 +65,7 @@ pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
 pub use command::command;
+pub use conditions::{Conditions, RegionCondition, ServiceCondition};
 pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use journal::Write;
@@ -73,7 +75,7 @@ pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use sense::{Change, GroupState, HealthTracker};
-pub use setup::{Setup, Shrinkage, Shrunk, in_place_of_refused};
+pub use setup::{Setup, Sources, Unguarded, Warned, in_place_of_refused};
 pub use sites::{
     Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
     LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,

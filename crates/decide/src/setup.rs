@@ -1,10 +1,13 @@
 //! A configuration with all its files read: everything that the daemon is set up to do.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, Index as _, SecretRef, ServiceId, Timestamp, rounded_up_span, show_span};
+use pointsman_base::{
+    Diagnostics, Index as _, SecretRef, ServiceId, SourceText, Timestamp, rounded_up_span, show_span,
+};
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
@@ -44,22 +47,47 @@ pub struct Setup {
     pub keys: Vec<Arc<ZoneKeys>>,
     /// Zones whose files or keys have errors. They are served as before, or are vacant.
     pub refused: BTreeMap<Name, Diagnostics>,
-    /// The last removal from each zone that the reload guard has reported without refusing it.
-    pub shrunk: Shrunk,
+    /// The changes that the reload guard has reported without refusing them.
+    pub unguarded: Unguarded,
+    /// The files that the setup was read from.
+    pub sources: Arc<Sources>,
     pub(super) evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
 }
 
-/// See [`Setup::shrunk`].
-pub type Shrunk = BTreeMap<Name, Shrinkage>;
+/// The last change of each kind that the reload guard would have refused if it were enforced.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Unguarded {
+    /// Changes of zone files.
+    pub zones: BTreeMap<Name, Warned>,
+    /// A change of the configuration or of a list of networks.
+    pub config: Option<Warned>,
+}
 
-/// A change that has removed a large share of a zone's names.
+/// A change that the reload guard has warned of.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Shrinkage {
-    /// When the file was read.
+pub struct Warned {
+    /// When the files were read.
     pub at: Timestamp,
-    /// What was removed.
+    /// What the change did.
     pub description: String,
+}
+
+impl Unguarded {
+    /// The warnings that an earlier setup did not have.
+    pub fn since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Warned> {
+        let all = |it: &'a Self| it.zones.values().chain(&it.config);
+        all(self).filter(move |warned| all(earlier).all(|known| known != *warned))
+    }
+}
+
+/// The texts of a configuration: its file, the included files, the workflows and the lists of networks.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Sources {
+    /// The configuration file.
+    pub path: PathBuf,
+    /// By path, which is relative for the files in the configuration's directory, and empty for the file itself.
+    pub texts: BTreeMap<PathBuf, Arc<SourceText>>,
 }
 
 /// What is served in place of a refused zone, as text that precedes its errors.
@@ -114,7 +142,8 @@ impl Setup {
             workflows,
             keys,
             refused: BTreeMap::new(),
-            shrunk: Shrunk::new(),
+            unguarded: Unguarded::default(),
+            sources: Arc::default(),
             world: Arc::default(),
             viewers: None,
             audiences,
@@ -159,29 +188,6 @@ impl Setup {
         self.digests.get(zone).copied().unwrap_or_default()
     }
 
-    /// The zones that have changed since the setup before.
-    pub fn changed_zones(&self, before: &Setup) -> Vec<String> {
-        let soa = |setup: &Setup, zone: &Name| {
-            setup.image.zone(zone.as_wire()).map(|number| setup.image.soa(number))
-        };
-        let aliases = |setup: &Setup, zone: &Name| {
-            setup.image.zone(zone.as_wire()).map(|number| setup.image.alias_records(number))
-        };
-        let views = |setup: &Setup, zone: &Name| -> Vec<(Arc<str>, String)> {
-            let views = setup.image.zone(zone.as_wire()).map(|number| setup.image.views(number));
-            let views = views.into_iter().flatten();
-            views.map(|view| (Arc::clone(&view.label), view.records.text())).collect()
-        };
-        let same = |zone: &Name| {
-            soa(self, zone) == soa(before, zone)
-                && aliases(self, zone) == aliases(before, zone)
-                && views(self, zone) == views(before, zone)
-        };
-        let zones = self.config.zones.iter().zip(&self.changes);
-        let changed = zones.filter(|(zone, change)| **change != Change::None || !same(&zone.name));
-        changed.map(|(zone, _)| zone.name.to_string()).collect()
-    }
-
     /// A copy of the setup with another image of its zones.
     #[must_use]
     pub fn with_image(&self, image: Arc<Image>) -> Self {
@@ -192,12 +198,6 @@ impl Setup {
     #[must_use]
     pub fn with_keys(&self, keys: Vec<Arc<ZoneKeys>>) -> Arc<Self> {
         Arc::new(Self { keys, ..self.clone() })
-    }
-
-    /// A copy of the setup, with these zones marked as refused or as shrunk.
-    #[must_use]
-    pub fn with_findings(&self, refused: BTreeMap<Name, Diagnostics>, shrunk: Shrunk) -> Arc<Self> {
-        Arc::new(Self { refused, shrunk, ..self.clone() })
     }
 
     /// A copy of the setup with these DNS options.

@@ -53,6 +53,9 @@ pub struct Status {
     /// Reloads that were refused. The previous configuration or zone stays in use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_reloads: Vec<RefusedReload>,
+    /// The reload that is rolled back unless it is confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_reload: Option<Unconfirmed>,
     /// Alerts about the databases that workflows move.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub database_alerts: Vec<AlertView>,
@@ -147,6 +150,15 @@ pub struct RefusedReload {
     pub since: Timestamp,
     /// Reason, in one line.
     pub why: String,
+}
+
+/// A reload that is rolled back unless it is confirmed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Unconfirmed {
+    /// Who has reloaded.
+    pub owner: String,
+    /// The deadline.
+    pub until: Timestamp,
 }
 
 /// A zone, as secondary servers see it.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use pointsman_base::Prefix;
 
-use super::embed::EMBEDDINGS;
+use super::embed::{EMBEDDINGS, embedding_runs};
 use super::facts::Facts;
 use super::runs::Runs;
 use super::trie::{Trie, VALUE_MAX};
@@ -114,10 +114,7 @@ impl Classes {
 fn with_embeddings(v6: &Runs<u128>, v4: &Runs<u32>) -> Runs<u128> {
     const NONE: u32 = 0;
     let whole = (v4.len() == 1).then(|| v4.value(0));
-    let ranges = EMBEDDINGS.iter().zip(1..).map(|(range, number)| (range.first, range.last(), number));
-    let mut ranges: Vec<_> = ranges.collect();
-    ranges.sort_unstable();
-    v6.overlay(&Runs::nest(ranges.into_iter()), |class, embedding| match embedding {
+    v6.overlay(&embedding_runs(), |class, embedding| match embedding {
         NONE => class,
         number => whole.unwrap_or(EMBEDDED + number - 1),
     })

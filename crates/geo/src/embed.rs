@@ -6,6 +6,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use super::runs::Runs;
+
 /// A range of IPv6 addresses with an IPv4 address inside.
 pub(super) struct Embedding {
     /// The first address of the range.
@@ -43,6 +45,14 @@ impl Embedding {
         let bits = (address >> (96 - self.skip)) as u32;
         if self.inverted { !bits } else { bits }
     }
+}
+
+/// The embedding of each IPv6 address, counted from 1; 0 outside of all embeddings.
+pub(super) fn embedding_runs() -> Runs<u128> {
+    let ranges = EMBEDDINGS.iter().zip(1..).map(|(range, number)| (range.first, range.last(), number));
+    let mut ranges: Vec<_> = ranges.collect();
+    ranges.sort_unstable();
+    Runs::nest(ranges.into_iter())
 }
 
 /// The IPv4 address in an IPv6 address, if there is one.

@@ -1,11 +1,11 @@
 //! The combined geo data: layers of facts about networks.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::{HashMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use pointsman_base::{FileStamp, Prefix, Timestamp};
 
-use super::embed::embedded;
+use super::embed::{embedded, embedding_runs};
 use super::facts::Facts;
 use super::runs::{Bits, Runs, widest};
 
@@ -141,6 +141,29 @@ impl World {
     /// Number of distinct IPv4 and IPv6 networks.
     pub fn networks(&self) -> (usize, usize) {
         (self.v4.len(), self.v6.len())
+    }
+
+    /// One network for each combination of facts that clients have in this world and in another.
+    pub fn joint_examples(&self, other: &Self) -> Vec<Prefix> {
+        const SKIPPED: u32 = 0;
+        let mut pairs: HashMap<(u32, u32), u32> = HashMap::new();
+        let mut number = |mine: u32, theirs: u32| {
+            let next = pairs.len() as u32 + 1;
+            *pairs.entry((mine, theirs)).or_insert(next)
+        };
+        let v4 = self.v4.overlay(&other.v4, &mut number);
+        // Addresses that contain an IPv4 address have the facts of that address.
+        let native = |pair, embedding| if embedding == 0 { pair } else { SKIPPED };
+        let v6 = self.v6.overlay(&other.v6, &mut number).overlay(&embedding_runs(), native);
+        let mut seen = HashSet::from([SKIPPED]);
+        let mut examples = Vec::new();
+        for (start, _) in v4.iter().filter(|(_, pair)| seen.insert(*pair)) {
+            examples.push(Prefix::around(Ipv4Addr::from_bits(start).into(), within(&v4, start).1));
+        }
+        for (start, _) in v6.iter().filter(|(_, pair)| seen.insert(*pair)) {
+            examples.push(Prefix::around(Ipv6Addr::from_bits(start).into(), within(&v6, start).1));
+        }
+        examples
     }
 
     /// What is known of an address.

@@ -1,6 +1,7 @@
 //! Reads the files that say where clients are into a [`World`].
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, FileStamp, SourceText};
@@ -8,6 +9,7 @@ use pointsman_config::{Geo, GeoFile};
 use pointsman_geo::{Layer, World, parse_networks, read_mmdb};
 
 use super::file_stamps::stamp;
+use super::files::Files;
 
 /// Largest file that is read: the database format counts in 32 bits.
 const SIZE_MAX: u64 = 1 << 31;
@@ -22,6 +24,12 @@ pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
 /// # Errors
 /// Every file that cannot be read, at its place in the configuration, and every error in the network lists.
 pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
+    read_world(geo, &Files::on_disk(Path::new("")))
+}
+
+/// [`load_world`] with the lists of networks from these files. Databases are too large to be saved, and come from the
+/// disk.
+pub(super) fn read_world(geo: &Geo, files: &Files<'_>) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut layers = Vec::new();
     for file in &geo.databases {
@@ -35,7 +43,7 @@ pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
         }
     }
     for file in &geo.networks {
-        match bytes(file).and_then(|(bytes, stamp)| list(file, bytes, stamp)) {
+        match list(file, files) {
             Ok((layer, warnings)) => {
                 diagnostics.extend(warnings);
                 layers.push(layer);
@@ -56,9 +64,16 @@ pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
     }
 }
 
-fn list(file: &GeoFile, bytes: Vec<u8>, stamp: FileStamp) -> Result<(Layer, Diagnostics), Diagnostics> {
-    // Comments may be in any encoding; everything else is ASCII.
-    let (layer, warnings) = parse_networks(&SourceText::from_octets(file.path.display().to_string(), bytes))?;
+fn list(file: &GeoFile, files: &Files<'_>) -> Result<(Layer, Diagnostics), Diagnostics> {
+    // A saved copy has no stamp, so the daemon reads the file again at its next poll.
+    let mut stamp = FileStamp::default();
+    let source = files.text(&file.path, || {
+        let octets;
+        (octets, stamp) = bytes(file)?;
+        // Comments may be in any encoding; everything else is ASCII.
+        Ok::<_, Diagnostics>(SourceText::from_octets(file.path.display().to_string(), octets))
+    })?;
+    let (layer, warnings) = parse_networks(&source)?;
     Ok((layer.stamped(stamp), warnings))
 }
 

@@ -6,11 +6,15 @@
 //! automatically.
 
 mod aliases;
+mod analysis;
 mod cuts;
 mod descriptors;
 mod file_stamps;
+mod files;
 mod geo;
+mod guard;
 mod handover;
+mod kept;
 mod keys;
 mod load;
 mod log;
@@ -18,28 +22,33 @@ mod older;
 mod open_files;
 mod passed;
 mod read;
-mod removals;
+mod saved;
 mod secrets;
 mod signing;
+mod start;
 mod systemd;
 mod targets;
 mod tsig;
 mod zone_files;
 mod zones;
 
+pub use analysis::{load_copy_for_analysis, load_for_analysis, load_for_comparison};
 pub use descriptors::raise_descriptor_limit;
 pub use file_stamps::{files_of, stamps};
 pub use geo::{geo_stamps, load_world};
 pub use handover::{Predecessor, Succession, Successor};
+pub use kept::{Kept, Trial};
 pub use keys::{
     KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, signed_zones, signing_key, step_keys, zone_keys,
 };
 pub use load::{
-    control_socket, load, load_bus, load_config, load_database_host, load_to_serve, load_zone, make_keys,
-    name_site, reload_zone,
+    control_socket, load, load_bus, load_config, load_database_host, load_to_reload, load_to_roll_back,
+    load_to_serve, load_zone, make_keys, name_site, reload_world, reload_zone,
 };
 pub use log::{Format, start as start_logging};
 pub use open_files::OpenFiles;
 pub use passed::PassedSockets;
+pub use saved::Saved;
+pub use start::{Origin, fingerprint, load_at_start};
 pub use systemd::{Starting, Systemd};
 pub use zones::keep_zones;

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use pointsman_base::Diagnostics;
+use pointsman_base::{Diagnostics, SourceText};
+use pointsman_config::yaml::{self, Value};
 use pointsman_config::{self as config, Bus, Config, DatabaseHost, Environment, ZoneFile};
-use pointsman_decide::Setup;
+use pointsman_decide::{Conditions, Setup};
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_rules, late_domains};
 use pointsman_table::{CookieSecret, DnsRuntime, Image};
@@ -15,11 +16,13 @@ use pointsman_zone::{self as zone, Zone};
 
 use super::aliases::check_aliases;
 use super::cuts::check_cuts;
-use super::geo::load_world;
+use super::files::{CONFIG_BYTES_MAX, Files};
+use super::geo::read_world;
+use super::guard::Guard;
 use super::keys::{check_dropped, load_keys, prepare_keys};
 use super::older::Older;
-use super::read::{ZONE_BYTES_MAX, named, read};
-use super::removals::Guard;
+use super::read::{ZONE_BYTES_MAX, read};
+use super::saved::{LostSecret, Saved};
 use super::secrets::cookie_secrets;
 use super::signing::check_signing;
 use super::targets::check_targets;
@@ -27,8 +30,17 @@ use super::tsig::load_transfer_keys;
 use super::zone_files::{parse_zone, read_zone};
 use super::zones::{Refused, all_of, load_image};
 
-/// Largest configuration file that is read.
-const CONFIG_BYTES_MAX: u64 = 64 << 20;
+/// A setup and its warnings.
+pub(super) type Loaded = (Arc<Setup>, Diagnostics);
+
+/// What a configuration is read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// To be served, or checked, on this machine.
+    Use,
+    /// To be analysed anywhere: without keys, certificates and this machine's directories.
+    Analyse,
+}
 
 /// This process's site, if the command line or the environment names it.
 static SITE: OnceLock<String> = OnceLock::new();
@@ -44,24 +56,50 @@ pub fn name_site(site: String) {
 /// # Errors
 /// Every error in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
 pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
-    load_with(path, Older::Nowhere, &[], |_, _| Vec::new())
+    load_with(&Files::on_disk(path), Purpose::Use, &mut Guard::listing(Older::Nowhere), |_, _| Vec::new())
 }
 
 /// Reads a configuration in order to serve it, and changes nothing either. Unlike [`load`] it also reads
-/// secrets, which need not exist where a configuration is only checked. `before`: the setup that is being
-/// served, if there is one. `accepted`: hashes that the reload guard has printed. [`make_keys`] has to follow.
+/// secrets, which need not exist where a configuration is only checked. [`make_keys`] has to follow.
 ///
-/// A zone whose file has errors keeps its previous version, from `before` or from when it was last served,
+/// A zone whose file has errors keeps the version that was served last,
 /// and [`Setup::refused`] says why. Without such a version it becomes vacant, so that its queries get
 /// SERVFAIL, but only if that loses no answers: when the daemon starts, or if the zone is vacant already.
 /// Otherwise the whole configuration is refused, as it is if all zones would be vacant.
 /// # Errors
 /// As for [`load`]; also secrets that cannot be read or are invalid.
-pub fn load_to_serve(
+pub fn load_to_serve(path: &Path) -> Result<Loaded, Diagnostics> {
+    serve_with(&Files::on_disk(path), &mut Guard::new(Older::Kept, false, &[]))
+}
+
+/// [`load_to_serve`] for a running daemon, with the reload guard. `accepted`: hashes that the guard has printed.
+///
+/// # Errors
+/// As for [`load_to_serve`]; also what the guard refuses.
+pub fn load_to_reload(
     path: &Path,
-    before: Option<&Setup>,
+    served: &Setup,
+    conditions: &Conditions,
     accepted: &[String],
-) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
+) -> Result<Loaded, Diagnostics> {
+    let mut guard = Guard::after(served, accepted);
+    let (setup, mut warnings) = serve_with(&Files::on_disk(path), &mut guard)?;
+    warnings.extend(guard.admit_config((served.into(), &served.world), &setup, conditions)?);
+    Ok((guard.mark(setup), warnings))
+}
+
+/// [`load_to_serve`] for the copy of an earlier configuration. Secrets and followed zones are read from their files.
+///
+/// # Errors
+/// As for [`load_to_serve`].
+pub fn load_to_roll_back(previous: &Saved, served: &Setup) -> Result<Loaded, Diagnostics> {
+    let mut guard = Guard::after(served, &[]);
+    let (setup, warnings) =
+        serve_with(&Files::of_copy(previous, &served.sources, LostSecret::Fail)?, &mut guard)?;
+    Ok((guard.mark(setup), warnings))
+}
+
+pub(super) fn serve_with(files: &Files<'_>, guard: &mut Guard<'_>) -> Result<Loaded, Diagnostics> {
     let mut transfer_keys = Arc::default();
     let secrets = |config: &Config, diagnostics: &mut Diagnostics| {
         match load_transfer_keys(config) {
@@ -70,8 +108,8 @@ pub fn load_to_serve(
         }
         cookie_secrets(config, diagnostics)
     };
-    let (setup, warnings) = load_with(path, Older::for_successor_of(before), accepted, secrets)?;
-    Ok((setup.armed(transfer_keys, before), warnings))
+    let (setup, warnings) = load_with(files, Purpose::Use, guard, secrets)?;
+    Ok((setup.armed(transfer_keys, guard.older().served()), warnings))
 }
 
 /// Makes the keys that signed zones lack, and advances rollovers that are due. Call it last, when nothing
@@ -121,20 +159,36 @@ fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<S
     Ok(setup.armed(Arc::clone(&setup.tsig), before))
 }
 
-fn load_with(
-    path: &Path,
-    older: Older<'_>,
-    accepted: &[String],
+pub(super) fn load_with(
+    files: &Files<'_>,
+    purpose: Purpose,
+    guard: &mut Guard<'_>,
     secrets: impl FnOnce(&Config, &mut Diagnostics) -> Vec<CookieSecret>,
-) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
-    let (config, mut diagnostics) = load_config(path)?;
-    check_certificate(&config, &mut diagnostics);
+) -> Result<Loaded, Diagnostics> {
+    let (config, mut diagnostics) = parse_config(files, purpose)?;
+    let (older, is_used) = (guard.older(), purpose == Purpose::Use);
+    if is_used {
+        check_certificate(&config, &mut diagnostics);
+        check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
+    }
     let cookie_secrets = secrets(&config, &mut diagnostics);
-    let mut guard = Guard::new(&config, older, accepted);
-    let image = load_image(&config, older, &mut guard, &mut diagnostics);
-    let shrunk = guard.into_shrunk();
-    let workflows = load_workflows(&config, &mut diagnostics);
-    let world = load_world(&config.geo).map(|(world, warnings)| {
+    let read = |file: &ZoneFile| {
+        let copy = match purpose {
+            // The daemon would load a followed file anyway.
+            Purpose::Use if file.follow => None,
+            Purpose::Use => files.zone(&config, file),
+            Purpose::Analyse => {
+                files.zone(&config, file).or_else(|| files.is_copy().then(|| zone::vacant(&file.name)))
+            }
+        };
+        match copy {
+            Some(zone) => Ok((zone, Diagnostics::default())),
+            None => guard.admit_zone(&config, file, read_zone(file)?),
+        }
+    };
+    let image = load_image(&config, older, read, &mut diagnostics);
+    let workflows = load_workflows(&config, files, &mut diagnostics);
+    let world = read_world(&config.geo, files).map(|(world, warnings)| {
         diagnostics.extend(warnings);
         world
     });
@@ -142,14 +196,14 @@ fn load_with(
         diagnostics.extend(more);
         Arc::default()
     });
-    check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
     match image {
         Some((_, refused)) if diagnostics.fatal() => {
             diagnostics.extend(all_of(refused));
             Err(diagnostics.sorted())
         }
         Some((image, refused)) => {
-            let (keys, mut keyless) = load_keys(&config, Clock.now().wall);
+            let (keys, mut keyless) =
+                if is_used { load_keys(&config, Clock.now().wall) } else { Default::default() };
             // Zones that may become vacant are left to `make_keys`, which finds the same errors and acts on
             // them.
             keyless.retain(|name, _| !older.may_vacate(name));
@@ -166,7 +220,9 @@ fn load_with(
                 diagnostics.extend(more);
                 std::mem::take(&mut diagnostics).sorted()
             })?;
-            let setup = setup.with_dns_runtime(dns_runtime).with_findings(refused, shrunk);
+            let mut setup = setup.with_dns_runtime(dns_runtime);
+            let unshared = Arc::make_mut(&mut setup);
+            (unshared.refused, unshared.sources) = (refused, Arc::new(files.sources()));
             diagnostics.extend(setup.broken_objectives());
             diagnostics.extend(setup.starts_without_promotion());
             diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
@@ -180,7 +236,35 @@ fn load_with(
 /// # Errors
 /// Every error in the file.
 pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
-    config::parse(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
+    parse_config(&Files::on_disk(path), Purpose::Use)
+}
+
+pub(super) fn parse_config(
+    files: &Files<'_>,
+    purpose: Purpose,
+) -> Result<(Config, Diagnostics), Diagnostics> {
+    let source = files.config()?;
+    let parse = |environment: &Environment| config::parse(&source, environment);
+    let environment = environment(files.path());
+    if purpose == Purpose::Use {
+        return parse(&environment);
+    }
+    let environment = Environment { state: None, runtime: None, ..environment };
+    parse(&environment).or_else(|errors| match any_site(&source).filter(|_| environment.site.is_none()) {
+        Some(site) => parse(&Environment { site: Some(site), ..environment }),
+        None => Err(errors),
+    })
+}
+
+/// A site to analyse a configuration for; `None` if the file names its own.
+fn any_site(source: &Arc<SourceText>) -> Option<String> {
+    let tree =
+        yaml::parse(source).ok().filter(|tree| tree.get("site").and_then(|it| it.get("name")).is_none())?;
+    let first = tree.get("sites").and_then(|sites| match &sites.value {
+        Value::List(names) => Some(names.first()?.place.text().trim_matches(['"', '\'']).to_owned()),
+        _ => Some(sites.keys().next()?.text.clone()),
+    });
+    Some(first.unwrap_or_else(|| "any".to_owned()))
 }
 
 /// Reads where an agent gets its calls, if that is over Kafka.
@@ -220,18 +304,14 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diag
 ///
 /// # Errors
 /// There is no such zone, or every error in its file.
-pub fn reload_zone(
-    setup: &Setup,
-    name: &Name,
-    accepted: &[String],
-) -> Result<(Setup, Diagnostics), Diagnostics> {
+pub fn reload_zone(setup: &Setup, name: &Name, accepted: &[String]) -> Result<Loaded, Diagnostics> {
     let config = &setup.config;
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
-        return Ok((setup.clone(), Diagnostics::default()));
+        return Ok((Arc::new(setup.clone()), Diagnostics::default()));
     };
-    let mut guard = Guard::new(config, Older::Served(setup), accepted);
+    let mut guard = Guard::after(setup, accepted);
     let (zone, mut diagnostics) =
-        read_zone(file).and_then(|read| guard.admit(file, read)).map_err(Diagnostics::sorted)?;
+        read_zone(file).and_then(|read| guard.admit_zone(config, file, read)).map_err(Diagnostics::sorted)?;
     let mut zones = vec![zone];
     check_signing(&zones, config, &mut diagnostics);
     check_targets(&zones, config, &mut diagnostics);
@@ -243,10 +323,22 @@ pub fn reload_zone(
     }
     let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Diagnostics::sorted)?;
     diagnostics.extend(more);
-    let mut setup = setup.with_image(image);
-    setup.refused.remove(name);
-    setup.shrunk = guard.into_shrunk();
-    Ok((setup, diagnostics.sorted()))
+    let mut next = setup.with_image(image);
+    next.refused.remove(name);
+    Ok((guard.mark(next.armed(Arc::clone(&setup.tsig), Some(setup))), diagnostics.sorted()))
+}
+
+/// Reads the geo files of a setup again, with the reload guard.
+///
+/// # Errors
+/// Every error in the files, and what the guard refuses.
+pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
+    let (files, mut guard) = (Files::on_disk(&served.sources.path), Guard::after(served, &[]));
+    let (world, mut warnings) = read_world(&served.config.geo, &files)?;
+    warnings.extend(guard.admit_world(served, &world)?);
+    let mut setup = guard.mark(served.with_world(world)?);
+    Arc::make_mut(&mut Arc::make_mut(&mut setup).sources).texts.extend(files.sources().texts);
+    Ok((setup, warnings))
 }
 
 /// The zones above and below one, with only their SOA records and their delegations of each other.
@@ -288,10 +380,11 @@ fn check_certificate(config: &Config, diagnostics: &mut Diagnostics) {
     }
 }
 
-fn load_workflows(config: &Config, diagnostics: &mut Diagnostics) -> Vec<Workflow> {
+fn load_workflows(config: &Config, files: &Files<'_>, diagnostics: &mut Diagnostics) -> Vec<Workflow> {
     let mut workflows: Vec<Workflow> = Vec::new();
     for use_ in &config.workflows {
-        let read = named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
+        let read =
+            files.named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
         match read {
             Ok((workflow, warnings)) => {
                 diagnostics.extend(warnings);

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::SourceText;
-use pointsman_config::Config;
+use pointsman_config::{Config, ViewFile};
 use pointsman_decide::Setup;
 use pointsman_transfer::Records;
 use pointsman_wire::Name;
@@ -84,22 +84,30 @@ impl<'s> Older<'s> {
             Self::Nowhere => None,
             Self::Served(setup) => setup.image.zone(name.as_wire()).map(|_| setup.image.restored(name)),
             Self::Kept => {
-                let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
-                let read = |path: &Path| {
-                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(path).ok()?))
-                };
-                // Its warnings were reported when it was first served.
-                let (zone, _) =
-                    zone::parse(&read(&config.store.kept_zone(name))?, name, &mut no_files).ok()?;
-                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views);
-                let views = views.into_iter().flatten().filter_map(|view| {
-                    let source = read(&config.store.kept_view(name, &view.label))?;
-                    let (records, _) = zone::parse_view(&source, name, &mut no_files).ok()?;
-                    Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
-                });
-                let views = views.collect();
-                Some(zone.with_views(views))
+                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views[..]);
+                parse_kept(name, views.unwrap_or_default(), |view| {
+                    let store = &config.store;
+                    let path =
+                        view.map_or_else(|| store.kept_zone(name), |label| store.kept_view(name, label));
+                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(&path).ok()?))
+                })
             }
         }
     }
+}
+
+/// Parses a version of a zone that was saved. `read` returns the text of a view by its label, or that of the zone.
+pub(super) fn parse_kept(
+    name: &Name,
+    views: &[ViewFile],
+    read: impl Fn(Option<&str>) -> Option<Arc<SourceText>>,
+) -> Option<Zone> {
+    let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
+    // Its warnings were reported when it was first served.
+    let (zone, _) = zone::parse(&read(None)?, name, &mut no_files).ok()?;
+    let views = views.iter().filter_map(|view| {
+        let (records, _) = zone::parse_view(&read(Some(&view.label))?, name, &mut no_files).ok()?;
+        Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
+    });
+    Some(zone.with_views(views.collect()))
 }

@@ -27,11 +27,10 @@ use pointsman_wire::{Name, RecordType, is_at_or_under, parent, suffixes};
 use pointsman_zone::{self as zone, Zone};
 
 use super::older::Older;
-use super::removals::Guard;
-use super::zone_files::{check_zones, read_zone};
+use super::zone_files::check_zones;
 
 /// Temporary name under which a file is written. No zone has this name.
-const DRAFT: &str = ".new";
+pub(super) const DRAFT: &str = ".new";
 
 /// Zones that are not served as their files say, with the errors that prevent it.
 pub(super) type Refused = BTreeMap<Name, Diagnostics>;
@@ -49,7 +48,7 @@ pub(super) fn all_of(refused: Refused) -> Diagnostics {
 pub(super) fn load_image(
     config: &Config,
     older: Older<'_>,
-    guard: &mut Guard<'_>,
+    mut read: impl FnMut(&ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics>,
     diagnostics: &mut Diagnostics,
 ) -> Option<(Arc<Image>, Refused)> {
     let vacant = |name: &Name| older.may_vacate(name).then(|| zone::vacant(name));
@@ -57,7 +56,7 @@ pub(super) fn load_image(
     // Errors of the files themselves, without those of the versions that take their place.
     let mut wrong = Diagnostics::default();
     for file in &config.zones {
-        match read_zone(file).and_then(|read| guard.admit(file, read)) {
+        match read(file) {
             Ok((zone, warnings)) => {
                 diagnostics.extend(warnings);
                 zones.push(zone);
@@ -226,7 +225,7 @@ fn is_same(path: &Path, mut texts: impl Iterator<Item = String>) -> bool {
 }
 
 /// Writes a file so that after a crash it is either complete or unchanged.
-fn write(draft: &Path, path: &Path, texts: impl Iterator<Item = String>) -> io::Result<()> {
+pub(super) fn write(draft: &Path, path: &Path, texts: impl Iterator<Item = String>) -> io::Result<()> {
     let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(draft)?;
     let mut file = BufWriter::new(file);
     for text in texts {

@@ -3,7 +3,7 @@
 
 use clap::Command;
 
-const EXAMPLES: [&str; 53] = [
+const EXAMPLES: &[&str] = &[
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman convert gdnsd /etc/gdnsd --to converted",
@@ -55,6 +55,9 @@ const EXAMPLES: [&str; 53] = [
     "pointsman zone reset gtm.example.com _acme-challenge.gtm.example.com TXT --reason \"left over\"",
     "pointsman store adopt --reason \"the disk was replaced\"",
     "pointsman reload --zone gtm.example.com",
+    "pointsman reload --confirm-within 5m --reason \"new address for us-east\"",
+    "pointsman diff",
+    "pointsman diff old/pointsman.yaml new/pointsman.yaml --fail-on hazard",
     "pointsman upgrade",
     "pointsman demo --real",
 ];
@@ -85,7 +88,7 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_that_works() {
-        for example in EXAMPLES {
+        for &example in EXAMPLES {
             let quoted = example.split('"').enumerate();
             let words = quoted.flat_map(|(n, part)| match n % 2 {
                 0 => part.split_whitespace().collect(),

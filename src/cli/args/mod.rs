@@ -1,6 +1,7 @@
 //! The command line, as clap reads it.
 
 mod agent;
+mod change;
 mod examples;
 mod guard;
 mod keys;
@@ -10,6 +11,7 @@ mod reference;
 mod workflow;
 
 pub use agent::AgentCommand;
+pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{EvenIf, OWNER_VARIABLE, Why};
@@ -99,6 +101,9 @@ pub enum Command {
         /// The log format.
         #[arg(long, default_value = "auto")]
         log: Format,
+        /// Allows the change for which the reload guard has printed this hash. Can be repeated.
+        #[arg(long, value_name = "HASH")]
+        accept: Vec<String>,
     },
     /// Validates the configuration, its zones and its workflows. Prints all errors, or else the guaranteed failover
     /// times.
@@ -200,14 +205,10 @@ pub enum Command {
     #[command(subcommand)]
     Store(StoreCommand),
     /// Applies the configuration on disk, as SIGHUP does. Prints the changes, or the errors.
-    Reload {
-        /// Reloads only this zone's file, even if other files have errors.
-        #[arg(long, value_name = "NAME")]
-        zone: Option<String>,
-        /// Allows the removal of names for which the reload guard has printed this hash. Repeat it for several zones.
-        #[arg(long, value_name = "HASH")]
-        accept: Vec<String>,
-    },
+    Reload(ReloadArguments),
+    /// Compares two configurations by their effect: answers now and with each region lost, records, checks, triggers
+    /// and dials. Two files are compared without a daemon, secrets or a site name.
+    Diff(DiffArguments),
     /// Replaces the daemon with a new process of the binary on disk, without losing a query. If the new process fails
     /// to start, the running daemon continues.
     Upgrade {

@@ -15,7 +15,7 @@ use pointsman_workflow::{Call, Memory, Outcome};
 use tokio::sync::oneshot;
 
 use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};
-use crate::change::{databases, difference, refusal};
+use crate::change::{databases, refusal};
 use crate::fences::Asked;
 use crate::handle::{ControlMessage, ReloadRefused, TraceEvent};
 use crate::restore::ALIVE;
@@ -99,8 +99,9 @@ impl Control {
             ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
-            ControlMessage::Reconfigure(setup, compiled, reply) => {
-                let said = self.reconfigure(setup, compiled, inputs).await;
+            ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
+            ControlMessage::Reconfigure(setup, compiled, words, reply) => {
+                let said = self.reconfigure(setup, compiled, words, inputs).await;
                 if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
                     upgrade.note_reload();
                 }
@@ -171,8 +172,9 @@ impl Control {
         &mut self,
         setup: Arc<Setup>,
         Compiled { image, signed }: Compiled,
+        words: String,
         inputs: &mut Inputs,
-    ) -> Result<String, String> {
+    ) -> Result<Vec<String>, String> {
         let old = Arc::clone(&self.daemon.setup().config);
         // This was checked before the keys were made; orders given since then count too.
         if let Some(why) = refusal(&self.daemon, &setup.config) {
@@ -180,10 +182,6 @@ impl Control {
         }
         self.systemd.reloading();
         let same_config = Arc::ptr_eq(&old, &setup.config);
-        let words = match same_config {
-            true => describe_zone_changes(&setup.changed_zones(self.daemon.setup())),
-            false => difference(&old, &setup.config),
-        };
         let doubts = self.daemon.stale_zones(&setup);
         // Reloading one zone does not change what is probed.
         if !same_config && let Some(probes) = self.probes.take() {
@@ -201,12 +199,12 @@ impl Control {
             self.durations = Durations::of(&setup.config);
         }
         telemetry::start_counters(&setup);
-        self.daemon.reconfigure_with(setup, &image, words.clone());
+        self.daemon.reconfigure_with(setup, &image, words);
         self.daemon.sign(signed);
         self.systemd.ready();
         let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
         let unresolved = aliases.map(|view| format!("alias target {}: {}", view.target, view.why));
-        Ok(std::iter::once(words).chain(doubts).chain(unresolved).collect::<Vec<_>>().join("\n"))
+        Ok(doubts.into_iter().chain(unresolved).collect())
     }
 
     /// Compiles the stored updates that the last conclusion has left, because there are too many.
@@ -250,12 +248,5 @@ impl Control {
             telemetry::keep(&self.daemon, &self.durations);
             self.alive_at = now.mono + ALIVE_EVERY;
         }
-    }
-}
-
-fn describe_zone_changes(changed: &[String]) -> String {
-    match changed {
-        [] => "no zone has changed".to_owned(),
-        changed => format!("zones changed: {}", changed.join(", ")),
     }
 }

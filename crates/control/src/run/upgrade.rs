@@ -224,18 +224,18 @@ impl Control {
     /// Answers a control message while the store is another process's: the state can be read but not changed.
     /// Returns whether the message was to stop.
     fn answer_during_handover(&self, message: ControlMessage) -> bool {
+        let busy = || "the daemon hands over to another process: try again in a moment".to_owned();
         match message {
             ControlMessage::Query(query) => query(&self.daemon, &self.running()),
-            ControlMessage::Order(_, reply)
-            | ControlMessage::Reconfigure(_, _, reply)
-            | ControlMessage::Upgrade(_, reply) => {
-                let why = "the daemon hands over to another process: try again in a moment";
-                let _ = reply.send(Err(why.to_owned()));
+            ControlMessage::Order(_, reply) | ControlMessage::Upgrade(_, reply) => {
+                drop(reply.send(Err(busy())))
             }
+            ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),
             ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
             // `false` leaves the old geo databases; the files are checked again later.
             ControlMessage::Relocate(_, _, reply) => drop(reply.send(false)),
             ControlMessage::Reloaded(..)
+            | ControlMessage::Unconfirmed(_)
             | ControlMessage::GeoTrouble(_)
             | ControlMessage::Keys(..)
             | ControlMessage::Resolved(_)

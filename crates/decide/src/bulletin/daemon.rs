@@ -44,6 +44,16 @@ impl Daemon {
         })
     }
 
+    /// Records the reload that is rolled back unless it is confirmed.
+    pub fn set_unconfirmed(&mut self, unconfirmed: Option<view::Unconfirmed>) {
+        self.bulletin.unconfirmed = unconfirmed;
+    }
+
+    /// See [`Daemon::set_unconfirmed`].
+    pub fn unconfirmed(&self) -> Option<&view::Unconfirmed> {
+        self.bulletin.unconfirmed.as_ref()
+    }
+
     /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
     pub fn geo_in_trouble(&mut self, why: Option<String>) {
         self.bulletin.geo_trouble = why;

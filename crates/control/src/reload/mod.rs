@@ -1,0 +1,437 @@
+//! Applies a new configuration, or one zone file: on SIGHUP, or on request over the control socket.
+
+mod keep;
+mod trial;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::Diagnostics;
+use pointsman_config::{Config, ZoneFile};
+use pointsman_decide::{self as decide, Compiled, Conditions, INLINE_NAMES_MAX, Setup};
+use pointsman_diff::Diff;
+use pointsman_io::Clock;
+use pointsman_log::{error, info, warn};
+use pointsman_sys::{self as sys, Saved};
+use pointsman_wire::Name;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use super::change::refusal;
+use super::handle::{DaemonStopped, Handle, ReloadRefused};
+use super::run::no_upgrade;
+use super::shared_keys::fetch_keys;
+use super::{aliases, signatures};
+pub(super) use keep::keep_config;
+pub use trial::TRIAL_MAX;
+
+/// For how long a reload waits for the addresses of new alias targets.
+const ALIASES_WAIT: Duration = Duration::from_secs(10);
+/// How often a reload compiles the updates that have arrived since it last did.
+const CATCH_UPS_MAX: usize = 8;
+
+/// What to reload, and how.
+#[derive(Clone, Debug, Default)]
+pub struct ReloadRequest {
+    /// `None`: everything.
+    pub zone: Option<String>,
+    /// Hashes that the reload guard has printed.
+    pub accepted: Vec<String>,
+    /// The change is rolled back unless it is confirmed within this time.
+    pub confirm_within: Option<Duration>,
+    /// Who asks.
+    pub by: Requester,
+}
+
+impl ReloadRequest {
+    /// The zone to reload; `None`: everything.
+    fn zone_in<'c>(&self, config: &'c Config) -> Result<Option<&'c ZoneFile>, String> {
+        let Some(zone) = &self.zone else { return Ok(None) };
+        let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
+        config.zones.iter().find(|zone| zone.name == name).map(Some).ok_or_else(|| {
+            let names: Vec<_> = config.zones.iter().map(|zone| zone.name.to_string()).collect();
+            format!("there is no zone {name}; there are {}", names.join(", "))
+        })
+    }
+
+    /// Ends the message of a refusal.
+    fn on_error(&self) -> &'static str {
+        if self.zone.is_some() {
+            "the served zone is unchanged"
+        } else {
+            "the running configuration is unchanged"
+        }
+    }
+}
+
+/// Who asks for a reload, and why.
+#[derive(Clone, Debug, Default)]
+pub struct Requester {
+    /// `None`: a signal, or the daemon itself.
+    pub owner: Option<String>,
+    /// For the journal.
+    pub reason: Option<String>,
+}
+
+impl Requester {
+    fn owner(&self) -> String {
+        self.owner.clone().unwrap_or_else(|| "the daemon".to_owned())
+    }
+}
+
+/// The result of a reload.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reloaded {
+    /// For the operator: one line, then the changes and what needs attention.
+    pub said: String,
+    /// `None` from an earlier release, and for a confirmation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<Diff>,
+}
+
+impl Reloaded {
+    fn new(headline: String, changes: Diff, notes: Vec<String>) -> Self {
+        let parts = [headline, changes.details(Diff::SUMMARY_ENTRIES), notes.join("\n")];
+        let parts: Vec<_> =
+            parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
+        Self { said: parts.join("\n\n"), changes: Some(changes) }
+    }
+}
+
+/// What a daemon serves, for a comparison in another process.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Served {
+    /// With its zones, and without secrets.
+    pub configuration: Saved,
+    /// Health and orders.
+    pub conditions: Conditions,
+}
+
+/// A change that has passed all checks.
+struct Prepared {
+    before: Arc<Setup>,
+    setup: Arc<Setup>,
+    changes: Diff,
+    trial: trial::TrialStep,
+}
+
+/// Reloads the configuration that the daemon was started with. A bad configuration never replaces a good one.
+///
+/// A zone whose file has errors keeps its current version. Everything else is applied if it is valid together with that
+/// version. The configuration and the workflows refer to each other, so they are applied together or not at all. An
+/// operator can also reload a single zone, regardless of errors elsewhere.
+#[derive(Debug)]
+pub struct Reloader {
+    path: PathBuf,
+    pub(super) handle: Handle,
+    /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
+    pub(super) turn: Mutex<()>,
+}
+
+impl Reloader {
+    /// For a daemon and its configuration file.
+    pub fn new(path: PathBuf, handle: Handle) -> Self {
+        Self { path, handle, turn: Mutex::new(()) }
+    }
+
+    /// Reads all files, or that of one zone, and applies them if they are valid.
+    ///
+    /// # Errors
+    /// All errors in the files, rendered for a person, and what happens now: the old configuration stays, or
+    /// the old version of some zones does.
+    pub async fn reload(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
+        let config = self.handle.query(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
+        let zone = request.zone_in(&config)?.map(|zone| zone.name.clone());
+        match &zone {
+            Some(name) => info!(event = "daemon.reloading", zone = %name, "reading the zone {name}"),
+            None => {
+                let path = &self.path;
+                if let Ok((config, _)) = sys::load_config(path)
+                    && let Err(why) = fetch_keys(&config).await
+                {
+                    warn!("{why}");
+                }
+                info!(event = "daemon.reloading", path = %path.display(), "reading {}", path.display());
+            }
+        }
+        let _turn = self.turn.lock().await;
+        let applied = self.apply(&request, zone.clone()).await;
+        let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
+        self.handle.reloaded(zone.clone(), outcome).await?;
+        let (setup, reloaded) = applied?;
+        if zone.is_none() {
+            log_refused(&setup);
+        }
+        unless_refused(&setup, zone.as_ref(), reloaded)
+    }
+
+    /// A reload that no client waits for. Its result is logged. Returns whether it has succeeded.
+    pub async fn reload_unattended(&self, zone: Option<&Name>, reason: &str) -> bool {
+        let by = Requester { owner: None, reason: Some(reason.to_owned()) };
+        let request = ReloadRequest { zone: zone.map(ToString::to_string), by, ..ReloadRequest::default() };
+        // Errors are logged where the reload is refused.
+        self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.said)).is_ok()
+    }
+
+    /// Returns what [`Self::reload`] would, and changes nothing.
+    ///
+    /// # Errors
+    /// Why the reload would be refused.
+    pub async fn preview(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
+        let _turn = self.turn.lock().await;
+        let Prepared { before, setup, changes, .. } = self.prepare(&request).await?;
+        let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
+        let headline = format!("dry run: {}", changes.headline());
+        unless_refused(&setup, zone, Reloaded::new(headline, changes, warnings(&before, &setup)))
+    }
+
+    /// A copy of what is served.
+    ///
+    /// # Errors
+    /// The daemon has ended.
+    pub async fn copy_served(&self) -> Result<Served, ReloadRefused> {
+        let (setup, conditions) = self.served().await?;
+        Ok(Served { configuration: blocking(move || Saved::of(&setup)).await?, conditions })
+    }
+
+    async fn served(&self) -> Result<(Arc<Setup>, Conditions), DaemonStopped> {
+        self.handle.query(|daemon, _| (Arc::clone(daemon.setup()), daemon.conditions())).await
+    }
+
+    /// Saves what a daemon has started with, and logs the zones whose files were refused.
+    pub async fn settle(&self) {
+        let _turn = self.turn.lock().await;
+        // An error means that the daemon has ended.
+        if let Ok((setup, _)) = self.keep(None).await {
+            log_refused(&setup);
+        }
+    }
+
+    /// Hands over to a new process. The served version of each zone is saved first: if the new process finds
+    /// a zone file broken it serves the saved version, which must not be older than what is served now.
+    /// `wait`: how long to wait for running stages.
+    ///
+    /// # Errors
+    /// The daemon has ended.
+    pub async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
+        self.keep_signatures().await?;
+        let kept = {
+            let _turn = self.turn.lock().await;
+            self.keep(None).await?
+        };
+        match kept {
+            (_, Ok(())) => self.handle.upgrade(wait).await,
+            (_, Err(why)) => Ok(Err(no_upgrade(&why))),
+        }
+    }
+
+    /// Saves the signatures of updated names. A successor has little time to sign them, because it reads them from the
+    /// store.
+    async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
+        let query = self.handle.query(|daemon, _| {
+            (Arc::clone(daemon.setup()), Arc::clone(daemon.image()), daemon.keys_in_force())
+        });
+        let (setup, image, keys) = query.await?;
+        if setup.image.lags_by_more_than(INLINE_NAMES_MAX, image.updates()) {
+            // After a failure the successor signs them.
+            let _ = spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
+        }
+        Ok(())
+    }
+
+    async fn prepare(&self, request: &ReloadRequest) -> Result<Prepared, ReloadRefused> {
+        let (before, conditions) = self.served().await?;
+        let zone = request.zone_in(&before.config)?.map(|zone| zone.name.clone());
+        let read = {
+            let (path, accepted) = (self.path.clone(), request.accepted.clone());
+            let (before, conditions) = (Arc::clone(&before), conditions.clone());
+            move || match zone {
+                Some(zone) => sys::reload_zone(&before, &zone, &accepted),
+                None => sys::load_to_reload(&path, &before, &conditions, &accepted),
+            }
+        };
+        let setup = load_blocking(read, request.on_error()).await?;
+        self.ensure_applicable(&setup).await?;
+        let changes = compare([&before, &setup], conditions).await?;
+        let trial = self.trial_step(request, [&before, &setup], &changes).await?;
+        Ok(Prepared { before, setup, changes, trial })
+    }
+
+    async fn ensure_applicable(&self, setup: &Setup) -> Result<(), ReloadRefused> {
+        let config = Arc::clone(&setup.config);
+        self.handle
+            .query(move |daemon, _| refusal(daemon, &config))
+            .await?
+            .map_or(Ok(()), |why| Err(why.into()))
+    }
+
+    /// Returns the setup that is served afterwards, once it is saved.
+    async fn apply(
+        &self,
+        request: &ReloadRequest,
+        zone: Option<Name>,
+    ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
+        let Prepared { before, setup, changes, trial } = self.prepare(request).await?;
+        let (headline, mut notes) = (changes.headline(), warnings(&before, &setup));
+        self.begin_trial(&trial, &before).await?;
+        match self.replace(&before, setup, (&headline, &request.by), request.on_error()).await {
+            Ok(more) => notes.extend(more),
+            Err(why) => {
+                self.end_trial_step(trial, None).await;
+                return Err(why);
+            }
+        }
+        let (served, kept) = self.keep(zone).await?;
+        notes.extend(
+            kept.err().map(|why| format!("warning: the change could not be saved for the next start: {why}")),
+        );
+        notes.extend(self.end_trial_step(trial, Some(&served)).await);
+        Ok((served, Reloaded::new(headline, changes, notes)))
+    }
+
+    /// Serves another setup. Returns what the operator must know. `on_error` ends the error message.
+    async fn replace(
+        &self,
+        before: &Arc<Setup>,
+        setup: Arc<Setup>,
+        (headline, _by): (&str, &Requester),
+        on_error: &str,
+    ) -> Result<Vec<String>, ReloadRefused> {
+        let before = Arc::clone(before);
+        let query = self.handle.query(|daemon, _| {
+            daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned().collect::<Vec<_>>()
+        });
+        let in_force = query.await?;
+        // Reloading one zone leaves the keys as they are, taken from the table: those in the setup may have
+        // been rolled since. A zone that was vacant has no keys in force, so that they are made.
+        let had_keys = |zone: &ZoneFile| {
+            let vacant = |setup: &Setup| setup.image.is_vacant(zone.name.as_wire());
+            zone.dnssec.is_none() || !vacant(&before) || vacant(&setup)
+        };
+        let same_keys = Arc::ptr_eq(&before.config, &setup.config) && setup.config.zones.iter().all(had_keys);
+        let setup = match same_keys {
+            true => setup.with_keys(in_force),
+            false => load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?,
+        };
+        let (compiled, notes) = self.compile(&setup).await?;
+        // New alias targets need addresses before the first client asks.
+        let next = Arc::clone(&setup);
+        let unknown = self.handle.query(move |daemon, _| daemon.unknown_aliases(&next)).await?;
+        let mut found = Vec::new();
+        let looked_up = aliases::resolve(unknown, &setup.config, &mut found);
+        // Whatever was not found by then is looked up while the new configuration is served.
+        let _ = Clock.deadline(ALIASES_WAIT).bound(looked_up).await;
+        self.handle.resolved(found).await?;
+        let compiled = self.catch_up(compiled, &setup).await?;
+        let doubts = self.handle.reconfigure(setup, compiled, headline.to_owned()).await??;
+        Ok(doubts.into_iter().chain(notes).collect())
+    }
+
+    /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know
+    /// about updates in the zones that were read.
+    async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
+        let query = self.handle.query(|daemon, _| {
+            (
+                Arc::clone(daemon.image()),
+                daemon.signed().cloned(),
+                daemon.stored_updates().clone(),
+                Arc::clone(daemon.setup()),
+            )
+        });
+        let (served, signed, updates, before) = query.await.map_err(|gone| gone.to_string())?;
+        let setup = Arc::clone(setup);
+        let compiled = spawn_blocking(move || {
+            let image = setup.image.reusing(&served).with_updates(&updates);
+            let earlier = signed.as_deref().filter(|_| Arc::ptr_eq(&setup.config, &before.config));
+            let signed = signatures::sign_image(&setup, &image, &setup.keys, earlier);
+            let read = (0..setup.config.zones.len() as u16)
+                .filter(|zone| !setup.image.shares_zone(*zone, &before.image));
+            let notes = read.flat_map(|zone| {
+                let overridden = decide::overridden(&image, zone);
+                overridden.iter().for_each(|line| warn!("{line}"));
+                decide::conflicts(&image, zone).into_iter().chain(overridden)
+            });
+            let notes = notes.collect();
+            (Compiled { image, signed }, notes)
+        });
+        compiled.await.map_err(|why| why.to_string())
+    }
+
+    /// Adds the updates that were stored during a reload, so that few are left for the control loop.
+    async fn catch_up(&self, mut compiled: Compiled, setup: &Setup) -> Result<Compiled, String> {
+        for _ in 0..CATCH_UPS_MAX {
+            let updates = self.handle.query(|daemon, _| daemon.stored_updates().clone()).await;
+            let (updates, config) = (updates.map_err(|gone| gone.to_string())?, Arc::clone(&setup.config));
+            if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
+                break;
+            }
+            let newer = spawn_blocking(move || compiled.with_updates(&updates, &config)).await;
+            compiled = newer.map_err(|why| why.to_string())?;
+        }
+        Ok(compiled)
+    }
+}
+
+/// What the reload guard has newly let pass.
+fn warnings(before: &Setup, setup: &Setup) -> Vec<String> {
+    setup
+        .unguarded
+        .since(&before.unguarded)
+        .map(|warned| format!("warning: {}", warned.description))
+        .collect()
+}
+
+fn log_refused(setup: &Setup) {
+    for (zone, diagnostics) in &setup.refused {
+        let why = diagnostics.brief();
+        error!(event = "zone.refused", %zone, "{zone} {}: {why}", setup.in_place_of(zone));
+    }
+}
+
+/// Fails with the errors of the refused zones, and what is served instead. `only`: the zone that was read; errors in
+/// the others were reported when those were read.
+fn unless_refused(setup: &Setup, only: Option<&Name>, reloaded: Reloaded) -> Result<Reloaded, ReloadRefused> {
+    let (mut messages, mut diagnostics) = (Vec::new(), Diagnostics::default());
+    for (zone, errors) in setup.refused.iter().filter(|(zone, _)| only.is_none_or(|only| only == *zone)) {
+        messages.push(format!("{}{zone} {}", errors.render(false), setup.in_place_of(zone)));
+        diagnostics.extend(errors.clone());
+    }
+    if messages.is_empty() {
+        return Ok(reloaded);
+    }
+    let rest = if only.is_none() { format!("; everything else: {}", reloaded.said) } else { String::new() };
+    Err(ReloadRefused { message: messages.join("\n") + &rest, brief: diagnostics.brief(), diagnostics })
+}
+
+async fn compare(setups: [&Arc<Setup>; 2], conditions: Conditions) -> Result<Diff, String> {
+    let [old, new] = setups.map(Arc::clone);
+    blocking(move || pointsman_diff::compare(&old, &new, &conditions)).await
+}
+
+/// Runs blocking work on another thread. The error is that of a panic.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    spawn_blocking(work).await.map_err(|why| why.to_string())
+}
+
+/// Runs blocking work on another thread, logs its warnings, and renders its errors for a person.
+async fn load_blocking(
+    work: impl FnOnce() -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
+    on_error: &str,
+) -> Result<Arc<Setup>, ReloadRefused> {
+    match blocking(work).await? {
+        Ok((setup, warnings)) => {
+            for warning in warnings.iter() {
+                pointsman_log::warn!("{warning}");
+            }
+            Ok(setup)
+        }
+        Err(diagnostics) => {
+            let errors = diagnostics.errors();
+            let plural = if errors == 1 { "" } else { "s" };
+            let message = format!("{}{errors} error{plural}; {on_error}", diagnostics.render(false));
+            Err(ReloadRefused { message, brief: diagnostics.brief(), diagnostics })
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Finds the names of services that get other answers, now and with each region lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::{Index as _, ServiceId};
+use pointsman_decide::{Conditions, Setup};
+use pointsman_wire::Name;
+use serde::{Deserialize, Serialize};
+
+use super::answer::Answer;
+use super::clients::{Clients, Groups};
+use super::routing::{Dials, Situation};
+
+/// Names for which some clients get another answer.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct AnswerChange {
+    /// The region whose loss reveals the change; `None`: it applies at once. A change that applies at once is not
+    /// repeated for the regions whose loss leaves it as it is.
+    pub if_lost: Option<String>,
+    /// The service that has the names afterwards, or else the one that had them.
+    pub service: String,
+    /// The DNS names.
+    pub names: Vec<String>,
+    /// `None`: all clients.
+    pub clients: Option<Clients>,
+    /// The answer under the old configuration.
+    pub before: Answer,
+    /// The answer under the new configuration.
+    pub after: Answer,
+}
+
+/// What answers a name under one configuration.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Source<'a> {
+    Service(ServiceId),
+    Zone(&'a Name),
+}
+
+/// The answers of a name by class of clients.
+struct Answers {
+    distinct: Vec<Answer>,
+    /// Positions in `distinct`; empty if there is only one answer.
+    classes: Vec<u16>,
+}
+
+impl Answers {
+    fn of(setup: &Setup, situation: &Situation<'_>, source: Source<'_>) -> Self {
+        match source {
+            Source::Zone(name) => {
+                Self { distinct: vec![Answer::of_zone(&setup.image, name)], classes: Vec::new() }
+            }
+            Source::Service(id) => {
+                let (choice, service) = (situation.choice(id), &setup.config.services[id]);
+                let distinct =
+                    choice.outcomes.iter().map(|it| Answer::of_pick(&setup.config, service, &it.pick));
+                Self { distinct: distinct.collect(), classes: choice.classes }
+            }
+        }
+    }
+
+    fn position(&self, class: u16) -> usize {
+        self.classes.get(usize::from(class)).map_or(0, |position| usize::from(*position))
+    }
+
+    fn of_class(&self, class: u16) -> &Answer {
+        &self.distinct[self.position(class)]
+    }
+}
+
+pub(crate) fn changes(
+    old: &Setup,
+    new: &Setup,
+    conditions: &Conditions,
+    groups: &Groups<'_>,
+) -> Vec<AnswerChange> {
+    let setups = [old, new];
+    let dials = Dials::new(&old.config, conditions);
+    let situations = |lost: Option<&str>| setups.map(|setup| Situation::new(setup.into(), &dials, lost));
+    let regions: BTreeSet<&str> = setups.iter().flat_map(|setup| setup.config.regions.names()).collect();
+    let losses: BTreeMap<&str, _> = regions.into_iter().map(|name| (name, situations(Some(name)))).collect();
+    let present = situations(None);
+
+    let mut changes = Vec::new();
+    for (sources, names) in names_by_source(setups) {
+        let services = [0, 1].map(|side| match sources[side] {
+            Source::Service(id) => Some((setups[side], id)),
+            Source::Zone(_) => None,
+        });
+        let Some((owner, id)) = services[1].or(services[0]) else { continue };
+        let classes =
+            groups.by_class(services.map(|it| it.map(|(setup, id)| &*setup.audiences[id.position()])));
+        let answers =
+            |at: &[Situation<'_>; 2]| [0, 1].map(|side| Answers::of(setups[side], &at[side], sources[side]));
+        let now = answers(&present);
+        let mut report = |lost: Option<&str>, then: &[Answers; 2]| {
+            let mut found: BTreeMap<[usize; 2], Vec<&Clients>> = BTreeMap::new();
+            for (class, clients) in &*classes {
+                let answer = |side: usize| then[side].of_class(class[side]);
+                let as_now = |side: usize| answer(side).is_like(now[side].of_class(class[side]));
+                let is_repeated = lost.is_some() && as_now(0) && as_now(1);
+                if !answer(0).is_like(answer(1)) && !is_repeated {
+                    found
+                        .entry([0, 1].map(|side| then[side].position(class[side])))
+                        .or_default()
+                        .push(clients);
+                }
+            }
+            changes.extend(found.into_iter().map(|([before, after], clients)| AnswerChange {
+                if_lost: lost.map(str::to_owned),
+                service: owner.config.services.name(id).to_string(),
+                names: names.iter().map(ToString::to_string).collect(),
+                clients: (clients.len() < classes.len()).then(|| merged(&clients)),
+                before: then[0].distinct[before].clone(),
+                after: then[1].distinct[after].clone(),
+            }));
+        };
+        report(None, &now);
+        let used = services.iter().flatten().flat_map(|(setup, id)| {
+            setup.config.services[*id].regions.iter().map(|region| &**setup.config.regions.name(*region))
+        });
+        for region in used.collect::<BTreeSet<_>>() {
+            report(Some(region), &answers(&losses[region]));
+        }
+    }
+    changes.sort_by(|a, b| a.if_lost.cmp(&b.if_lost));
+    changes
+}
+
+/// The names that a service has in either configuration, by what answers them in each.
+fn names_by_source(setups: [&Setup; 2]) -> BTreeMap<[Source<'_>; 2], BTreeSet<&Name>> {
+    let services = setups.into_iter().flat_map(|setup| setup.config.services.values());
+    let mut names: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (name, _) in services.flat_map(|service| &service.names) {
+        let sources = setups.map(|setup| setup.service_of(name).map_or(Source::Zone(name), Source::Service));
+        names.entry(sources).or_default().insert(name);
+    }
+    names
+}
+
+fn merged(groups: &[&Clients]) -> Clients {
+    let mut all = Clients::default();
+    groups.iter().for_each(|clients| all.add(clients));
+    all
+}

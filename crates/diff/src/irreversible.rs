@@ -1,0 +1,83 @@
+//! Finds the changes that an automatic rollback must not undo.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::{LiteralSecret, literal_secrets};
+use pointsman_config::{Config, SerialPolicy};
+use pointsman_decide::Setup;
+
+/// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those whose records differ.
+pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<String> {
+    let mut reasons = Vec::new();
+    let kept = credentials(new);
+    let revoked = credentials(old).into_iter().filter(|(identity, _)| !kept.contains_key(identity));
+    reasons.extend(revoked.map(|(_, what)| format!("a rollback would restore {what}")));
+    let (before, after) = (signing(&old.config), signing(&new.config));
+    let resigned: BTreeSet<_> = before.symmetric_difference(&after).map(|(zone, _)| zone).collect();
+    reasons.extend(
+        resigned.iter().map(|zone| format!("a rollback would undo a change to the signing of {zone}")),
+    );
+    for zone in old.config.zones.iter().chain(&new.config.zones) {
+        let has_secondaries = zone.serial == SerialPolicy::Keep && !zone.transfer.allow.is_empty();
+        if has_secondaries && !zone.follow && changed_zones.contains(&zone.name.to_string()) {
+            reasons.push(format!(
+                "a rollback would lower the serial of {}, so secondary servers would keep the change \
+                 (`serial: increment` prevents that)",
+                zone.name
+            ));
+        }
+    }
+    reasons.sort();
+    reasons.dedup();
+    reasons
+}
+
+/// Everything that authenticates or authorises somebody: an identity, and a description without secrets.
+fn credentials(setup: &Setup) -> BTreeMap<String, String> {
+    let config = &setup.config;
+    let mut all = BTreeMap::new();
+    let mut add = |identity: String, what: String| drop(all.insert(identity, what));
+    for secret in &config.secrets {
+        add(format!("secret {secret}"), format!("the use of the {secret}"));
+    }
+    for key in &config.keys {
+        add(
+            format!("key {} {:?} {}", key.name, key.algorithm, key.secret),
+            format!("the TSIG key {}", key.name),
+        );
+    }
+    for zone in &config.zones {
+        let name = &zone.name;
+        for rule in &zone.transfer.allow {
+            add(format!("transfer {name} {rule:?}"), format!("a permission to transfer {name}"));
+        }
+        for rule in &zone.updates {
+            add(format!("update {name} {rule:?}"), format!("a permission to update {name}"));
+        }
+    }
+    for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
+        if let Some(token) = &use_.token {
+            add(
+                format!("start {} {token}", workflow.name),
+                format!("the token that starts {}", workflow.name),
+            );
+        }
+    }
+    if let Some(tls) = &config.tls {
+        add(format!("tls {:?}", tls.key), "the previous TLS key".to_owned());
+    }
+    for source in setup.sources.texts.values() {
+        let secrets = literal_secrets(source.text()).into_iter().filter(|secret| !secret.is_in_comment);
+        for LiteralSecret { range: secret, .. } in secrets {
+            let (line, _) = source.line_column(secret.start);
+            let what = format!("the secret that was written in line {line} of {}", source.name());
+            add(format!("written {}", &source.text()[secret]), what);
+        }
+    }
+    all
+}
+
+fn signing(config: &Config) -> BTreeSet<(String, String)> {
+    let signed = config.zones.iter().filter_map(|zone| Some((&zone.name, zone.dnssec.as_ref()?)));
+    signed.map(|(name, it)| (name.to_string(), format!("{:?} {:?}", it.policy, it.directory))).collect()
+}

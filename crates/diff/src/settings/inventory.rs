@@ -1,0 +1,447 @@
+//! Lists the things in a setup with their settings, in a form that does not depend on IDs or on the configuration's
+//! directory.
+//!
+//! The model's structs are destructured without `..`, so that a new setting does not compile until it is compared.
+
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display};
+
+use pointsman_base::{RegionId, show_span};
+use pointsman_config::{
+    AllDown, Check, CheckKind, Cluster, Config, Failback, Layers, Policy, Region, ReturnTrigger, Schedule,
+    Scheduled, Service, SwitchedBy, Trigger, WorkflowUse, ZoneFile,
+};
+use pointsman_decide::Setup;
+use pointsman_workflow::Workflow;
+use serde::{Deserialize, Serialize};
+
+use crate::answer::records_of;
+
+/// A kind of thing in a configuration.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Section {
+    /// A top-level key that has no other section.
+    Setting,
+    /// A zone.
+    Zone,
+    /// A region.
+    Region,
+    /// A cluster.
+    Cluster,
+    /// A service.
+    Service,
+    /// A check.
+    Check,
+    /// A workflow.
+    Workflow,
+    /// What starts a workflow: a flip, a return or a schedule.
+    Trigger,
+}
+
+impl Section {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Setting => "setting",
+            Self::Zone => "zone",
+            Self::Region => "region",
+            Self::Cluster => "cluster",
+            Self::Service => "service",
+            Self::Check => "check",
+            Self::Workflow => "workflow",
+            Self::Trigger => "trigger",
+        }
+    }
+}
+
+/// One setting of a thing.
+pub(super) struct Field {
+    pub(super) label: String,
+    pub(super) value: String,
+    pub(super) shown: Shown,
+}
+
+/// How a change of a setting is reported.
+pub(super) enum Shown {
+    /// With the old and the new value.
+    Value,
+    /// Without values, which are long or may contain secrets.
+    Label,
+    /// Only if no changed answer shows it.
+    Policy,
+    /// With values, but only if no changed answer shows this region.
+    Records(String),
+}
+
+fn shown(label: &str, value: impl Display) -> Field {
+    Field { label: label.to_owned(), value: value.to_string(), shown: Shown::Value }
+}
+
+fn optional(label: &str, value: Option<impl Display>) -> Field {
+    shown(label, value.map_or_else(|| "none".to_owned(), |value| value.to_string()))
+}
+
+pub(super) struct Inventory<'a> {
+    config: &'a Config,
+    /// The beginning of the paths in the configuration's directory, as `Debug` prints them.
+    directory: String,
+    pub(super) items: BTreeMap<(Section, String), Vec<Field>>,
+}
+
+impl<'a> Inventory<'a> {
+    pub(super) fn of(setup: &'a Setup) -> Self {
+        let config = &*setup.config;
+        let directory = setup.sources.path.parent().map(|path| format!("\"{}/", path.display()));
+        let mut all =
+            Self { config, directory: directory.unwrap_or_else(|| "\"/".into()), items: BTreeMap::new() };
+        all.top_level();
+        config.zones.iter().for_each(|zone| all.zone(zone));
+        config.regions.iter().for_each(|(id, region)| all.region(config.regions.name(id), region));
+        config.clusters.iter().for_each(|(id, cluster)| all.cluster(config.clusters.name(id), cluster));
+        config.services.iter().for_each(|(id, service)| all.service(config.services.name(id), service));
+        config.checks.iter().for_each(|(id, check)| all.check(config.checks.name(id), check));
+        setup
+            .workflows
+            .iter()
+            .zip(&config.workflows)
+            .for_each(|(workflow, use_)| all.workflow(workflow, use_));
+        all
+    }
+
+    /// Compares by `Debug`, because many settings hold patterns, which have no equality.
+    fn hidden(&self, label: &str, value: impl Debug) -> Field {
+        Field {
+            label: label.to_owned(),
+            value: format!("{value:?}").replace(&self.directory, "\""),
+            shown: Shown::Label,
+        }
+    }
+
+    fn add(&mut self, section: Section, name: &str, fields: Vec<Field>) {
+        let mut names = std::iter::once(name.to_owned()).chain((2..).map(|nth| format!("{name} ({nth})")));
+        let name = names.find(|name| !self.items.contains_key(&(section, name.clone())));
+        self.items.insert((section, name.expect("the numbers do not end")), fields);
+    }
+
+    fn name(&self, region: RegionId) -> &'a str {
+        self.config.regions.name(region)
+    }
+
+    fn top_level(&mut self) {
+        let Config {
+            mode,
+            site,
+            sites,
+            site_regions,
+            evidence,
+            listen,
+            tls,
+            dns,
+            dns_options,
+            resolvers,
+            keys,
+            geo,
+            alertmanagers,
+            self_check,
+            reload_guard,
+            agents,
+            aliases,
+            channels,
+            traces,
+            store,
+            // These have sections of their own, or follow from other settings.
+            zones: _,
+            clusters: _,
+            groups: _,
+            regions: _,
+            checks: _,
+            services: _,
+            workflows: _,
+            exposed: _,
+            secrets: _,
+            digest: _,
+        } = self.config;
+        let config = self.config;
+        let located: Vec<_> = site_regions.iter().map(|(site, region)| (site, self.name(*region))).collect();
+        let keys: Vec<_> = keys.iter().map(|key| (&key.name, key.algorithm, &key.secret)).collect();
+        let geo_files: Vec<_> = geo.files().map(|file| &file.path).collect();
+        let aliases = aliases.iter().map(|(name, alias)| {
+            let cluster = alias.cluster.map(|id| config.clusters.name(id));
+            (
+                name,
+                cluster,
+                alias.region.map(|id| self.name(id)),
+                alias.service.map(|id| config.services.name(id)),
+            )
+        });
+        let settings = [
+            ("mode", vec![shown("from", format!("{mode:?}").to_lowercase())]),
+            (
+                "site",
+                vec![shown("name", &site.name), self.hidden("options", (site.location, site.probes_max))],
+            ),
+            ("sites", vec![shown("names", sites.join(" ")), self.hidden("regions", located)]),
+            ("evidence", vec![shown("sites", evidence)]),
+            ("listen", vec![self.hidden("addresses", listen)]),
+            ("tls", vec![self.hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
+            ("dns", vec![self.hidden("options", (dns, dns_options)), self.hidden("resolvers", resolvers)]),
+            ("keys", vec![self.hidden("TSIG keys", keys)]),
+            ("geo", vec![self.hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
+            ("self_check", vec![optional("at_least", self_check.as_ref().map(|it| it.at_least))]),
+            (
+                "reload_guard",
+                vec![
+                    shown("enforce", reload_guard.enforce),
+                    shown("max_removed_percent", reload_guard.max_removed_percent),
+                    shown("min_names", reload_guard.min_names),
+                ],
+            ),
+            ("aliases", vec![self.hidden("targets", aliases.collect::<Vec<_>>())]),
+            ("traces", vec![self.hidden("endpoint", traces)]),
+            ("store", vec![self.hidden("options", store)]),
+        ];
+        settings.into_iter().for_each(|(name, fields)| self.add(Section::Setting, name, fields));
+        self.entries("alertmanagers", alertmanagers);
+        self.entries("agents", agents);
+        self.entries("channels", channels);
+    }
+
+    fn entries(&mut self, key: &str, entries: &BTreeMap<String, impl Debug>) {
+        for (name, entry) in entries {
+            self.add(Section::Setting, &format!("{key}.{name}"), vec![self.hidden("options", entry)]);
+        }
+    }
+
+    fn zone(&mut self, zone: &ZoneFile) {
+        // The records and the clients of views are compared elsewhere.
+        let ZoneFile {
+            name,
+            file: _,
+            views: _,
+            follow,
+            serial,
+            primary,
+            transfer,
+            updates,
+            dnssec,
+            place: _,
+        } = zone;
+        let signing = dnssec.as_ref().map(|it| (&it.policy, &it.directory, &it.parent, it.ask_every));
+        let fields = vec![
+            shown("follow", follow),
+            shown("serial", format!("{serial:?}").to_lowercase()),
+            optional("primary", primary.as_ref()),
+            self.hidden("transfer", transfer),
+            self.hidden("updates", updates),
+            shown("signed", dnssec.is_some()),
+            self.hidden("dnssec", signing),
+        ];
+        self.add(Section::Zone, &name.to_string(), fields);
+    }
+
+    fn region(&mut self, name: &str, region: &Region) {
+        let Region { location, capacity, capacity_hook, kubernetes, layers, place: _ } = region;
+        let fields = vec![
+            optional("location", location.map(|at| format!("{},{}", at.latitude, at.longitude))),
+            optional("capacity", *capacity),
+            self.hidden("capacity_hook", capacity_hook),
+            self.hidden("kubernetes", kubernetes),
+            self.hidden("checks that must pass", self.votes(layers)),
+        ];
+        self.add(Section::Region, name, fields);
+    }
+
+    /// The layers that do not simply need all their checks.
+    fn votes(&self, layers: &Layers) -> Vec<(u64, Vec<(&str, u32)>)> {
+        let partial = layers.values().filter(|layer| !layer.needs_all());
+        let named = |(check, weight): &(_, u32)| (&**self.config.checks.name(*check), *weight);
+        partial.map(|layer| (layer.needed, layer.votes.iter().map(named).collect())).collect()
+    }
+
+    fn cluster(&mut self, name: &str, cluster: &Cluster) {
+        let Cluster { kind, groups, schedule, time_to_truth, silent_means, lag, place: _ } = cluster;
+        let groups = groups.iter().map(|group| &self.config.groups[*group]);
+        let members = groups.flat_map(|group| {
+            group
+                .members
+                .iter()
+                .map(|member| (group.inside.is_some(), self.name(member.region), &member.endpoint))
+        });
+        let mut fields = vec![
+            self.hidden("system or its options", kind),
+            self.hidden("members", members.collect::<Vec<_>>()),
+            shown("time_to_truth", show_span(*time_to_truth)),
+            self.hidden("silent_means", silent_means),
+            self.hidden("lag", lag),
+        ];
+        fields.extend(self.schedule(schedule));
+        self.add(Section::Cluster, name, fields);
+    }
+
+    fn schedule(&self, schedule: &Schedule) -> [Field; 5] {
+        let Schedule { interval, timeout, rise, fall, retry, jitter, source } = schedule;
+        [
+            shown("interval", show_span(*interval)),
+            shown("timeout", show_span(*timeout)),
+            shown("rise", rise),
+            shown("fall", fall),
+            self.hidden("retry, jitter or source", (retry, jitter, source)),
+        ]
+    }
+
+    fn service(&mut self, name: &str, service: &Service) {
+        let Service {
+            policy,
+            regions,
+            ecs,
+            switched_by,
+            layers,
+            ttl,
+            all_down,
+            failback,
+            objectives,
+            // Changed answers show these.
+            names: _,
+            salt: _,
+            answers: _,
+            aliases: _,
+            // These only locate warnings.
+            rules: _,
+            nearest: _,
+            place: _,
+        } = service;
+        let votes = layers.values().flat_map(|layers| self.votes(layers));
+        let mut fields = vec![
+            Field { label: "policy".to_owned(), value: self.policy(policy), shown: Shown::Policy },
+            shown("ecs", ecs),
+            shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
+            self.hidden("checks that must pass", votes.collect::<Vec<_>>()),
+            shown("ttl.min", show_span(ttl.min)),
+            shown("ttl.max", show_span(ttl.max)),
+            shown(
+                "all_down",
+                match all_down {
+                    AllDown::ServeAll => "serve_all",
+                    AllDown::ServeFirst => "serve_first",
+                    AllDown::Nodata => "nodata",
+                    AllDown::Servfail => "servfail",
+                },
+            ),
+            match failback {
+                Failback::Auto { after } => shown("failback", format!("after {}", show_span(*after))),
+                Failback::Manual => shown("failback", "manual"),
+            },
+            optional("rto", objectives.rto.map(show_span)),
+        ];
+        fields.extend(regions.iter().map(|region| Field {
+            label: format!("answer of {}", self.name(*region)),
+            value: records_of(self.config, service, *region).join(", "),
+            shown: Shown::Records(self.name(*region).to_owned()),
+        }));
+        self.add(Section::Service, name, fields);
+    }
+
+    fn policy(&self, policy: &Policy) -> String {
+        let own = match policy {
+            Policy::Region(region) => return self.name(*region).to_owned(),
+            Policy::Failover(_) => "failover".to_owned(),
+            Policy::All(_) => "all".to_owned(),
+            Policy::Several { count, .. } => format!("several {count}"),
+            Policy::Weighted(parts) => {
+                format!("weighted {:?}", parts.iter().map(|it| it.0).collect::<Vec<_>>())
+            }
+            Policy::Geo(geo) => {
+                format!("geo {:?}", geo.rules.iter().map(|rule| &rule.who).collect::<Vec<_>>())
+            }
+            Policy::Nearest(regions) => {
+                format!(
+                    "nearest {:?}",
+                    regions.iter().map(|(id, at)| (self.name(*id), at)).collect::<Vec<_>>()
+                )
+            }
+            Policy::Sticky(sticky) => {
+                let among: Vec<_> = sticky.among.iter().map(|(weight, label, _)| (weight, label)).collect();
+                format!("sticky {among:?} {:?} {:?}", sticky.prefix, sticky.salt)
+            }
+        };
+        format!("{own} {:?}", policy.parts().map(|part| self.policy(part)).collect::<Vec<_>>())
+    }
+
+    fn check(&mut self, name: &str, check: &Check) {
+        // The name says which region and layer it belongs to.
+        let Check { region: _, layer: _, monitoring_only, kind, schedule } = check;
+        let target = match kind {
+            CheckKind::Tcp(tcp) => tcp.address.to_string(),
+            CheckKind::Tls(tls) => tls.address.to_string(),
+            CheckKind::Dns(dns) => dns.server.to_string(),
+            CheckKind::Icmp(icmp) => icmp.host.clone(),
+            // Without the login and the query, which may be secret.
+            CheckKind::Http(http) => http.url.origin().ascii_serialization() + http.url.path(),
+            CheckKind::Grpc(grpc) => grpc.url.origin().ascii_serialization(),
+            CheckKind::Cluster(cluster) => self.config.clusters.name(*cluster).to_string(),
+            _ => String::new(),
+        };
+        let probe = match kind {
+            CheckKind::Cluster(_) => self.hidden("probe", ()),
+            kind => self.hidden("probe", kind),
+        };
+        let mut fields = vec![probe, shown("target", target), shown("monitoring_only", monitoring_only)];
+        fields.extend(self.schedule(schedule));
+        self.add(Section::Check, name, fields);
+    }
+
+    fn workflow(&mut self, workflow: &Workflow, use_: &WorkflowUse) {
+        let WorkflowUse {
+            file: _,
+            when,
+            returns,
+            activate,
+            deactivate,
+            parameters,
+            schedules,
+            token,
+            place: _,
+        } = use_;
+        let (config, name) = (self.config, &workflow.name);
+        let region =
+            |label, region: Option<RegionId>| optional(label, region.map(|id| config.regions.name(id)));
+        let fields = vec![
+            self.hidden("stages", &workflow.hash),
+            region("activate", *activate),
+            region("deactivate", *deactivate),
+            self.hidden("parameters", parameters),
+            self.hidden("webhook", token),
+        ];
+        self.add(Section::Workflow, name, fields);
+        for trigger in when {
+            let Trigger { region: flips, turns: _, hold, cooldown, activate, deactivate, place: _ } = trigger;
+            let fields = vec![
+                shown("turns", trigger.describe_turns()),
+                shown("for", show_span(*hold)),
+                shown("cooldown", show_span(*cooldown)),
+                region("activate", *activate),
+                region("deactivate", *deactivate),
+            ];
+            let turns = if trigger.leaves() { "fails" } else { "recovers" };
+            self.add(Section::Trigger, &format!("{name} when {} {turns}", self.name(*flips)), fields);
+        }
+        for ReturnTrigger { region, cluster, hold, even_if_stopped, place: _ } in returns {
+            let fields = vec![
+                shown("cluster", config.clusters.name(*cluster)),
+                shown("for", show_span(*hold)),
+                shown("even_if_stopped", even_if_stopped),
+            ];
+            self.add(Section::Trigger, &format!("{name} when {} returns", self.name(*region)), fields);
+        }
+        for Scheduled { when, from, to, if_writer_of, drill, place: _ } in schedules {
+            let fields = vec![
+                shown("at", when),
+                self.hidden("days", (&when.weekdays, &when.days, &when.except)),
+                region("to", *to),
+                optional("if_writer_of", if_writer_of.map(|id| config.clusters.name(id))),
+                self.hidden("drill", drill),
+            ];
+            self.add(Section::Trigger, &format!("{name} on schedule from {}", self.name(*from)), fields);
+        }
+    }
+}

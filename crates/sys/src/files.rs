@@ -1,0 +1,114 @@
+//! Reads the files of one configuration, from the disk or from a [`Saved`] copy, and remembers their texts.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
+use pointsman_config::{Config, ZoneFile};
+use pointsman_decide::Sources;
+use pointsman_zone::Zone;
+
+use super::older::Older;
+use super::read::{named, read};
+use super::saved::{LostSecret, Saved, Texts};
+
+/// Largest configuration file that is read.
+pub(super) const CONFIG_BYTES_MAX: u64 = 64 << 20;
+
+/// The files of one configuration.
+pub(super) struct Files<'a> {
+    path: PathBuf,
+    /// `None`: the files are read from the disk.
+    copy: Option<(&'a Saved, Texts)>,
+    read: RefCell<BTreeMap<PathBuf, Arc<SourceText>>>,
+}
+
+impl<'a> Files<'a> {
+    /// `path`: the configuration file.
+    pub(super) fn on_disk(path: &Path) -> Self {
+        Self { path: path.to_owned(), copy: None, read: RefCell::default() }
+    }
+
+    /// The files of a copy, as if they were in the place of `known`.
+    pub(super) fn of_copy(saved: &'a Saved, known: &Sources, lost: LostSecret) -> Result<Self, Diagnostics> {
+        let texts = saved.texts(known, lost).map_err(|why| {
+            let mut diagnostics = Diagnostics::default();
+            let place = SourceSpan::whole(&SourceText::new(known.path.display().to_string(), ""));
+            diagnostics.error(&place, format!("the saved configuration is incomplete: {why}")).help(
+                "secrets are not saved; a reference such as `{file: PATH}` keeps the saved configuration usable",
+            );
+            diagnostics
+        })?;
+        Ok(Self { copy: Some((saved, texts)), ..Self::on_disk(&known.path) })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// The configuration file.
+    pub(super) fn config(&self) -> Result<Arc<SourceText>, Diagnostics> {
+        // The file may be a pipe, which can be read only once.
+        let known = self.read.borrow().get(Path::new("")).cloned();
+        known.map_or_else(|| self.text(&self.path, || read(&self.path, CONFIG_BYTES_MAX)), Ok)
+    }
+
+    /// A file that the configuration names at this place.
+    pub(super) fn named(&self, path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
+        self.text(path, || named(path, place))
+    }
+
+    /// The copy of a file, or else what `from_disk` reads.
+    pub(super) fn text<E>(
+        &self,
+        path: &Path,
+        from_disk: impl FnOnce() -> Result<Arc<SourceText>, E>,
+    ) -> Result<Arc<SourceText>, E> {
+        let key = self.key(path);
+        let source = match self.copy.as_ref().and_then(|(_, texts)| texts.get(&key)) {
+            Some(text) => SourceText::new(path.display().to_string(), text),
+            None => from_disk()?,
+        };
+        self.read.borrow_mut().insert(key, Arc::clone(&source));
+        Ok(source)
+    }
+
+    /// The copy of a zone; `None` if its file must be read.
+    pub(super) fn zone(&self, config: &Config, file: &ZoneFile) -> Option<Zone> {
+        let (saved, _) = self.copy.as_ref()?;
+        saved.zone(file).or_else(|| Older::Kept.version(config, &file.name))
+    }
+
+    /// The texts that were read.
+    pub(super) fn sources(&self) -> Sources {
+        Sources { path: self.path.clone(), texts: self.read.borrow().clone() }
+    }
+
+    /// See [`Sources::texts`].
+    fn key(&self, path: &Path) -> PathBuf {
+        let (path, config) = (absolute(path), absolute(&self.path));
+        if path == config {
+            return PathBuf::new();
+        }
+        let relative = config.parent().and_then(|directory| path.strip_prefix(directory).ok());
+        relative.map_or_else(|| path.clone(), Path::to_owned)
+    }
+}
+
+/// The absolute form of a path, without `..`, which the configuration also resolves without following links.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in std::path::absolute(path).as_deref().unwrap_or(path).components() {
+        match part {
+            Component::ParentDir => drop(normal.pop()),
+            part => normal.push(part),
+        }
+    }
+    normal
+}
