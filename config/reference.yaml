@@ -1012,6 +1012,10 @@ services:
     answers: {eu-west: {a: [192.0.2.20]}, us-east: {a: [198.51.100.20]}}
     failback: manual            # an operator, or a workflow; the default with switched_by: workflow
 
+include: []                     # directories such as [conf.d], whose *.yaml and *.yml files hold more
+                                # `services` and `workflows`; the same at all sites; at most 256;
+                                # default: none
+
 workflows:                      # default: none
   - file: workflows/reference.yaml           # required; that file explains its own keys
     when:                       # one trigger or a list, used in mode `act`; default: no automatic start.

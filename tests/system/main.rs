@@ -37,6 +37,7 @@ mod failovers;
 mod geo;
 mod guard;
 mod guard_rollback;
+mod included;
 mod keys;
 mod kubernetes;
 mod octodns;

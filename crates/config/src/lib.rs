@@ -19,8 +19,9 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    CopyMethod, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost,
+    CopyMethod, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost, ReadDirectory,
     control_socket, parse, parse_bus, parse_database_host, parse_host_port, parse_status, parse_url,
+    parse_with,
 };
 pub use calendar::Calendar;
 pub use conninfo::Conninfo;

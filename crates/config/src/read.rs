@@ -6,6 +6,7 @@
 
 mod fault;
 mod guesses;
+mod keys;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -16,6 +17,7 @@ use pointsman_base::{Diagnostics, SourceSpan};
 use serde::de::{self, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use self::fault::PathSegment;
+pub(crate) use self::keys::keys_of;
 use self::tree::{At, BESIDE, HANDED, NODE, PLACED};
 use super::yaml::{Node, Value};
 

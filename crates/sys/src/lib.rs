@@ -11,6 +11,7 @@ mod descriptors;
 mod file_stamps;
 mod geo;
 mod handover;
+mod included;
 mod keys;
 mod load;
 mod log;

@@ -175,12 +175,16 @@ fn load_with(
     }
 }
 
-/// Reads only the configuration file itself.
+/// Reads only the configuration file itself, and the directories that it includes.
 ///
 /// # Errors
 /// Every error in the file.
 pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
-    config::parse(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
+    config::parse_with(
+        &read(path, CONFIG_BYTES_MAX)?,
+        &environment(path),
+        &mut super::included::read_directory,
+    )
 }
 
 /// Reads where an agent gets its calls, if that is over Kafka.

@@ -11,6 +11,7 @@ mod dns_options;
 mod countries;
 mod geo;
 mod dnssec;
+mod include;
 mod layers;
 mod listen;
 mod policies;
@@ -30,6 +31,7 @@ pub use agents::parse_bus;
 pub use database_host::{
     CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
 };
+pub use include::ReadDirectory;
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;
@@ -39,11 +41,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{
-    CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId, SourceText,
-    nearest, stable_hash,
+    CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan,
+    SourceText, nearest,
 };
 use pointsman_wire::Name;
 
+use self::include::Included;
 use super::model::{
     Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Location, Mode,
     Region, Schedule, Service, is_workload,
@@ -82,7 +85,7 @@ impl Environment {
     }
 }
 
-/// Reads a configuration file.
+/// Reads a configuration file that includes no directories.
 ///
 /// # Errors
 /// All errors in the file. On success, warnings are returned with the configuration.
@@ -90,8 +93,23 @@ pub fn parse(
     source: &Arc<SourceText>,
     environment: &Environment,
 ) -> Result<(Config, Diagnostics), Diagnostics> {
+    parse_with(source, environment, &mut |_| Err("`include` is not available here".to_owned()))
+}
+
+/// Reads a configuration file and the directories that it includes.
+///
+/// # Errors
+/// All errors in the files. On success, warnings are returned with the configuration.
+pub fn parse_with(
+    source: &Arc<SourceText>,
+    environment: &Environment,
+    read_directory: &mut ReadDirectory<'_>,
+) -> Result<(Config, Diagnostics), Diagnostics> {
     let mut tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
+    let Some(included) = include::merge(&mut tree, environment, read_directory, &mut diagnostics) else {
+        return Err(diagnostics.sorted());
+    };
     sites::choose(&mut tree, environment.site.as_deref(), &mut diagnostics);
     let file: Option<spec::File> = read(&tree, &mut diagnostics);
     let config = file.map(|file| {
@@ -101,7 +119,8 @@ pub fn parse(
             }
         }
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
-        binder.digest = stable_hash(source.text().as_bytes());
+        binder.digest = included.digest(source);
+        binder.included = included;
         binder.file(file)
     });
     diagnostics.unless_fatal(config)
@@ -164,8 +183,11 @@ struct Binder<'a> {
     defaults: Schedule,
     /// The name of this site.
     site: String,
-    /// Digest of the file.
+    /// Digest of the files.
     digest: u64,
+    included: Included,
+    /// Where relative paths start, in the file whose part is being bound.
+    directory: PathBuf,
     clusters: Named<ClusterId, Cluster>,
     groups: Named<GroupId, Group>,
     regions: Named<RegionId, Region>,
@@ -195,6 +217,8 @@ impl<'a> Binder<'a> {
             defaults: Schedule::DEFAULT,
             site: String::new(),
             digest: 0,
+            included: Included::default(),
+            directory: environment.directory.clone(),
             clusters: Named::default(),
             groups: Named::default(),
             regions: Named::default(),
@@ -438,7 +462,16 @@ impl<'a> Binder<'a> {
     }
 
     fn path(&self, path: &Path) -> PathBuf {
-        self.environment.path(path)
+        values::normal(&self.directory.join(path))
+    }
+
+    /// Binds the part at `place`, whose relative paths start at the directory of its own file.
+    fn in_file_of<T>(&mut self, place: &SourceSpan, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let own = self.included.directory_of(place).unwrap_or(&self.environment.directory).to_owned();
+        let outer = std::mem::replace(&mut self.directory, own);
+        let bound = bind(self);
+        self.directory = outer;
+        bound
     }
 }
 

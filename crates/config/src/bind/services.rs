@@ -1,6 +1,6 @@
 //! Services: their names, policies, answers and bounds.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use pointsman_base::{RegionId, listed, show_span, stable_hash};
@@ -19,7 +19,7 @@ const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
 impl Binder<'_> {
     pub(super) fn services(&mut self, services: Entries<spec::Service>, zones: &[ZoneFile]) {
-        let mut taken = HashSet::new();
+        let mut taken = HashMap::new();
         for (name, service) in services.0 {
             self.validate_name(&name, "a service");
             for owner in &service.names {
@@ -42,15 +42,19 @@ impl Binder<'_> {
                     let message = format!("{} is in none of the zones: {known}", owner.value);
                     self.diagnostics.error(&owner.place, message).help(help);
                 }
-                if !taken.insert(owner.value.clone()) {
+                let claim = (name.value.clone(), owner.place.clone());
+                if let Some((other, place)) = taken.insert(owner.value.clone(), claim) {
                     self.diagnostics
-                        .error(&owner.place, format!("{} already belongs to a service", owner.value));
+                        .error(&owner.place, format!("{} already belongs to a service", owner.value))
+                        .help(format!("service `{other}` has this name at {place}; remove one of the two"));
                 }
             }
             if service.names.is_empty() {
                 self.diagnostics.error(&name.place, format!("service `{}` has no names", name.value));
             }
-            if let Some(bound) = self.one_service(&name, service, zones)
+            // If a site overrides an included service, the name is in the included file and the keys are not.
+            let place = service.answers.place.clone();
+            if let Some(bound) = self.in_file_of(&place, |binder| binder.one_service(&name, service, zones))
                 && self.services.push(&name, bound).is_err()
             {
                 self.diagnostics.error(&name.place, "too many services");

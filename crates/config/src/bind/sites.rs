@@ -20,6 +20,9 @@ const LEASE: Duration = Duration::from_secs(5);
 const LEASE_MIN: Duration = Duration::from_secs(2);
 const LEASE_MAX: Duration = Duration::from_secs(60);
 
+/// The top-level keys that a site cannot override.
+pub(crate) const SAME_AT_ALL_SITES: [&str; 5] = ["version", "site", "sites", "evidence", "include"];
+
 /// A site, as `sites` lists it.
 #[derive(Debug)]
 pub(super) struct ListedSite {
@@ -54,7 +57,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
             let (shared, own) = std::mem::take(keys).into_iter().partition(|(key, _)| key.text == "region");
             *keys = shared;
             for (key, node) in own {
-                if ["version", "site", "sites", "evidence"].contains(&key.text.as_str()) {
+                if SAME_AT_ALL_SITES.contains(&key.text.as_str()) {
                     diagnostics.error(&key.place, format!("`{}` must be the same at all sites", key.text));
                 } else if name.as_deref() == Some(&site.text) {
                     match key.text.as_str() {

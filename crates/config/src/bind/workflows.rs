@@ -25,7 +25,8 @@ impl Binder<'_> {
     pub(super) fn workflows(&mut self, workflows: Vec<spec::WorkflowUse>) -> Vec<WorkflowUse> {
         let mut bound: Vec<WorkflowUse> = Vec::new();
         for workflow in workflows {
-            let next = self.workflow(workflow);
+            let place = workflow.file.place.clone();
+            let next = self.in_file_of(&place, |binder| binder.workflow(workflow));
             match bound.iter_mut().find(|known| known.file == next.file) {
                 Some(known) => {
                     known.activate = known.activate.filter(|region| next.activate == Some(*region));
@@ -39,7 +40,7 @@ impl Binder<'_> {
                         if other.is_some_and(|other| other != value) {
                             self.diagnostics
                                 .error(&next.place, format!("`{name}` has another value in an entry above"))
-                                .help("entries with the same file are one workflow: give it once");
+                                .help(format!("entries with the same file are one workflow: give it once; the first entry is at {}", known.place));
                         }
                     }
                 }

@@ -76,7 +76,7 @@ pub struct Config {
     pub secrets: Vec<SecretRef>,
     /// Where state is kept.
     pub store: Store,
-    /// Digest of the file's text, which is the same at all sites.
+    /// Digest of the text of the file and of the included files, which is the same at all sites.
     pub digest: u64,
 }
 

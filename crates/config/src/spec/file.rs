@@ -1,5 +1,7 @@
 //! The top level of the configuration file.
 
+use std::path::PathBuf;
+
 use serde::Deserialize;
 
 use super::values::not_empty;
@@ -45,6 +47,9 @@ pub struct File {
     pub self_check: Option<Placed<SelfCheck>>,
     #[serde(default)]
     pub reload_guard: ReloadGuard,
+    /// `bind::include` has already added these directories to `services` and `workflows`.
+    #[serde(rename = "include", default)]
+    pub _include: Vec<PathBuf>,
     #[serde(default)]
     pub services: Entries<Service>,
     #[serde(default)]
