@@ -106,6 +106,23 @@ fn an_unconfirmed_change_is_rolled_back_and_stays_so_until_the_files_are_reloade
 }
 
 #[test]
+fn a_rollback_restores_included_files() {
+    let (main, team) = CONFIG.split_once('\n').unwrap();
+    let mut daemon = Daemon::prepare("changes-included");
+    std::fs::create_dir(daemon.directory().join("conf.d")).unwrap();
+    daemon.write("conf.d/shop.yaml", team);
+    daemon.write("pointsman.yaml", &complete(&format!("{main}\ninclude: [conf.d]\n")));
+    daemon.start();
+    std::fs::remove_file(daemon.directory().join("conf.d/shop.yaml")).unwrap();
+    daemon.write("conf.d/cart.yaml", &team.replace("shop", "cart"));
+    run(&daemon, &["reload", "--confirm-within", "1s"]);
+    until("the rollback", PATIENCE, || daemon.metric(RELOADED) == Some(0.0));
+    restart(&mut daemon);
+    assert_eq!(daemon.addresses(SHOP), ["192.0.2.1"]);
+    assert!(daemon.addresses("cart.gtm.example.com").is_empty());
+}
+
+#[test]
 fn a_confirmed_change_stays_and_edited_files_replace_a_rollback() {
     let mut daemon = start("changes-confirm", CONFIG);
     edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");

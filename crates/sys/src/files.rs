@@ -10,6 +10,7 @@ use pointsman_config::{Config, ZoneFile};
 use pointsman_decide::Sources;
 use pointsman_zone::Zone;
 
+use super::included::{is_included, read_directory};
 use super::older::Older;
 use super::read::{named, read};
 use super::saved::{LostSecret, Saved, Texts};
@@ -62,6 +63,20 @@ impl<'a> Files<'a> {
     /// A file that the configuration names at this place.
     pub(super) fn named(&self, path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
         self.text(path, || named(path, place))
+    }
+
+    /// The files of an included directory.
+    pub(super) fn directory(&self, directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
+        let Some((_, texts)) = &self.copy else {
+            let sources = read_directory(directory)?;
+            let keyed = sources.iter().map(|source| (self.key(Path::new(source.name())), Arc::clone(source)));
+            self.read.borrow_mut().extend(keyed);
+            return Ok(sources);
+        };
+        let key = self.key(directory);
+        let names = texts.keys().filter(|file| file.parent() == Some(&key)).filter_map(|file| file.file_name());
+        let names = names.filter(|name| is_included(&name.to_string_lossy()));
+        names.map(|name| self.text(&directory.join(name), || Err("the saved copy lacks it".to_owned()))).collect()
     }
 
     /// The copy of a file, or else what `from_disk` reads.

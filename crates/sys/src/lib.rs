@@ -14,6 +14,7 @@ mod files;
 mod geo;
 mod guard;
 mod handover;
+mod included;
 mod kept;
 mod keys;
 mod load;

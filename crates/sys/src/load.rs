@@ -231,7 +231,7 @@ pub(super) fn load_with(
     }
 }
 
-/// Reads only the configuration file itself.
+/// Reads only the configuration file itself, and the directories that it includes.
 ///
 /// # Errors
 /// Every error in the file.
@@ -244,7 +244,7 @@ pub(super) fn parse_config(
     purpose: Purpose,
 ) -> Result<(Config, Diagnostics), Diagnostics> {
     let source = files.config()?;
-    let parse = |environment: &Environment| config::parse(&source, environment);
+    let parse = |environment: &Environment| config::parse_with(&source, environment, &mut |directory| files.directory(directory));
     let environment = environment(files.path());
     if purpose == Purpose::Use {
         return parse(&environment);

@@ -109,7 +109,7 @@ impl Saved {
     /// Puts the secrets back. They are looked for in `known`, and in the files that this is a copy of.
     pub(super) fn texts(&self, known: &Sources, lost: LostSecret) -> Result<Texts, String> {
         let on_disk = self.files.iter().filter(|(_, file)| !file.gaps.is_empty()).filter_map(|(path, _)| {
-            Some(SourceText::from_octets("", regular(&self.location(path, &known.path)).ok()?))
+            Some(SourceText::from_octets("", regular(&Self::location(path, &known.path)).ok()?))
         });
         let sources: Vec<Arc<SourceText>> = known.texts.values().cloned().chain(on_disk).collect();
         let secrets = sources.iter().flat_map(|source| {
@@ -119,7 +119,7 @@ impl Saved {
         let secrets: HashMap<String, &str> = secrets.map(|secret| (checksum(secret), secret)).collect();
         let texts = self.files.iter().map(|(path, file)| {
             let text = file.filled(&secrets, lost).map_err(|line| {
-                let file = self.location(path, &known.path);
+                let file = Self::location(path, &known.path);
                 format!("line {line} of {} had a secret that the files no longer have", file.display())
             })?;
             Ok((path.clone(), text))
@@ -128,8 +128,7 @@ impl Saved {
     }
 
     /// Where a file of the copy is now. `config`: the configuration file.
-    fn location(&self, file: &Path, config: &Path) -> PathBuf {
-        let config = if config.as_os_str().is_empty() { &self.path } else { config };
+    fn location(file: &Path, config: &Path) -> PathBuf {
         match file.as_os_str().is_empty() {
             true => config.to_owned(),
             false => config.with_file_name("").join(file),
