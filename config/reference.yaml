@@ -106,10 +106,10 @@ dns:                            # DNS server settings
   signatures_per_second: 10000  # online signatures per thread, for nonexistent names and wildcard matches;
                                 # above that, clients are sent to TCP; default: 10000; 1 to 1000000
 
-reload_guard:                   # limits the names that one change of a zone file removes
-  enforce: true                 # true: refuse a larger removal; default: false, which warns and alerts
-  max_removed_percent: 30       # share of the zone's names; default: 30; 0 to 100
-  min_names: 10                 # zones with fewer names are not guarded; default: 10
+reload_guard:                   # stops changes that are likely to hurt (docs/reference/changes.md)
+  enforce: true                 # true: refuse them; default: false, which warns and alerts
+  max_removed_percent: 30       # share of the names of a zone, or of all services; default: 30; 0 to 100
+  min_names: 10                 # any share may be removed from fewer names; default: 10
 
 zones:                          # zone files (RFC 1035) with the static records; default: none
   - name: gtm.example.com       # required; the apex

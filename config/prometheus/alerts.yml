@@ -279,8 +279,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} rejected a reload, and still runs its previous configuration"
-          description: "Run `pointsman check` to see the errors."
+          description: "Run `pointsman status` to see why."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanreloadfailed"
+      - alert: PointsmanGeoReloadFailed
+        expr: min by (instance) (pointsman_geo_reload_success) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} locates clients with older data: a geo file was refused"
+          description: "Run `pointsman reload --dry-run` to see why."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmangeoreloadfailed"
+      - alert: PointsmanHazardousChange
+        expr: time() - max by (instance) (pointsman_config_hazard_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves a change that the reload guard would have refused"
+          description: "The log describes the change. If it was not intended, restore the files and run `pointsman reload`."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhazardouschange"
       - alert: PointsmanZoneRefused
         expr: max by (instance, zone) (pointsman_zone_refused) == 1 unless max by (instance, zone) (pointsman_zone_records) == 0
         labels: {severity: warning}

@@ -234,7 +234,7 @@ tests:
           - exp_labels: {severity: warning, instance: fra1}
             exp_annotations:
               summary: "fra1 rejected a reload, and still runs its previous configuration"
-              description: "Run `pointsman check` to see the errors."
+              description: "Run `pointsman status` to see why."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanreloadfailed"
       - eval_time: 2m
         alertname: PointsmanDown
@@ -299,6 +299,37 @@ tests:
               description: "If the change was not intended, restore the zone file and run `pointsman reload`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzoneshrunk"
       - {eval_time: 61m, alertname: PointsmanZoneShrunk, exp_alerts: []}
+
+  - name: a refused geo file warns
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_geo_reload_success{instance="fra1"}', values: '1 0'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanGeoReloadFailed, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanGeoReloadFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1}
+            exp_annotations:
+              summary: "fra1 locates clients with older data: a geo file was refused"
+              description: "Run `pointsman reload --dry-run` to see why."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmangeoreloadfailed"
+
+  - name: a hazardous change warns for an hour
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_config_hazard_timestamp_seconds{instance="fra1"}', values: '0 60x70'}
+      - {series: 'pointsman_config_hazard_timestamp_seconds{instance="ams1"}', values: '0x70'}
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: PointsmanHazardousChange
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1}
+            exp_annotations:
+              summary: "fra1 serves a change that the reload guard would have refused"
+              description: "The log describes the change. If it was not intended, restore the files and run `pointsman reload`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhazardouschange"
+      - {eval_time: 62m, alertname: PointsmanHazardousChange, exp_alerts: []}
 
   - name: a certificate that nobody renews warns a week before it expires
     interval: 1m

@@ -9,6 +9,9 @@ use super::records::RecordChange;
 use super::report::Diff;
 use super::settings::{Edit, SettingChange};
 
+/// The most names that a part of the headline lists.
+const HEADLINE_NAMES: usize = 3;
+
 impl Diff {
     /// How many entries of each section a summary lists.
     pub const SUMMARY_ENTRIES: usize = 10;
@@ -21,7 +24,11 @@ impl Diff {
         let (now, later) = (names(false), names(true));
         let mut parts = Vec::new();
         let mut list = |what: &str, names: Vec<&String>| {
-            parts.extend((!names.is_empty()).then(|| format!("{what}: {}", listed(&names))));
+            parts.extend(match names.len() {
+                0 => None,
+                ..=HEADLINE_NAMES => Some(format!("{what}: {}", listed(&names))),
+                count => Some(format!("{what}: {} and {} more", names[0], count - 1)),
+            });
         };
         list("answers changed", now.iter().copied().collect());
         list("answers changed if a region is lost", later.difference(&now).copied().collect());

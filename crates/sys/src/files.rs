@@ -74,9 +74,12 @@ impl<'a> Files<'a> {
             return Ok(sources);
         };
         let key = self.key(directory);
-        let names = texts.keys().filter(|file| file.parent() == Some(&key)).filter_map(|file| file.file_name());
+        let names =
+            texts.keys().filter(|file| file.parent() == Some(&key)).filter_map(|file| file.file_name());
         let names = names.filter(|name| is_included(&name.to_string_lossy()));
-        names.map(|name| self.text(&directory.join(name), || Err("the saved copy lacks it".to_owned()))).collect()
+        names
+            .map(|name| self.text(&directory.join(name), || Err("the saved copy lacks it".to_owned())))
+            .collect()
     }
 
     /// The copy of a file, or else what `from_disk` reads.

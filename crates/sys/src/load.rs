@@ -244,7 +244,9 @@ pub(super) fn parse_config(
     purpose: Purpose,
 ) -> Result<(Config, Diagnostics), Diagnostics> {
     let source = files.config()?;
-    let parse = |environment: &Environment| config::parse_with(&source, environment, &mut |directory| files.directory(directory));
+    let parse = |environment: &Environment| {
+        config::parse_with(&source, environment, &mut |directory| files.directory(directory))
+    };
     let environment = environment(files.path());
     if purpose == Purpose::Use {
         return parse(&environment);

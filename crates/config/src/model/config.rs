@@ -58,7 +58,7 @@ pub struct Config {
     pub checks: Named<CheckId, Check>,
     /// Anchors, which show whether this site itself is blind. Without them only its regions are compared.
     pub self_check: Option<SelfCheck>,
-    /// How much of a zone one change may remove.
+    /// Which changes are refused.
     pub reload_guard: ReloadGuard,
     /// Services: dynamic names and the regions that serve them.
     pub services: Named<ServiceId, Service>,

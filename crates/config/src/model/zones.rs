@@ -35,14 +35,14 @@ pub struct ZoneFile {
     pub place: SourceSpan,
 }
 
-/// How much of a zone one change of its file may remove.
+/// How many names one change may remove, from a zone or from all services.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReloadGuard {
-    /// A larger removal is refused. Otherwise it is only reported.
+    /// Hazards are refused. Otherwise they are only reported.
     pub enforce: bool,
     /// The largest share of the names.
     pub max_removed_percent: usize,
-    /// Zones with fewer names are not guarded.
+    /// Any share may be removed from fewer names.
     pub min_names: usize,
 }
 

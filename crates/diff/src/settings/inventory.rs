@@ -1,15 +1,15 @@
-//! Lists the things in a setup with their settings, in a form that does not depend on IDs or on the configuration's
-//! directory.
+//! Lists the things in a setup with their settings, in a form that does not depend on IDs.
 //!
 //! The model's structs are destructured without `..`, so that a new setting does not compile until it is compared.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 
-use pointsman_base::{RegionId, show_span};
+use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{
-    AllDown, Check, CheckKind, Cluster, Config, Failback, Layers, Policy, Region, ReturnTrigger, Schedule,
-    Scheduled, Service, SwitchedBy, Trigger, WorkflowUse, ZoneFile,
+    AllDown, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck, HostPort, HttpCheck, Layers,
+    Policy, Region, ReturnTrigger, Schedule, Scheduled, Service, SwitchedBy, TcpCheck, TlsCheck, Trigger,
+    WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
@@ -77,23 +77,24 @@ fn shown(label: &str, value: impl Display) -> Field {
     Field { label: label.to_owned(), value: value.to_string(), shown: Shown::Value }
 }
 
+/// Compares by `Debug`, because many settings hold patterns, which have no equality.
+fn hidden(label: &str, value: impl Debug) -> Field {
+    Field { label: label.to_owned(), value: format!("{value:?}"), shown: Shown::Label }
+}
+
 fn optional(label: &str, value: Option<impl Display>) -> Field {
     shown(label, value.map_or_else(|| "none".to_owned(), |value| value.to_string()))
 }
 
 pub(super) struct Inventory<'a> {
     config: &'a Config,
-    /// The beginning of the paths in the configuration's directory, as `Debug` prints them.
-    directory: String,
     pub(super) items: BTreeMap<(Section, String), Vec<Field>>,
 }
 
 impl<'a> Inventory<'a> {
     pub(super) fn of(setup: &'a Setup) -> Self {
         let config = &*setup.config;
-        let directory = setup.sources.path.parent().map(|path| format!("\"{}/", path.display()));
-        let mut all =
-            Self { config, directory: directory.unwrap_or_else(|| "\"/".into()), items: BTreeMap::new() };
+        let mut all = Self { config, items: BTreeMap::new() };
         all.top_level();
         config.zones.iter().for_each(|zone| all.zone(zone));
         config.regions.iter().for_each(|(id, region)| all.region(config.regions.name(id), region));
@@ -106,15 +107,6 @@ impl<'a> Inventory<'a> {
             .zip(&config.workflows)
             .for_each(|(workflow, use_)| all.workflow(workflow, use_));
         all
-    }
-
-    /// Compares by `Debug`, because many settings hold patterns, which have no equality.
-    fn hidden(&self, label: &str, value: impl Debug) -> Field {
-        Field {
-            label: label.to_owned(),
-            value: format!("{value:?}").replace(&self.directory, "\""),
-            shown: Shown::Label,
-        }
     }
 
     fn add(&mut self, section: Section, name: &str, fields: Vec<Field>) {
@@ -176,17 +168,14 @@ impl<'a> Inventory<'a> {
         });
         let settings = [
             ("mode", vec![shown("from", format!("{mode:?}").to_lowercase())]),
-            (
-                "site",
-                vec![shown("name", &site.name), self.hidden("options", (site.location, site.probes_max))],
-            ),
-            ("sites", vec![shown("names", sites.join(" ")), self.hidden("regions", located)]),
+            ("site", vec![shown("name", &site.name), hidden("options", (site.location, site.probes_max))]),
+            ("sites", vec![shown("names", sites.join(" ")), hidden("regions", located)]),
             ("evidence", vec![shown("sites", evidence)]),
-            ("listen", vec![self.hidden("addresses", listen)]),
-            ("tls", vec![self.hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
-            ("dns", vec![self.hidden("options", (dns, dns_options)), self.hidden("resolvers", resolvers)]),
-            ("keys", vec![self.hidden("TSIG keys", keys)]),
-            ("geo", vec![self.hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
+            ("listen", vec![hidden("addresses", listen)]),
+            ("tls", vec![hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
+            ("dns", vec![hidden("options", (dns, dns_options)), hidden("resolvers", resolvers)]),
+            ("keys", vec![hidden("TSIG keys", keys)]),
+            ("geo", vec![hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
             ("self_check", vec![optional("at_least", self_check.as_ref().map(|it| it.at_least))]),
             (
                 "reload_guard",
@@ -196,9 +185,9 @@ impl<'a> Inventory<'a> {
                     shown("min_names", reload_guard.min_names),
                 ],
             ),
-            ("aliases", vec![self.hidden("targets", aliases.collect::<Vec<_>>())]),
-            ("traces", vec![self.hidden("endpoint", traces)]),
-            ("store", vec![self.hidden("options", store)]),
+            ("aliases", vec![hidden("targets", aliases.collect::<Vec<_>>())]),
+            ("traces", vec![hidden("endpoint", traces)]),
+            ("store", vec![hidden("options", store)]),
         ];
         settings.into_iter().for_each(|(name, fields)| self.add(Section::Setting, name, fields));
         self.entries("alertmanagers", alertmanagers);
@@ -208,7 +197,7 @@ impl<'a> Inventory<'a> {
 
     fn entries(&mut self, key: &str, entries: &BTreeMap<String, impl Debug>) {
         for (name, entry) in entries {
-            self.add(Section::Setting, &format!("{key}.{name}"), vec![self.hidden("options", entry)]);
+            self.add(Section::Setting, &format!("{key}.{name}"), vec![hidden("options", entry)]);
         }
     }
 
@@ -231,10 +220,10 @@ impl<'a> Inventory<'a> {
             shown("follow", follow),
             shown("serial", format!("{serial:?}").to_lowercase()),
             optional("primary", primary.as_ref()),
-            self.hidden("transfer", transfer),
-            self.hidden("updates", updates),
+            hidden("transfer", transfer),
+            hidden("updates", updates),
             shown("signed", dnssec.is_some()),
-            self.hidden("dnssec", signing),
+            hidden("dnssec", signing),
         ];
         self.add(Section::Zone, &name.to_string(), fields);
     }
@@ -244,9 +233,9 @@ impl<'a> Inventory<'a> {
         let fields = vec![
             optional("location", location.map(|at| format!("{},{}", at.latitude, at.longitude))),
             optional("capacity", *capacity),
-            self.hidden("capacity_hook", capacity_hook),
-            self.hidden("kubernetes", kubernetes),
-            self.hidden("checks that must pass", self.votes(layers)),
+            hidden("capacity_hook", capacity_hook),
+            hidden("kubernetes", kubernetes),
+            hidden("checks that must pass", self.votes(layers)),
         ];
         self.add(Section::Region, name, fields);
     }
@@ -268,25 +257,14 @@ impl<'a> Inventory<'a> {
                 .map(|member| (group.inside.is_some(), self.name(member.region), &member.endpoint))
         });
         let mut fields = vec![
-            self.hidden("system or its options", kind),
-            self.hidden("members", members.collect::<Vec<_>>()),
+            hidden("system or its options", kind),
+            hidden("members", members.collect::<Vec<_>>()),
             shown("time_to_truth", show_span(*time_to_truth)),
-            self.hidden("silent_means", silent_means),
-            self.hidden("lag", lag),
+            hidden("silent_means", silent_means),
+            hidden("lag", lag),
         ];
-        fields.extend(self.schedule(schedule));
+        fields.extend(schedule_fields(schedule));
         self.add(Section::Cluster, name, fields);
-    }
-
-    fn schedule(&self, schedule: &Schedule) -> [Field; 5] {
-        let Schedule { interval, timeout, rise, fall, retry, jitter, source } = schedule;
-        [
-            shown("interval", show_span(*interval)),
-            shown("timeout", show_span(*timeout)),
-            shown("rise", rise),
-            shown("fall", fall),
-            self.hidden("retry, jitter or source", (retry, jitter, source)),
-        ]
     }
 
     fn service(&mut self, name: &str, service: &Service) {
@@ -315,7 +293,7 @@ impl<'a> Inventory<'a> {
             Field { label: "policy".to_owned(), value: self.policy(policy), shown: Shown::Policy },
             shown("ecs", ecs),
             shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
-            self.hidden("checks that must pass", votes.collect::<Vec<_>>()),
+            hidden("checks that must pass", votes.collect::<Vec<_>>()),
             shown("ttl.min", show_span(ttl.min)),
             shown("ttl.max", show_span(ttl.max)),
             shown(
@@ -334,7 +312,7 @@ impl<'a> Inventory<'a> {
             optional("rto", objectives.rto.map(show_span)),
         ];
         fields.extend(regions.iter().map(|region| Field {
-            label: format!("answer of {}", self.name(*region)),
+            label: format!("records of {}:", self.name(*region)),
             value: records_of(self.config, service, *region).join(", "),
             shown: Shown::Records(self.name(*region).to_owned()),
         }));
@@ -370,23 +348,14 @@ impl<'a> Inventory<'a> {
     fn check(&mut self, name: &str, check: &Check) {
         // The name says which region and layer it belongs to.
         let Check { region: _, layer: _, monitoring_only, kind, schedule } = check;
-        let target = match kind {
-            CheckKind::Tcp(tcp) => tcp.address.to_string(),
-            CheckKind::Tls(tls) => tls.address.to_string(),
-            CheckKind::Dns(dns) => dns.server.to_string(),
-            CheckKind::Icmp(icmp) => icmp.host.clone(),
-            // Without the login and the query, which may be secret.
-            CheckKind::Http(http) => http.url.origin().ascii_serialization() + http.url.path(),
-            CheckKind::Grpc(grpc) => grpc.url.origin().ascii_serialization(),
-            CheckKind::Cluster(cluster) => self.config.clusters.name(*cluster).to_string(),
-            _ => String::new(),
-        };
-        let probe = match kind {
-            CheckKind::Cluster(_) => self.hidden("probe", ()),
-            kind => self.hidden("probe", kind),
-        };
-        let mut fields = vec![probe, shown("target", target), shown("monitoring_only", monitoring_only)];
-        fields.extend(self.schedule(schedule));
+        let mut options = kind.clone();
+        let target = take_target(&mut options, self.config);
+        let mut fields = vec![
+            shown("target", target),
+            hidden("options", options),
+            shown("monitoring_only", monitoring_only),
+        ];
+        fields.extend(schedule_fields(schedule));
         self.add(Section::Check, name, fields);
     }
 
@@ -406,11 +375,11 @@ impl<'a> Inventory<'a> {
         let region =
             |label, region: Option<RegionId>| optional(label, region.map(|id| config.regions.name(id)));
         let fields = vec![
-            self.hidden("stages", &workflow.hash),
+            hidden("stages", &workflow.hash),
             region("activate", *activate),
             region("deactivate", *deactivate),
-            self.hidden("parameters", parameters),
-            self.hidden("webhook", token),
+            hidden("parameters", parameters),
+            hidden("webhook", token),
         ];
         self.add(Section::Workflow, name, fields);
         for trigger in when {
@@ -436,12 +405,45 @@ impl<'a> Inventory<'a> {
         for Scheduled { when, from, to, if_writer_of, drill, place: _ } in schedules {
             let fields = vec![
                 shown("at", when),
-                self.hidden("days", (&when.weekdays, &when.days, &when.except)),
+                hidden("days", (&when.weekdays, &when.days, &when.except)),
                 region("to", *to),
                 optional("if_writer_of", if_writer_of.map(|id| config.clusters.name(id))),
-                self.hidden("drill", drill),
+                hidden("drill", drill),
             ];
             self.add(Section::Trigger, &format!("{name} on schedule from {}", self.name(*from)), fields);
         }
+    }
+}
+
+fn schedule_fields(schedule: &Schedule) -> [Field; 5] {
+    let Schedule { interval, timeout, rise, fall, retry, jitter, source } = schedule;
+    [
+        shown("interval", show_span(*interval)),
+        shown("timeout", show_span(*timeout)),
+        shown("rise", rise),
+        shown("fall", fall),
+        hidden("retry, jitter or source", (retry, jitter, source)),
+    ]
+}
+
+/// Describes the target of a check, and blanks it so that the options remain.
+fn take_target(kind: &mut CheckKind, config: &Config) -> String {
+    match kind {
+        CheckKind::Tcp(TcpCheck { address, .. })
+        | CheckKind::Tls(TlsCheck { address, .. })
+        | CheckKind::Dns(DnsCheck { server: address, .. }) => {
+            std::mem::replace(address, HostPort { host: String::new(), port: 0 }).to_string()
+        }
+        CheckKind::Icmp(icmp) => std::mem::take(&mut icmp.host),
+        CheckKind::Http(HttpCheck { url, .. }) | CheckKind::Grpc(GrpcCheck { url, .. }) => {
+            // The login and the query may be secret, so they count as options.
+            let target = url.origin().ascii_serialization() + url.path();
+            let _ = (url.set_host(Some("target")), url.set_port(None), url.set_path(""));
+            target
+        }
+        CheckKind::Cluster(cluster) => {
+            config.clusters.name(std::mem::replace(cluster, ClusterId(0))).to_string()
+        }
+        _ => String::new(),
     }
 }

@@ -4,6 +4,7 @@ mod inventory;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
+use std::path::{Path, PathBuf};
 
 use pointsman_decide::Setup;
 use pointsman_geo::Facts;
@@ -62,13 +63,14 @@ pub(crate) fn changes(
         let regions = variants.flat_map(|variant| &variant.regions).map(String::as_str);
         visible.entry(&change.service).or_default().extend(regions);
     }
+    let files = [old, new].map(|setup| setup.sources.path.as_path());
     let mut changes = Vec::new();
     for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
         let (section, name) = key;
         let (edit, details) = match (before.get(key), after.get(key)) {
             (Some(before), Some(after)) => {
                 let visible = visible.get(name.as_str()).filter(|_| *section == Section::Service);
-                (Edit::Changed, details(before, after, visible))
+                (Edit::Changed, details(before, after, visible, files))
             }
             (Some(_), None) => (Edit::Removed, Vec::new()),
             (None, _) => (Edit::Added, Vec::new()),
@@ -83,9 +85,15 @@ pub(crate) fn changes(
 }
 
 /// `visible`: the regions that the changed answers of this service show. What the answers show is not repeated.
-fn details(before: &[Field], after: &[Field], visible: Option<&BTreeSet<&str>>) -> Vec<String> {
+fn details(
+    before: &[Field],
+    after: &[Field],
+    visible: Option<&BTreeSet<&str>>,
+    files: [&Path; 2],
+) -> Vec<String> {
     let changed = after.iter().filter_map(|new| {
-        let old = before.iter().find(|old| old.label == new.label && old.value != new.value)?;
+        let old =
+            before.iter().find(|old| old.label == new.label && !is_same([&old.value, &new.value], files))?;
         let label = &new.label;
         match &new.shown {
             Shown::Value => Some(format!("{label} {} → {}", old.value, new.value)),
@@ -96,6 +104,22 @@ fn details(before: &[Field], after: &[Field], visible: Option<&BTreeSet<&str>>) 
         }
     });
     changed.collect()
+}
+
+/// Whether two values are equal, apart from quoted paths that lead to the same place from each configuration file.
+fn is_same([old, new]: [&str; 2], files: [&Path; 2]) -> bool {
+    let same = |(old, new): (&str, &str)| {
+        old == new || (old.starts_with('/') && relative(old, files[0]) == relative(new, files[1]))
+    };
+    old == new
+        || (old.split('"').count() == new.split('"').count() && old.split('"').zip(new.split('"')).all(same))
+}
+
+/// How many levels above a file a path branches off, and its rest.
+fn relative(path: &str, file: &Path) -> Option<(usize, PathBuf)> {
+    file.ancestors()
+        .enumerate()
+        .find_map(|(levels, above)| Some((levels, Path::new(path).strip_prefix(above).ok()?.to_owned())))
 }
 
 /// The clients that see another view of a zone.
