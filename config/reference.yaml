@@ -198,7 +198,7 @@ geo:                            # client location data, which location-based pol
   check_every: 5s               # how often the files are polled; a change is loaded after two polls;
                                 # default: 5s; 100ms to 24h
 
-defaults:
+defaults:                       # values for keys that are left out
   check:                        # defaults for all checks and clusters
     interval: 5s                # from the start of one probe to that of the next; default: 5s; 50ms to 1h
     timeout: 2s                 # a slower probe fails; default: 2s; at most the interval; an inherited

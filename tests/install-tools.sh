@@ -39,6 +39,7 @@ python3-kazoo:/usr/lib/python3/dist-packages/kazoo/__init__.py
 python3-pymongo:/usr/lib/python3/dist-packages/pymongo/__init__.py
 python3-aiosmtpd:/usr/lib/python3/dist-packages/aiosmtpd/__init__.py
 python3-grpcio:/usr/lib/python3/dist-packages/grpc/__init__.py
+python3-jsonschema:/usr/lib/python3/dist-packages/jsonschema/__init__.py
 python3-venv:/usr/lib/python3.11/ensurepip/__init__.py
 util-linux:setpriv
 procps:sysctl

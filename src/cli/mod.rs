@@ -22,6 +22,7 @@ mod query;
 mod ready;
 mod region;
 mod report;
+mod schema;
 mod serve;
 mod status;
 mod status_filter;
@@ -76,6 +77,7 @@ pub fn run() -> ExitCode {
         Command::Store(command) => store::run(&common, command),
         Command::Reload { zone, accept } => order::reload(&common, zone.as_deref(), &accept),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
+        Command::Schema(arguments) => schema::run(&arguments),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {

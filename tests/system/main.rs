@@ -57,6 +57,7 @@ mod reload_guard;
 mod remote_agents;
 mod route53;
 mod schedule;
+mod schema;
 mod seconds;
 mod sites;
 mod sockets;

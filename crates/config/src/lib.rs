@@ -13,6 +13,7 @@ mod dns_options;
 mod model;
 mod policy;
 pub mod read;
+pub mod schema;
 mod short;
 mod spec;
 mod trouble;

@@ -6,9 +6,9 @@
 
 mod fault;
 mod guesses;
-mod keys;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trace;
 mod tree;
 
 use std::fmt;
@@ -17,7 +17,7 @@ use pointsman_base::{Diagnostics, SourceSpan};
 use serde::de::{self, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use self::fault::PathSegment;
-pub(crate) use self::keys::keys_of;
+pub use self::trace::keys_of;
 use self::tree::{At, BESIDE, HANDED, NODE, PLACED};
 use super::yaml::{Node, Value};
 

@@ -64,6 +64,11 @@ impl Value {
 }
 
 impl Node {
+    /// A value that is in no file.
+    pub(crate) fn nowhere(value: Value) -> Self {
+        Self { place: SourceSpan::whole(&SourceText::new("", "")), value }
+    }
+
     /// The value of a key, if this is a mapping that has it.
     pub fn get(&self, key: &str) -> Option<&Node> {
         match &self.value {

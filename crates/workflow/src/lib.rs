@@ -55,7 +55,7 @@ pub use engine::{
     OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
 };
 pub use fence::{Fence, Memory};
-pub use file::parse;
+pub use file::{parse, schema};
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::headline;
 pub use judge::{Recovery, recovery};

@@ -3,9 +3,10 @@
 
 use clap::Command;
 
-const EXAMPLES: [&str; 53] = [
+const EXAMPLES: [&str; 54] = [
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
+    "pointsman schema workflow",
     "pointsman convert gdnsd /etc/gdnsd --to converted",
     "pointsman query storefront.gtm.example.com AAAA --client 192.0.2.7",
     "pointsman geo 192.0.2.7 2001:db8::7",

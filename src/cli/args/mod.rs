@@ -7,12 +7,14 @@ mod keys;
 mod order;
 #[cfg(test)]
 mod reference;
+mod schema;
 mod workflow;
 
 pub use agent::AgentCommand;
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{EvenIf, OWNER_VARIABLE, Why};
+pub use schema::{FileKind, SchemaArguments};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
 use std::net::IpAddr;
@@ -115,6 +117,8 @@ pub enum Command {
         #[arg(long)]
         all_services: bool,
     },
+    /// Prints a JSON Schema, with which editors complete and validate files. Needs no configuration.
+    Schema(SchemaArguments),
     /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
     Convert(ConvertCommand),

@@ -16,6 +16,9 @@ use crate::yaml::{self, Key, Node, Value};
 /// Returns the configuration files of a directory in a fixed order, or why they cannot be read.
 pub type ReadDirectory<'a> = dyn FnMut(&Path) -> Result<Vec<Arc<SourceText>>, String> + 'a;
 
+/// The top-level keys of an included file.
+pub(crate) const INCLUDED_KEYS: [&str; 2] = ["services", "workflows"];
+
 const DIRECTORIES_MAX: usize = 256;
 /// The limit for all included files together.
 const BYTES_MAX: usize = 64 << 20;
@@ -235,7 +238,7 @@ fn refuse_key(key: &Key, main: &str, diagnostics: &mut Diagnostics) {
             .help("an included file may have only `services` and `workflows`");
         return;
     }
-    let help = match nearest(name, ["services", "workflows"]) {
+    let help = match nearest(name, INCLUDED_KEYS) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "an included file may have only `services` and `workflows`; a service goes under `services:`"
             .to_owned(),

@@ -31,7 +31,9 @@ pub use agents::parse_bus;
 pub use database_host::{
     CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
 };
+pub(crate) use include::INCLUDED_KEYS;
 pub use include::ReadDirectory;
+pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;
@@ -164,7 +166,7 @@ fn section<'t>(text: &'t str, key: &str) -> Option<&'t str> {
 }
 
 /// Required keys, each with an example. None of them has a safe default.
-const REQUIRED: [(&str, &str); 4] = [
+pub(crate) const REQUIRED: [(&str, &str); 4] = [
     ("version", "write `version: 1`"),
     (
         "mode",

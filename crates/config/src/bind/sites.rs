@@ -22,6 +22,8 @@ const LEASE_MAX: Duration = Duration::from_secs(60);
 
 /// The top-level keys that a site cannot override.
 pub(crate) const SAME_AT_ALL_SITES: [&str; 5] = ["version", "site", "sites", "evidence", "include"];
+/// The keys of a site's entry that override those of `site`.
+pub(crate) const OF_THE_SITE: [&str; 2] = ["location", "probes_max"];
 
 /// A site, as `sites` lists it.
 #[derive(Debug)]
@@ -61,7 +63,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
                     diagnostics.error(&key.place, format!("`{}` must be the same at all sites", key.text));
                 } else if name.as_deref() == Some(&site.text) {
                     match key.text.as_str() {
-                        "location" | "probes_max" => put(tree, &["site", &key.text], &node),
+                        own if OF_THE_SITE.contains(&own) => put(tree, &["site", own], &node),
                         section => replace(tree, section, &key, &node),
                     }
                 }

@@ -10,6 +10,7 @@ mod hash;
 mod lint;
 mod parameters;
 mod returns;
+mod schema;
 mod shape;
 mod spec;
 mod steps;
@@ -27,6 +28,7 @@ use pointsman_config::{Config, WorkflowUse};
 
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};
+pub use self::schema::schema;
 use self::shape::Agent;
 use self::spec::Reader;
 use super::ends::other;

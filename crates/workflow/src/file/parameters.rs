@@ -27,7 +27,7 @@ pub(super) struct Parameter {
 /// The long form of a parameter.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Declared {
+pub(super) struct Declared {
     default: Node,
     pattern: Placed<String>,
 }
