@@ -231,12 +231,12 @@ clusters:
                                 # certificate's common name
       password: {credential: etcd}           # a secret; default: none
       interval: 5s              # between rounds; this key and the next six default to defaults.check
-      timeout: 2s
+      timeout: 2s               # for each member's response
       rise: 3                   # applies to the cluster's results in a region's layer
-      fall: 2
-      retry_interval: 300ms
-      jitter: 250ms
-      source: 192.0.2.9
+      fall: 2                   # applies to the cluster's results in a region's layer
+      retry_interval: 300ms     # delay after a result that contradicts the verdict
+      jitter: 250ms             # shortens each interval at random by up to this percentage or duration
+      source: 192.0.2.9         # local source address of probes
       time_to_truth: 5s         # the cluster is lost after this long without a leader; default: 5s
       linearizable_timeout: 8s  # timeout of the quorum probe; default: 8s; not below `timeout`
       silent_means: unknown     # result if no voter responds while lower layers pass: unknown (default;
@@ -974,7 +974,7 @@ services:
   portal:                       # routes by client location; see `geo:` above
     names: [portal.gtm.example.com]
     policy:
-      geo:
+      geo:                      # chooses by the client's network, autonomous system or location
         rules:                  # required; each rule has one criterion. The most specific rules are tried
                                 # first (networks, asns, subdivisions, countries, continents), then in file
                                 # order. If a rule has no fit region, the next matching rule is tried

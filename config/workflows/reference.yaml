@@ -48,7 +48,7 @@ defaults:                       # defaults for all stages
                                 # undo the stages' changes in reverse order, but pause if a database may
                                 # already have another writer
 
-stages:
+stages:                         # required; by name, or a list of stages that each have a `name`
   tell:
     description: The key above is the stage's name.   # for display; default: none
     # notify: sends a message. Its on_failure is `continue` by default, so that it never stops a failover.

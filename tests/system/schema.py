@@ -21,7 +21,7 @@ def allowed_keys(schema, document):
     places, found = dict(pointers(document)), {}
 
     def properties(validator, keys, instance, mapping):
-        is_record = mapping.get("additionalProperties") is False and "maxProperties" not in mapping
+        is_record = mapping.get("additionalProperties") is False and "minProperties" not in mapping
         if is_record and isinstance(instance, dict) and set(instance) <= set(keys):
             found.setdefault(id(mapping), [places[id(instance)], list(keys)])
         yield from Draft7Validator.VALIDATORS["properties"](validator, keys, instance, mapping)

@@ -1,7 +1,7 @@
 //! `pointsman schema` agrees with the parser. The validator is Python's jsonschema.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use pointsman_base::{Diagnostics, SourceText};
 use pointsman_config::yaml::{self, Node};
-use pointsman_config::{self as config, Config, Environment};
+use pointsman_config::{self as config, Config, Environment, WorkflowUse};
 use pointsman_test_support::repository;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -85,7 +85,8 @@ fn parser_errors(kind: &str, text: &str) -> Option<String> {
     static REFERENCE: LazyLock<Config> =
         LazyLock::new(|| parse_config(&reference("config"), None).unwrap().0);
     let errors = if kind == "workflow" {
-        pointsman_workflow::parse(&SourceText::new("w.yaml", text), &REFERENCE.workflows[0], &REFERENCE).err()
+        let use_ = WorkflowUse { parameters: BTreeMap::new(), ..REFERENCE.workflows[0].clone() };
+        pointsman_workflow::parse(&SourceText::new("w.yaml", text), &use_, &REFERENCE).err()
     } else {
         parse_config(text, None).err()
     };
@@ -288,6 +289,7 @@ fn both_agree_on_parameters_and_the_forms_of_workflows() {
             "[{name: a, agent: http, spec: {url: \"http://a/\", expect: \"${code}\", idempotent: \"${safe}\"}}]",
         ),
         full("{a: {agent: \"${kind}\", spec: {channel: chat, message: hello}}}"),
+        "stages: [{name: a, agent: wait, spec: {for: 5s}}]".to_owned(),
         full("{a: &a {agent: capacity}, b: {<<: *a, retry: {max_attempts: \"${percent}\"}}}"),
     ];
     let invalid = [

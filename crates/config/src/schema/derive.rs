@@ -32,6 +32,8 @@ pub fn common_definitions() -> Definitions {
         &format!(r"^\s*\+?(({part})+|({part})*{clock}\s*)$"),
         "a duration with a unit, such as 250ms, 30s, 1m30s, 2h or 14d",
     );
+    // Editors show the title above the description of each key that takes a duration.
+    let duration = Shape::With(Box::new(duration), json!({"title": "duration with a unit"}));
     Definitions::from([("duration", duration), ("secret", shape_of::<SecretRef>(|_, _| None))])
 }
 

@@ -33,7 +33,8 @@ impl Writer {
             }
         }
         used.sort_keys();
-        let head = json!({"$schema": "http://json-schema.org/draft-07/schema#", "title": title});
+        // Editors would show a `title` above every description.
+        let head = json!({"$schema": "http://json-schema.org/draft-07/schema#", "$comment": title});
         with(with(head, root), json!({"definitions": used}))
     }
 
@@ -116,21 +117,19 @@ impl Writer {
     fn kinds(&self, kinds: &[Field], location: &str) -> Value {
         let words: Vec<_> =
             kinds.iter().filter(|kind| kind.shape.may_be_empty()).map(|kind| kind.key).collect();
-        let mut forms = Vec::new();
-        if !words.is_empty() {
-            forms.push(json!({"type": "string", "enum": words}));
-        }
-        let mut mapping = json!({"type": "object", "minProperties": 1, "maxProperties": 1});
+        // yaml-language-server suggests no key on an empty line if `maxProperties` is next to `properties`.
+        let mut mapping = json!({"type": "object", "minProperties": 1, "allOf": [{"maxProperties": 1}]});
+        let word = json!({"type": "string", "enum": words});
+        // Editors report the errors of the first alternative, so the usual form comes first.
         if kinds.iter().all(|kind| matches!(kind.shape, Shape::Null)) {
             // The reader accepts `{word: }` for a word, but editors should not suggest it.
             mapping["propertyNames"] = json!({"enum": words});
             mapping["additionalProperties"] = json!({"type": "null"});
-        } else {
-            mapping["properties"] = self.properties(kinds, location);
-            mapping["additionalProperties"] = false.into();
+            return any_of(vec![word, mapping]);
         }
-        forms.push(mapping);
-        any_of(forms)
+        mapping["properties"] = self.properties(kinds, location);
+        mapping["additionalProperties"] = false.into();
+        if words.is_empty() { mapping } else { any_of(vec![mapping, word]) }
     }
 
     fn properties(&self, fields: &[Field], location: &str) -> Value {

@@ -4,7 +4,7 @@
 //! second time. Only the forms of values that are read as a plain `Node` are stated, in `config`. `comments` takes the
 //! descriptions from a reference file, and `json` writes the schema.
 //!
-//! A schema accepts every file that the parser accepts. It does not resolve names or check limits.
+//! A schema accepts every file that the parser accepts at all of its sites. It does not resolve names or check limits.
 
 mod comments;
 mod config;

@@ -11,11 +11,14 @@ use super::shape::{self, Agent};
 
 /// The schema of a workflow file. `reference`: the text of `config/workflows/reference.yaml`.
 pub fn schema(reference: &str) -> Value {
-    let only = |keys: &[&str]| json!({"propertyNames": {"enum": keys}});
+    let only = |keys: &[&str]| {
+        let keys: Value = keys.iter().map(|key| (*key, json!({}))).collect();
+        json!({"properties": keys, "additionalProperties": false})
+    };
     let stage = keys_of::<shape::ArticleStage>();
     let stages = json!({"additionalProperties": only(stage), "items": only(&[stage, &["name"]].concat())});
     let mut short_form = only(keys_of::<shape::Article>());
-    short_form["properties"] = json!({"stages": stages});
+    short_form["properties"]["stages"] = stages;
     let mut file = shape_of::<shape::File>(forms);
     for field in file.fields_mut() {
         field.required &= field.key != "version";
