@@ -23,6 +23,7 @@ mod query;
 mod ready;
 mod region;
 mod report;
+mod schema;
 mod serve;
 mod status;
 mod status_filter;
@@ -78,6 +79,7 @@ pub fn run() -> ExitCode {
         Command::Reload(arguments) => change::reload(&common, &arguments),
         Command::Diff(arguments) => change::diff(&common, &arguments),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
+        Command::Schema(arguments) => schema::run(&arguments),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),
         Command::Demo { real, keep } => demo::run(demo::Options { real, keep }).map_err(|why| match why {

@@ -17,7 +17,7 @@ pub(super) fn named(path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, 
         let mut diagnostics = Diagnostics::default();
         diagnostics
             .error(place, format!("cannot read {}: {why}", path.display()))
-            .help("a relative path starts at the directory of the configuration file");
+            .help("a relative path starts at the directory of the file that names it");
         diagnostics
     })
 }
