@@ -926,7 +926,7 @@ const BROKEN: [Broken; 20] = [
         to: "zones/nothing.zone",
         at: "14:35",
         says: "nothing.zone: No such file or directory",
-        cure: "starts at the directory of the configuration file",
+        cure: "starts at the directory of the file that names it",
     },
     Broken {
         file: CONFIG,
@@ -934,7 +934,7 @@ const BROKEN: [Broken; 20] = [
         to: "workflows/nothing.yaml",
         at: "74:12",
         says: "nothing.yaml: No such file or directory",
-        cure: "starts at the directory of the configuration file",
+        cure: "starts at the directory of the file that names it",
     },
     Broken {
         file: WORKFLOW,

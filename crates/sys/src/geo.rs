@@ -83,7 +83,7 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
         let mut diagnostics = Diagnostics::default();
         diagnostics
             .error(&file.place, format!("cannot read {}: {why}", file.path.display()))
-            .help("a relative path starts at the directory of the configuration file");
+            .help("a relative path starts at the directory of the file that names it");
         diagnostics
     };
     let before = stamp(&file.path).map_err(unreadable)?;
