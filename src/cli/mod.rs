@@ -28,8 +28,10 @@ mod status_filter;
 mod status_problems;
 mod status_tables;
 mod store;
+mod test;
 mod text;
 mod upgrade;
+mod what_if;
 mod workflow;
 mod zone;
 
@@ -55,6 +57,8 @@ pub fn run() -> ExitCode {
         }
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),
+        Command::WhatIf(arguments) => what_if::run(&common, &arguments),
+        Command::Test(arguments) => test::run(&common, &arguments),
         Command::Geo { addresses } => geo::run(&common, &addresses),
         Command::Probe { names } => probe::run(&common, &names),
         Command::Status { names, problems } => {

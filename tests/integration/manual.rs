@@ -203,6 +203,10 @@ fn configurations_load() {
             if example.starts_with("route:") {
                 continue;
             }
+            // A scenario file; `tests/system/what_if.rs` runs it.
+            if example.contains("\nscenarios:") {
+                continue;
+            }
             tried += 1;
             let whole = if example.contains("version: 1") { example.to_owned() } else { completed(example) };
             let file = directory.join("pointsman.yaml");

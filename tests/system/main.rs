@@ -68,4 +68,5 @@ mod updates;
 mod upgrade;
 mod upgrade_stages;
 mod views;
+mod what_if;
 mod zone_files;

@@ -93,6 +93,7 @@ pub fn serve(
         .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
         .route("/v1/updates", get(updates))
+        .route("/v1/present", get(present))
         .with_state(handle.clone())
         .route("/v1/reload", post(reload))
         .layer(Extension(reloader));
@@ -103,6 +104,10 @@ pub fn serve(
     };
     tokio::spawn(limit::serve(listener, Limits::of(CONNECTIONS_MAX), for_peer));
     Ok(())
+}
+
+async fn present(State(handle): State<Handle>) -> Result<Json<decide::Present>, Problem> {
+    within(handle.query(|daemon, running| daemon.present(running.now))).await.map(Json)
 }
 
 #[derive(Deserialize)]

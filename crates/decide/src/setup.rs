@@ -188,6 +188,14 @@ impl Setup {
         Self { image, ..self.clone() }
     }
 
+    /// A copy of the setup under another site's name. Settings that `sites` has for that site are not applied.
+    #[must_use]
+    pub fn named(&self, site: &str) -> Arc<Self> {
+        let mut config = Config::clone(&self.config);
+        site.clone_into(&mut config.site.name);
+        Arc::new(Self { config: Arc::new(config), ..self.clone() })
+    }
+
     /// A copy of the setup with these signing keys.
     #[must_use]
     pub fn with_keys(&self, keys: Vec<Arc<ZoneKeys>>) -> Arc<Self> {

@@ -502,7 +502,7 @@ impl Traffic {
     }
 
     /// Services in which a region is healthy again and waits for failback.
-    pub(crate) fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
+    pub fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
         self.services
             .iter()
             .filter(move |(_, state)| state.members.get(&region).is_some_and(Membership::is_held))

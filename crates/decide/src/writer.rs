@@ -57,6 +57,13 @@ impl Writers {
         }
     }
 
+    /// The state keys and values from which [`Self::new`] restores the writers.
+    pub(super) fn state(&self) -> impl Iterator<Item = (String, Value)> {
+        self.known
+            .iter()
+            .map(|(cluster, writer)| (StateKey::Writer(cluster).to_string(), serde_json::json!(writer)))
+    }
+
     /// Records that a stage has made a region the writer of a cluster.
     pub(super) fn promoted(&mut self, cluster: &str, region: &str) {
         self.promoted.push((cluster.to_owned(), region.to_owned()));

@@ -20,6 +20,11 @@ pub struct SimulatedStore {
 }
 
 impl SimulatedStore {
+    /// A store with this state and an empty journal.
+    pub fn with_state(state: BTreeMap<String, Value>) -> Self {
+        Self { state, ..Self::default() }
+    }
+
     /// Processes a write as a whole. Returns the index of its first record.
     pub fn write(&mut self, write: Write) -> u64 {
         let first = self.written + 1;

@@ -13,7 +13,18 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
     let (act, token, approval) = (call.act, call.token, call.approval());
     let request = Request { op, act, key: &key, token, approval, began: now, done: &[], patient: false };
     let refused = |reason| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
-    match assess(&Snapshot::new(views.iter().map(server).collect(), now), &request) {
+    // Under Patroni one server represents its region.
+    let is_passive = |position: usize| {
+        let is_absent = |other: usize| !matches!(views[other], NodeView::Answered(_));
+        let is_absent_there =
+            |other: usize| op.nodes[other].region == op.nodes[position].region && is_absent(other);
+        op.patroni.is_some() && is_absent(position) && (0..position).any(is_absent_there)
+    };
+    let servers = views
+        .iter()
+        .enumerate()
+        .map(|(at, view)| if is_passive(at) { Server::Passive } else { server(view) });
+    match assess(&Snapshot::new(servers.collect(), now), &request) {
         Verdict::Go(plan) | Verdict::Already(plan) => {
             let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
             let outputs = plan.loss.map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));

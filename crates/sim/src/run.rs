@@ -1,30 +1,29 @@
-//! Moves the clock from event to event, and writes a trace of what happens.
+//! Plays the script of a scenario, and writes a trace of what happens.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{CheckId, Mono, Now, Timestamp};
-use pointsman_config::CheckKind;
+use pointsman_base::{CheckId, GroupId, Mono, Now, Timestamp};
+use pointsman_cluster::Round;
+use pointsman_config::Config;
 use pointsman_decide::oversight::DatabaseEvent;
-use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, OrderResult, Setup, Write, command};
-use pointsman_health::{EarlyProbe, Target};
+use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, OrderResult, Setup};
+use pointsman_health::Sample;
 use pointsman_region::OverrideKind;
-use pointsman_workflow::{Call, ObligationId, Op, OrderVerb, Outcome, Subject};
+use pointsman_workflow::{Call, ObligationId, OrderVerb, Outcome, Subject};
 
 use super::kept::SimulatedStore;
 use super::reported::Reported;
 use super::scenario::{Act, Scenario};
+use super::simulation::{Happening, Simulation, Surroundings};
 use super::world::{World, show};
 
-/// How long the simulated store takes for a sync.
-const SYNC_TAKES: Duration = Duration::from_millis(5);
-/// Time between two ticks, as in the daemon.
-const TICK: Duration = Duration::from_secs(1);
-/// Maximum number of events of one run; a run with more is treated as an endless loop.
-const EVENTS_MAX: usize = 2_000_000;
+/// Maximum number of steps between two acts; a run with more is treated as an endless loop.
+const STEPS_MAX: usize = 2_000_000;
+/// A scenario has one site.
+const SITE: usize = 0;
 
 /// Loads the configuration at a path that the script names.
 pub type Load<'a> = &'a dyn Fn(&Path) -> Result<Arc<Setup>, String>;
@@ -35,255 +34,137 @@ pub type Load<'a> = &'a dyn Fn(&Path) -> Result<Arc<Setup>, String>;
 /// # Errors
 /// What is wrong in the script.
 pub fn run(scenario: &Scenario, setup: &Arc<Setup>, load: Load<'_>) -> Result<String, String> {
-    let mut run = Run::new(scenario, setup, load);
+    let mut simulation = Simulation::new(Timestamp::UNIX_EPOCH);
+    simulation.runs_schedules = true;
+    simulation.add_site(setup, SimulatedStore::default());
+    let mut run = Run { scenario, load, simulation, scripted: Scripted::default(), trace: String::new() };
     run.go()?;
     Ok(run.trace)
 }
 
-/// Something that is due at some time.
-#[derive(Debug)]
-enum Due {
-    Script(usize),
-    Probe(Target),
-    Outcome(Box<Call>, Box<Outcome>),
-    /// A channel has accepted a message, or has failed.
-    NoticeEnded(Box<Call>, Box<Outcome>),
-    Stored(Write),
-    /// The daemon's regular tick.
-    Tick,
-    /// The daemon asked to be woken.
-    Wake,
+/// Targets and agents as the script has set them. Probes take no time.
+#[derive(Default)]
+struct Scripted {
+    world: World,
+    reported: Reported,
+}
+
+impl Surroundings for Scripted {
+    fn sample(&mut self, config: &Config, check: CheckId, _: Mono) -> (Duration, Sample) {
+        (Duration::ZERO, self.world.sample(config, check))
+    }
+
+    fn round(&mut self, config: &Config, group: GroupId, at: Mono) -> (Duration, Round) {
+        (Duration::ZERO, self.world.round(config, group, at))
+    }
+
+    fn call(&mut self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
+        let (takes, mut outcome) = self.world.ruled(config, call, now).or_else(|| self.world.call(call))?;
+        self.reported.add_to(&mut outcome, call);
+        Some((takes, outcome))
+    }
+
+    fn channel(&mut self, name: &str) -> Option<(Duration, Outcome)> {
+        self.world.channel(name)
+    }
 }
 
 struct Run<'a> {
     scenario: &'a Scenario,
     load: Load<'a>,
-    setup: Arc<Setup>,
-    world: World,
-    reported: Reported,
-    kept: SimulatedStore,
-    /// Why the store takes no writes; `None` if it does.
-    store_fails: Option<String>,
-    daemon: Daemon,
-    /// Everything that is due, by time, then in the order in which it was planned.
-    queue: BTreeMap<(Mono, u64), Due>,
-    /// When each target is probed next.
-    turns: BTreeMap<Target, Mono>,
-    planned: u64,
-    now: Now,
+    simulation: Simulation,
+    scripted: Scripted,
     trace: String,
 }
 
-impl<'a> Run<'a> {
-    fn new(scenario: &'a Scenario, setup: &Arc<Setup>, load: Load<'a>) -> Self {
-        let now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
-        let mut kept = SimulatedStore::default();
-        let daemon = kept.begin(setup, 0, now);
-        Self {
-            scenario,
-            load,
-            setup: Arc::clone(setup),
-            world: World::default(),
-            reported: Reported::default(),
-            kept,
-            store_fails: None,
-            daemon,
-            queue: BTreeMap::new(),
-            turns: BTreeMap::new(),
-            planned: 0,
-            now,
-            trace: String::new(),
-        }
-    }
-
+impl Run<'_> {
     fn go(&mut self) -> Result<(), String> {
-        for (position, act) in self.scenario.script.iter().enumerate() {
-            self.plan(Mono(act.value.at.0), Due::Script(position));
+        let until = self.scenario.until;
+        let mut script: Vec<_> = self.scenario.script.iter().filter(|act| act.value.at <= until).collect();
+        script.sort_by_key(|act| act.value.at);
+        for act in script {
+            self.run_before(Mono(act.value.at.0));
+            self.act(&act.value).map_err(|why| format!("{}: {why}", act.place))?;
+            self.simulation.wake(SITE);
         }
-        self.probe_everything();
-        // As in the daemon, a result that changes nothing waits for the next tick.
-        let mut decides = true;
-        for _ in 0..EVENTS_MAX {
-            let Some((&(at, order), _)) = self.queue.first_key_value() else { break };
-            if at.0 > self.scenario.until.0 {
-                break;
-            }
-            let due = self.queue.remove(&(at, order)).expect("it was just seen");
-            self.now = self.now.after(at.since(self.now.mono));
-            decides |= !matches!(due, Due::Probe(Target::Check(_)));
-            self.take(due)?;
-            decides |= self.daemon.has_news();
-            // Everything else that is due at the same time is processed before a decision.
-            let more = self.queue.first_key_value().is_some_and(|(&(next, _), _)| next == at);
-            if !more && std::mem::take(&mut decides) {
-                self.decide();
-            }
-        }
-        for key in self.world.applied_twice() {
+        self.run_before(Mono(until.0 + Duration::from_nanos(1)));
+        for key in self.scripted.world.applied_twice() {
             let _ = writeln!(self.trace, "VIOLATION: {key} was applied more than once");
         }
         Ok(())
     }
 
-    fn plan(&mut self, at: Mono, due: Due) {
-        self.planned += 1;
-        self.queue.insert((at, self.planned), due);
-    }
-
-    /// Plans the next probe of a target, in place of the one that was planned before.
-    fn probe(&mut self, target: Target, at: Mono) {
-        self.turns.insert(target, at);
-        self.plan(at, Due::Probe(target));
-    }
-
-    fn probe_everything(&mut self) {
-        let config = Arc::clone(&self.setup.config);
-        let is_probed = |check: &CheckId| !matches!(config.checks[*check].kind, CheckKind::Cluster(_));
-        for check in config.checks.ids().filter(is_probed) {
-            self.probe(Target::Check(check), self.now.mono);
+    fn run_before(&mut self, end: Mono) {
+        for _ in 0..STEPS_MAX {
+            let Some(happenings) = self.simulation.step(end, &mut self.scripted) else { break };
+            happenings.into_iter().for_each(|(_, happening)| self.note(happening));
         }
-        for group in config.groups.ids() {
-            self.probe(Target::Group(group), self.now.mono);
-        }
-        self.plan(self.now.mono + TICK, Due::Tick);
     }
 
-    fn take(&mut self, due: Due) -> Result<(), String> {
-        let config = Arc::clone(&self.setup.config);
-        match due {
-            Due::Script(position) => {
-                let act = &self.scenario.script[position];
-                self.act(&act.value).map_err(|why| format!("{}: {why}", act.place))?;
-            }
-            Due::Probe(target) if self.turns.get(&target) != Some(&self.now.mono) => {}
-            Due::Probe(target) => {
-                let schedule = match target {
-                    Target::Check(check) => {
-                        self.daemon.sample(&self.world.sample(&config, check), self.now);
-                        config.checks[check].schedule
-                    }
-                    Target::Group(group) => {
-                        self.daemon.round(self.world.round(&config, group, self.now.mono), self.now);
-                        config.clusters[config.groups[group].cluster].schedule
-                    }
+    fn daemon(&self) -> &Daemon {
+        &self.simulation.sites[SITE].daemon
+    }
+
+    fn note(&mut self, happening: Happening) {
+        match happening {
+            Happening::Call(call) => {
+                let what = match call.act {
+                    pointsman_workflow::Act::Apply => "call",
+                    pointsman_workflow::Act::Observe => "look",
                 };
-                self.probe(target, self.now.mono + schedule.interval);
+                let approved = if call.approved { ", approved" } else { "" };
+                let promoted = call.op.database().and_then(|op| op.promoted);
+                let after = promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
+                let (stage, agent) = (&call.stage, call.op.agent());
+                self.line(what, &format!("{stage} ({agent}), attempt {}{approved}{after}", call.attempt));
             }
-            Due::Outcome(call, outcome) => {
-                self.line("outcome", &format!("{}: {}", call.stage, describe_outcome(&outcome)));
-                self.daemon.outcome(&call, *outcome);
+            Happening::Outcome { stage, outcome } => {
+                self.line("outcome", &format!("{stage}: {}", describe_outcome(&outcome)));
             }
-            Due::NoticeEnded(call, outcome) => self.daemon.notice_ended(&call, &outcome, self.now),
-            Due::Stored(write) => self.store(write),
-            Due::Tick => {
-                self.plan(self.now.mono + TICK, Due::Tick);
-                for (_, order) in self.daemon.due_by_schedule(self.now.wall - TICK, self.now.wall) {
-                    self.line("clock", &command(&order.what, &order.reason, self.now.wall));
-                    if let Err(why) = self.daemon.order(order, self.now) {
-                        self.line("refused", &why);
-                    }
+            Happening::Event(event) => {
+                let is_shown = self.scenario.database_events || !matches!(*event, Event::Database { .. });
+                if let Some((what, words)) = describe_event(&event).filter(|_| is_shown) {
+                    self.line(what, &words);
                 }
             }
-            Due::Wake => {}
-        }
-        Ok(())
-    }
-
-    fn decide(&mut self) {
-        let effects = self.daemon.conclude(self.now);
-        for call in effects.calls {
-            let what = match call.act {
-                pointsman_workflow::Act::Apply => "call",
-                pointsman_workflow::Act::Observe => "look",
-            };
-            let approved = if call.approved { ", approved" } else { "" };
-            let promoted = call.op.database().and_then(|op| op.promoted);
-            let after = promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
-            self.line(
-                what,
-                &format!("{} ({}), attempt {}{approved}{after}", call.stage, call.op.agent(), call.attempt),
-            );
-            let ruled = self.world.ruled(&self.daemon.setup().config, &call, self.now);
-            if let Some((takes, mut outcome)) = ruled.or_else(|| self.world.call(&call)) {
-                self.reported.add_to(&mut outcome, &call);
-                self.plan(self.now.mono + takes, Due::Outcome(Box::new(call), Box::new(outcome)));
+            Happening::Reply(Ok(words)) => self.line("reply", &words),
+            Happening::Reply(Err(why)) => self.line("refused", &why),
+            Happening::Scheduled(command) => self.line("clock", &command),
+            Happening::Notice { channel, message } => {
+                self.line("tell", &format!("{channel}: {}", message.lines().next().unwrap_or_default()));
             }
-        }
-        for EarlyProbe { target, at } in effects.early_probes {
-            let at = at.max(self.now.mono + Duration::from_millis(1));
-            if self.turns.get(&target).is_some_and(|turn| at < *turn) {
-                self.probe(target, at);
+            Happening::Written(entries) => {
+                for entry in entries.iter().filter(|entry| entry.kind.starts_with("workflow.settled")) {
+                    let id = serde_json::from_str::<serde_json::Value>(&entry.body).unwrap_or_default();
+                    let word = |key: &str| id[key].as_str().unwrap_or_default().to_owned();
+                    self.line("over", &format!("{} {}", word("workflow"), word("state")));
+                }
             }
+            Happening::Shared => {}
         }
-        let aftermath = self.daemon.aftermath(self.now);
-        let shows_all = self.scenario.database_events;
-        for event in
-            aftermath.events.into_iter().filter(|it| shows_all || !matches!(it, Event::Database { .. }))
-        {
-            if let Some((what, words)) = describe_event(&event) {
-                self.line(what, &words);
-            }
-        }
-        for (_, reply) in aftermath.replies {
-            match reply {
-                Ok(words) => self.line("reply", &words),
-                Err(why) => self.line("refused", &why),
-            }
-        }
-        for notice in aftermath.notices {
-            let Op::Notify(op) = &notice.op else { continue };
-            self.line("tell", &format!("{}: {}", op.channel, op.message.lines().next().unwrap_or_default()));
-            if let Some((takes, outcome)) = self.world.channel(&op.channel) {
-                self.plan(self.now.mono + takes, Due::NoticeEnded(Box::new(notice), Box::new(outcome)));
-            }
-        }
-        if let Some(write) = aftermath.write {
-            self.plan(self.now.mono + SYNC_TAKES, Due::Stored(write));
-        }
-        if let Some(wake) = aftermath.wake {
-            let at = wake.max(self.now.mono + Duration::from_millis(1));
-            let planned = self.queue.range((at, 0)..).next().is_some_and(|((next, _), _)| *next == at);
-            if !planned {
-                self.plan(at, Due::Wake);
-            }
-        }
-    }
-
-    fn store(&mut self, write: Write) {
-        if let Some(why) = self.store_fails.clone() {
-            self.daemon.store_failed(&why, self.now);
-            return;
-        }
-        for entry in write.entries.iter().filter(|entry| entry.kind.starts_with("workflow.settled")) {
-            let id = serde_json::from_str::<serde_json::Value>(&entry.body).unwrap_or_default();
-            let word = |key: &str| id[key].as_str().unwrap_or_default().to_owned();
-            self.line("over", &format!("{} {}", word("workflow"), word("state")));
-        }
-        let first = self.kept.write(write);
-        self.daemon.stored(first, self.now);
     }
 
     fn act(&mut self, act: &Act) -> Result<(), String> {
-        let config = Arc::clone(&self.setup.config);
+        let config = Arc::clone(&self.daemon().setup().config);
         if act.protection {
             self.show_protection();
         }
         for (check, finds) in &act.checks {
             config.checks.id(check).ok_or_else(|| format!("there is no check `{check}`"))?;
-            self.world.check(check, finds);
+            self.scripted.world.check(check, finds);
             self.line("world", &format!("{check} finds {finds}"));
         }
         for (group, letters) in &act.voters {
             config.groups.id(group).ok_or_else(|| format!("there is no group `{group}`"))?;
-            self.world.group(group, letters);
+            self.scripted.world.group(group, letters);
             self.line("world", &format!("{group} is {letters}"));
         }
         for (stage, ends) in &act.agents {
-            self.world.agent(stage, ends);
+            self.scripted.world.agent(stage, ends);
         }
-        self.reported.set(act);
+        self.scripted.reported.set(act);
         if let Some(why) = &act.store_fails {
-            self.store_fails = (!why.is_empty()).then(|| why.clone());
+            self.simulation.sites[SITE].store_fails = (!why.is_empty()).then(|| why.clone());
             self.line(
                 "world",
                 if why.is_empty() { "the store accepts writes again" } else { "the store fails" },
@@ -291,10 +172,11 @@ impl<'a> Run<'a> {
         }
         let offered = act.reload.as_ref().map(|path| (self.load)(path)).transpose()?;
         if act.restart {
-            self.setup = offered.unwrap_or_else(|| Arc::clone(&self.setup));
-            self.restart();
+            let setup = offered.unwrap_or_else(|| Arc::clone(self.daemon().setup()));
+            self.line("world", "the process is killed and started again");
+            self.simulation.restart(SITE, &setup);
         } else if let (Some(setup), Some(path)) = (offered, &act.reload) {
-            match self.daemon.stranded(&setup.config) {
+            match self.daemon().stranded(&setup.config) {
                 Some(why) => self.line("refused", &why),
                 None => self.reload(setup, path),
             }
@@ -305,7 +187,7 @@ impl<'a> Run<'a> {
             self.give(order);
         }
         if act.fix {
-            let alerts = self.daemon.database_alerts(self.now).into_iter();
+            let alerts = self.daemon().database_alerts(self.simulation.now).into_iter();
             let fix = alerts.filter_map(|alert| alert.command.zip(alert.order)).next();
             let (command, what) = fix.ok_or("no alert recommends an order")?;
             self.line("order", &command);
@@ -318,10 +200,13 @@ impl<'a> Run<'a> {
     }
 
     fn give(&mut self, order: Order) {
-        match self.daemon.order(order, self.now) {
+        match self.simulation.sites[SITE].daemon.order(order, self.simulation.now) {
             Ok(OrderResult::Done { message: words, ticket }) => {
-                let said =
-                    self.daemon.answer(&words, ticket, self.now.mono).and_then(Result::ok).unwrap_or(words);
+                let said = self.simulation.sites[SITE]
+                    .daemon
+                    .answer(&words, ticket, self.simulation.now.mono)
+                    .and_then(Result::ok)
+                    .unwrap_or(words);
                 self.line("reply", &said);
             }
             Ok(OrderResult::Later(_) | OrderResult::Asked(_)) => {}
@@ -330,10 +215,10 @@ impl<'a> Run<'a> {
     }
 
     fn show(&mut self) {
-        for region in self.daemon.status(true, self.now).regions {
+        for region in self.daemon().status(true, self.simulation.now).regions {
             region.obligations.iter().for_each(|owed| self.line("owed", &format!("{}: {owed}", region.name)));
         }
-        for view in self.daemon.executions(self.now, usize::MAX) {
+        for view in self.daemon().executions(self.simulation.now, usize::MAX) {
             view.losses
                 .iter()
                 .for_each(|loss| self.line("counted", &format!("{}: {}", view.id, loss.summary())));
@@ -341,7 +226,7 @@ impl<'a> Run<'a> {
     }
 
     fn show_protection(&mut self) {
-        for view in self.daemon.protection() {
+        for view in self.daemon().protection() {
             let reason = view.reason.map(|reason| format!(" {reason:?}")).unwrap_or_default();
             let since = view.since.map(|since| format!(" since {}s", since.as_second())).unwrap_or_default();
             let state =
@@ -350,22 +235,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn restart(&mut self) {
-        self.line("world", "the process is killed and started again");
-        self.queue.retain(|_, due| matches!(due, Due::Script(_)));
-        self.daemon = self.kept.begin(&self.setup, 0, self.now);
-        self.probe_everything();
-    }
-
     fn reload(&mut self, setup: Arc<Setup>, path: &Path) {
-        self.setup = setup;
         self.line("world", &format!("{} is applied", path.display()));
-        // Probes restart; writes to the store and calls to agents continue.
-        self.queue.retain(|_, due| !matches!(due, Due::Probe(_) | Due::Tick));
-        self.daemon.reconfigure(Arc::clone(&self.setup), String::new());
+        self.simulation.reload(SITE, setup);
         // A status request before the next round of checks must be answered too.
-        let _ = self.daemon.status(true, self.now);
-        self.probe_everything();
+        let _ = self.daemon().status(true, self.simulation.now);
     }
 
     /// Parses an order, written as on the command line.
@@ -374,13 +248,13 @@ impl<'a> Run<'a> {
             text.split_whitespace().partition(|word| word.starts_with("--"));
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
-        let expires = |text: &str| Ok::<_, String>(self.now.after(span(text)?).wall);
+        let expires = |text: &str| Ok::<_, String>(self.simulation.now.after(span(text)?).wall);
         let steer = |word: OrderVerb, of: Subject| OrderKind::Steer { of, word, even_if };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
             }
-            let view = self.daemon.execution(execution, self.now);
+            let view = self.daemon().execution(execution, self.simulation.now);
             let execution = view.ok_or_else(|| format!("there is no execution of `{execution}`"))?.id;
             Ok(match stage {
                 Some(stage) => Subject::Stage { execution, stage: (*stage).to_owned() },
@@ -461,7 +335,7 @@ impl<'a> Run<'a> {
     fn line(&mut self, what: &str, words: &str) {
         // Indent further lines below the first.
         let words = words.replace('\n', &format!("\n{:20}", ""));
-        let _ = writeln!(self.trace, "{:<10} {what:<8} {words}", show(self.now.mono));
+        let _ = writeln!(self.trace, "{:<10} {what:<8} {words}", show(self.simulation.now.mono));
     }
 }
 

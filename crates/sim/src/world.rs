@@ -13,7 +13,7 @@ use pointsman_health::{Finding, Sample};
 use pointsman_workflow::{Act as CallAct, Call, Op, Outcome, Retry};
 
 /// How long a simulated agent takes for a call.
-const CALL_TAKES: Duration = Duration::from_secs(1);
+pub(crate) const CALL_TAKES: Duration = Duration::from_secs(1);
 
 /// The simulated targets and agents, as the script has set them.
 #[derive(Debug, Default)]
@@ -179,7 +179,7 @@ impl World {
     }
 }
 
-fn applied(detail: &str) -> Outcome {
+pub(crate) fn applied(detail: &str) -> Outcome {
     Outcome::Applied {
         detail: detail.to_owned(),
         outputs: BTreeMap::new(),
@@ -188,7 +188,7 @@ fn applied(detail: &str) -> Outcome {
     }
 }
 
-fn not_applied(reason: &str) -> Outcome {
+pub(crate) fn not_applied(reason: &str) -> Outcome {
     Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None }
 }
 

@@ -3,11 +3,14 @@
 
 use clap::Command;
 
-const EXAMPLES: [&str; 53] = [
+const EXAMPLES: [&str; 56] = [
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman convert gdnsd /etc/gdnsd --to converted",
     "pointsman query storefront.gtm.example.com AAAA --client 192.0.2.7",
+    "pointsman what-if --lose eu-west",
+    "pointsman what-if --lose quorum:sessions/eu-west --lose store --live",
+    "pointsman test scenarios.yaml",
     "pointsman geo 192.0.2.7 2001:db8::7",
     "pointsman probe eu-west/service sessions",
     "pointsman status",

@@ -5,6 +5,7 @@ mod examples;
 mod guard;
 mod keys;
 mod order;
+mod predict;
 #[cfg(test)]
 mod reference;
 mod workflow;
@@ -13,6 +14,7 @@ pub use agent::AgentCommand;
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{EvenIf, OWNER_VARIABLE, Why};
+pub use predict::{TestArguments, WhatIfArguments};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
 use std::net::IpAddr;
@@ -121,6 +123,12 @@ pub enum Command {
     /// Prints what the server answers while every region is healthy, as dig does. Needs no daemon. The only network
     /// traffic is to resolve alias targets.
     Query(Query),
+    /// Predicts what happens if a region, a site, a cluster or the store is lost. Contacts no target and changes
+    /// nothing. Needs no daemon, except with `--live`.
+    WhatIf(WhatIfArguments),
+    /// Simulates the failures in a scenario file and checks its assertions. Exits with 1 if an assertion fails. Needs no
+    /// daemon.
+    Test(TestArguments),
     /// Shows what the configured geo databases say about addresses. Needs no daemon.
     Geo {
         /// Addresses of clients.

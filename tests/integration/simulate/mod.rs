@@ -19,11 +19,9 @@ mod orders;
 mod rollback;
 mod rules;
 mod run;
-mod session;
 mod shrink;
 mod site;
 mod stalls;
-mod store;
 mod targets;
 mod trouble;
 

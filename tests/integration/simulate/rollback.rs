@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use pointsman_decide::{Changes, Head};
+use pointsman_sim::etcd::Store;
 
 use super::rules::Broken;
 use super::site::Site;
-use super::store::Store;
 
 const RULE: &str = "acknowledged state is never lost";
 const FILLING: &str = "state/store/filling";

@@ -7,6 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use pointsman_base::Mono;
 use pointsman_decide::{Event, KeyChange, Leader, Order, OrderKind};
+use pointsman_sim::etcd::{Ask, LEASE, Store};
 use pointsman_workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};
@@ -17,7 +18,6 @@ use super::rollback::{Outcome as Write, Rollback};
 use super::rules::{Broken, Rules};
 use super::site::{News, Site};
 use super::stalls::Stalls;
-use super::store::{Ask, LEASE, Store};
 use super::targets::Targets;
 use super::trouble::{TROUBLED, Timed, Trouble};
 

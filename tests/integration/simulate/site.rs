@@ -11,13 +11,12 @@ use pointsman_decide::{
     Daemon, Event, KeyChange, Order, OrderKind, OrderResult, Setup, SharedEvent, Ticket, Write,
 };
 use pointsman_health::{EarlyProbe, Target};
+use pointsman_sim::etcd::{Answer, Ask, LEASE, Session};
 use pointsman_sim::{SimulatedStore, World};
 use pointsman_transfer::ZoneState;
 use pointsman_workflow::{Call, Memory, Op, Outcome, Receipt};
 
 use super::rules::{Broken, answers};
-use super::session::Session;
-use super::store::{Answer, Ask};
 
 const TICK: Duration = Duration::from_secs(1);
 const SYNC_TAKES: Duration = Duration::from_millis(5);
@@ -140,7 +139,7 @@ impl Site {
         daemon.begin_reading_fences(new, now);
         daemon.serves(true);
         self.daemon = Some(daemon);
-        self.session = self.setup.config.store.etcd.is_some().then(|| Session::new(&self.name, mono));
+        self.session = self.setup.config.store.etcd.is_some().then(|| Session::new(&self.name, LEASE, mono));
         self.probe_everything(mono);
         self.out.plans.push((mono + TICK, News::Tick));
         self.settle(mono, true);

@@ -14,7 +14,7 @@ use super::{
 use crate::DnsOptions;
 
 /// The whole configuration.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// How much the daemon may do.
     pub mode: Mode,

@@ -7,12 +7,12 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_decide::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
 
-use super::store::{Answer, Ask, LEASE, NO_SPACE};
+use super::store::{Answer, Ask, NO_SPACE};
 
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 const RETRY_REFUSED: Duration = Duration::from_secs(2);
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
-const BEAT: Duration = Duration::from_millis(1250);
+const BEATS_PER_LEASE: u32 = 4;
 const OWN_MAX: usize = 60;
 
 #[derive(Debug)]
@@ -39,16 +39,20 @@ struct Streams {
 /// The session's outputs.
 #[derive(Debug, Default)]
 pub struct Out {
+    /// Requests to the store, with their numbers.
     pub asks: Vec<(u64, Ask)>,
+    /// Inputs for the daemon.
     pub events: Vec<SharedEvent>,
     /// When to call [`Session::poll`] again.
     pub polls: Vec<Mono>,
 }
 
+/// One process's connection, lease and pending requests.
 #[derive(Debug)]
 pub struct Session {
     feed: Feed,
     lease: Option<(i64, Mono)>,
+    lease_lasts: Duration,
     stands: bool,
     /// When the daemon decided on its last write.
     decided: Mono,
@@ -61,14 +65,17 @@ pub struct Session {
     asked: u64,
     began: Mono,
     connection: u64,
+    /// What the caller must pass on.
     pub out: Out,
 }
 
 impl Session {
-    pub fn new(site: &str, now: Mono) -> Self {
+    /// A session that connects at its first poll.
+    pub fn new(site: &str, lease_lasts: Duration, now: Mono) -> Self {
         Self {
             feed: Feed::new(Leader { site: site.to_owned(), instance: format!("state of {site}") }),
             lease: None,
+            lease_lasts,
             stands: false,
             decided: now,
             own: BTreeMap::new(),
@@ -147,15 +154,16 @@ impl Session {
     }
 
     fn beat(&mut self, now: Mono) {
+        let beat = self.lease_lasts / BEATS_PER_LEASE;
         let Link::Up(streams) = &mut self.link else { return };
         if now < streams.beat {
             return;
         }
-        if streams.heard < streams.sent && now.since(streams.sent) >= BEAT {
+        if streams.heard < streams.sent && now.since(streams.sent) >= beat {
             return self.failed("it does not answer any more", now);
         }
-        (streams.sent, streams.beat) = (now, now + BEAT);
-        self.out.polls.push(now + BEAT);
+        (streams.sent, streams.beat) = (now, now + beat);
+        self.out.polls.push(now + beat);
         if let Some((lease, _)) = self.lease {
             self.ask(Ask::Keep { lease }, now);
         }
@@ -296,7 +304,7 @@ impl Session {
             }
         } else if let Ok(Answer::Kept(there)) = answer {
             streams.heard = now;
-            let until = streams.sent + LEASE;
+            let until = streams.sent + self.lease_lasts;
             match there {
                 true => self.lease = self.lease.map(|(id, _)| (id, until)),
                 false => {
@@ -311,7 +319,7 @@ impl Session {
     }
 
     fn begun(&mut self, lease: i64, content: Option<(u64, Vec<KeyChange>)>, claimed: u64, now: Mono) {
-        self.lease = self.lease.or(Some((lease, self.began + LEASE)));
+        self.lease = self.lease.or(Some((lease, self.began + self.lease_lasts)));
         if let Some((revision, content)) = content {
             self.forget("it has to read the store again");
             let joined = self.feed.join(revision, content);

@@ -7,19 +7,20 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_decide::{Attempt, Campaign, Changes, KeyChange};
 
-/// How long a lease lasts without being renewed, as the configuration says.
+/// How long a lease lasts without being renewed, by default.
 pub const LEASE: Duration = Duration::from_secs(5);
 /// Maximum number of operations in one etcd transaction.
 const OPERATIONS_MAX: usize = 128;
 const REQUEST_OCTETS_MAX: usize = 3 << 19;
 /// The error of a store that has reached its quota.
-pub const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+pub(super) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// A key, and its value at some revision.
 type Witness = (String, Option<KeyChange>);
 
 /// A site's request to the store.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are those of the real session")]
 pub enum Ask {
     /// Reads the content unless the store had these keys at this revision, uses this lease or gets a new one, and
     /// claims the site's name. `replaces`: also from another lease of the same instance.
@@ -49,7 +50,9 @@ pub enum Ask {
     },
 }
 
+/// The store's answer to a request.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are those of the real session")]
 pub enum Answer {
     /// `content`: everything, with its revision, if it was read. `claimed`: the revision of the site's name.
     Begun {
@@ -64,8 +67,10 @@ pub enum Answer {
     Written(Option<String>),
 }
 
+/// The keys, leases and history of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
+    /// The newest revision.
     pub revision: u64,
     /// The revision before which the history was discarded.
     pub compacted: u64,
@@ -74,6 +79,9 @@ pub struct Store {
     keys: BTreeMap<String, KeyChange>,
     leases: BTreeMap<i64, Mono>,
     granted: i64,
+    /// `None`: [`LEASE`].
+    lease: Option<Duration>,
+    /// All changes, in order.
     pub log: Vec<KeyChange>,
     /// A request that a real etcd would always refuse.
     pub wrong: Option<String>,
@@ -82,6 +90,16 @@ pub struct Store {
 }
 
 impl Store {
+    /// An empty store whose leases last this long.
+    pub fn new(lease: Duration) -> Self {
+        Self { lease: Some(lease), ..Self::default() }
+    }
+
+    fn lease(&self) -> Duration {
+        self.lease.unwrap_or(LEASE)
+    }
+
+    /// The value of a key.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.keys.get(key).and_then(|value| value.text.as_deref())
     }
@@ -97,7 +115,7 @@ impl Store {
 
     /// Replaces the store by a snapshot. As in etcd, its leases begin again, and its revisions are used a second time.
     pub fn restore(&mut self, snapshot: &Self, now: Mono) {
-        let leases = snapshot.leases.keys().map(|lease| (*lease, now + LEASE)).collect();
+        let leases = snapshot.leases.keys().map(|lease| (*lease, now + self.lease())).collect();
         *self = Self { granted: self.granted, leases, ..snapshot.clone() };
     }
 
@@ -117,7 +135,7 @@ impl Store {
 
     fn grant(&mut self, now: Mono) -> i64 {
         self.granted += 1;
-        self.leases.insert(self.granted, now + LEASE);
+        self.leases.insert(self.granted, now + self.lease());
         self.granted
     }
 
@@ -165,13 +183,10 @@ impl Store {
                 self.commit(&[(key, Some(instance))], lease);
                 Ok(Answer::Begun { lease, content, claimed: self.revision })
             }
-            Ask::Keep { lease } => Ok(Answer::Kept(match self.leases.get_mut(&lease) {
-                Some(end) => {
-                    *end = now + LEASE;
-                    true
-                }
-                None => false,
-            })),
+            Ask::Keep { lease } => {
+                let renewed = now + self.lease();
+                Ok(Answer::Kept(self.leases.get_mut(&lease).map(|end| *end = renewed).is_some()))
+            }
             Ask::Own { lease, changes } => {
                 self.leases.get(&lease).ok_or_else(lost)?;
                 self.commit(&changes, lease);

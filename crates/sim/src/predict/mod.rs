@@ -1,0 +1,226 @@
+//! Predicts what happens after a loss.
+//!
+//! All sites first run undisturbed until their verdicts are stable. Then the losses happen together, just after a probe
+//! of every target, which is the worst moment for detection. Times count from then.
+//!
+//! `loss` names what is lost, `members` and `damaged` derive what probes and agents find, `history` records what the
+//! daemons decide, `limits` states what the model assumes or does not cover, and `report` summarises the result.
+
+mod damaged;
+mod history;
+mod limits;
+mod loss;
+mod members;
+mod report;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Timestamp, listed, show_span};
+use pointsman_config::{Config, Failback};
+use pointsman_decide::{Daemon, Present, Setup};
+
+use self::damaged::Damaged;
+pub use self::history::{Entry, EntryKind, WorkflowState};
+pub(crate) use self::history::{History, Track};
+pub use self::loss::Loss;
+pub use self::report::{Prediction, RegionOutcome, ServiceOutcome, WorkflowOutcome};
+use super::etcd::Store;
+use super::kept::SimulatedStore;
+use super::simulation::{INSTANT, Simulation};
+
+/// The longest time that is simulated after the loss.
+pub const HORIZON: Duration = Duration::from_secs(3600);
+/// The shortest undisturbed time before the loss, and the shortest time without a change that ends a run.
+const QUIET_MIN: Duration = Duration::from_secs(60);
+/// Maximum number of steps at a time; a run with more is treated as an endless loop.
+const STEPS_MAX: usize = 1_000_000;
+
+/// The state before the loss.
+#[derive(Clone, Copy, Debug)]
+pub enum Start<'a> {
+    /// Everything is healthy at this time, and no order is in force.
+    Healthy(Timestamp),
+    /// The state of a running daemon that has the same setup.
+    Live(&'a Present),
+}
+
+/// Predicts what follows from these losses.
+///
+/// # Errors
+/// Why nothing can be predicted.
+pub fn predict(setup: &Arc<Setup>, start: Start<'_>, losses: &[Loss]) -> Result<Prediction, String> {
+    Ok(report::summarise(&play(setup, start, losses, Duration::ZERO)?, losses))
+}
+
+/// A simulation that has ended.
+pub(crate) struct Played {
+    pub simulation: Simulation,
+    /// The surviving site whose answers and verdicts are recorded.
+    observer: usize,
+    pub history: History,
+    pub not_modelled: Vec<String>,
+    pub assumptions: Vec<String>,
+    /// The simulated time after the loss.
+    lasted: Duration,
+}
+
+impl Played {
+    pub fn daemon(&self) -> &Daemon {
+        &self.simulation.sites[self.observer].daemon
+    }
+}
+
+/// Plays the losses until nothing changes any more, and for `at_least`.
+pub(crate) fn play(
+    setup: &Arc<Setup>,
+    start: Start<'_>,
+    losses: &[Loss],
+    at_least: Duration,
+) -> Result<Played, String> {
+    let config = &*setup.config;
+    let (present, wall) = match start {
+        Start::Healthy(wall) => (None, wall),
+        Start::Live(present) => (Some(present), present.at),
+    };
+    let is_lost = |site: &str| losses.iter().any(|loss| loss.stops(config, site));
+    let names = site_order(config, present, &is_lost);
+    let survivors = || (0..names.len()).filter(|site| !is_lost(names[*site]));
+    let own = present.map_or(&config.site.name, |present| &present.site);
+    let observer = survivors().find(|site| names[*site] == own).or_else(|| survivors().next());
+    let observer = observer.ok_or_else(|| {
+        let lost = listed(&names);
+        format!("no site would be left ({lost} would be lost): no query is answered, and no workflow runs")
+    })?;
+
+    let quiet = quiet_span(setup);
+    let mut simulation = Simulation::new(wall.saturating_sub(quiet).unwrap_or(wall));
+    simulation.etcd = config.store.etcd.as_ref().map(|etcd| Store::new(etcd.lease));
+    for name in &names {
+        let kept =
+            SimulatedStore::with_state(present.map(|present| present.state.clone()).unwrap_or_default());
+        let setup = if *name == config.site.name { Arc::clone(setup) } else { setup.named(name) };
+        simulation.add_site(&setup, kept);
+    }
+    let mut run = Run { simulation, world: Damaged::new(setup, present), history: None, observer };
+    if present.is_some_and(|present| present.store_fails) {
+        run.run_before(Mono(quiet / 2))?;
+        run.lose_store();
+    }
+    run.run_before(Mono(quiet))?;
+    survivors().for_each(|site| run.simulation.probe_everything(site));
+    let zero = Mono(quiet + INSTANT);
+    run.run_before(zero)?;
+
+    let daemon = &run.simulation.sites[observer].daemon;
+    let mut not_modelled = limits::unlike_start(daemon, present);
+    let leader = run.simulation.sites.iter().position(|site| site.daemon.decides());
+    let leader = leader.filter(|_| config.store.etcd.is_some()).map(|site| names[site]);
+    let assumptions = limits::assumptions(setup, &run.world, losses, (present.is_some(), leader));
+    run.history = Some(History::new(&run.simulation, observer));
+    run.world.lose(config, losses, zero);
+    (0..names.len()).filter(|site| is_lost(names[*site])).for_each(|site| run.simulation.stop(site));
+    if losses.contains(&Loss::Store) {
+        run.lose_store();
+    }
+    if !run.run_until_quiet(zero, quiet, at_least)? {
+        not_modelled.push(format!(
+            "The simulation ends after {}, before everything has settled.",
+            show_span(HORIZON)
+        ));
+    }
+    not_modelled.extend(limits::of_losses(config, &run.world, losses));
+    not_modelled.extend(std::mem::take(&mut run.world.not_modelled));
+    let Run { simulation, history, .. } = run;
+    let (history, lasted) = (history.expect("it was set above"), simulation.now.mono.since(zero));
+    Ok(Played { simulation, observer, history, not_modelled, assumptions, lasted })
+}
+
+/// The running sites. The first one wins the election: the real leader, or else a site that will be lost, which is the
+/// slower case.
+fn site_order<'a>(
+    config: &'a Config,
+    present: Option<&Present>,
+    is_lost: &dyn Fn(&str) -> bool,
+) -> Vec<&'a str> {
+    let runs = |site: &&String| present.is_none_or(|present| !present.absent_sites.contains(site));
+    let mut names: Vec<&str> = config.sites.iter().filter(runs).map(String::as_str).collect();
+    let leader = present.and_then(|present| present.leader.as_deref());
+    names.sort_by_key(|site| (leader != Some(site), !is_lost(site)));
+    names
+}
+
+/// A time within which every verdict follows its target.
+fn quiet_span(setup: &Setup) -> Duration {
+    let config = &setup.config;
+    let checks = config.checks.values().map(|check| (check.schedule, damaged::notices_after(check)));
+    let clusters = config.clusters.values().map(|cluster| (cluster.schedule, 2 * cluster.time_to_truth));
+    let spans = checks.chain(clusters).map(|(it, delay)| it.interval * (it.rise.max(it.fall) + 2) + delay);
+    (spans.max().unwrap_or_default() + QUIET_MIN).min(HORIZON)
+}
+
+struct Run {
+    simulation: Simulation,
+    world: Damaged,
+    /// `None` before the loss.
+    history: Option<History>,
+    observer: usize,
+}
+
+impl Run {
+    fn run_before(&mut self, end: Mono) -> Result<(), String> {
+        for _ in 0..STEPS_MAX {
+            let Some(happenings) = self.simulation.step(end, &mut self.world) else { return Ok(()) };
+            if let Some(history) = &mut self.history {
+                history.record(&self.simulation, happenings);
+            }
+            // The simulated databases remember no promotion that the store does not know.
+            for site in 0..self.simulation.sites.len() {
+                let (now, there) = (self.simulation.now, &mut self.simulation.sites[site]);
+                if !there.is_stopped && there.daemon.wants_fences() {
+                    there.daemon.fences_read(&[], now);
+                    self.simulation.wake(site);
+                }
+            }
+        }
+        Err("the simulation does not advance; this is a defect of Pointsman".to_owned())
+    }
+
+    /// Returns whether everything has settled before the horizon.
+    fn run_until_quiet(&mut self, zero: Mono, quiet: Duration, at_least: Duration) -> Result<bool, String> {
+        let mut end = at_least.max(quiet);
+        loop {
+            self.run_before(zero + end + INSTANT)?;
+            let Some(history) = &self.history else { return Ok(true) };
+            let settles = match history.is_busy() {
+                true => end + QUIET_MIN,
+                false => history.last_change() + quiet + self.failback_wait(),
+            };
+            if settles <= end || end >= HORIZON {
+                // A check that is slower than the horizon may not have reacted yet.
+                return Ok(settles <= end && quiet < HORIZON);
+            }
+            end = settles.min(HORIZON);
+        }
+    }
+
+    /// The longest time for which a region that has recovered may still wait for its automatic failback.
+    fn failback_wait(&self) -> Duration {
+        let daemon = &self.simulation.sites[self.observer].daemon;
+        let config = &daemon.setup().config;
+        let held = config.regions.ids().flat_map(|region| daemon.traffic().held_services(region));
+        let waits = held.filter_map(|service| match config.services[service].failback {
+            Failback::Auto { after } => Some(after),
+            Failback::Manual => None,
+        });
+        waits.max().unwrap_or_default()
+    }
+
+    fn lose_store(&mut self) {
+        let shares = self.simulation.sites[self.observer].daemon.setup().config.store.etcd.is_some();
+        self.simulation.etcd = None;
+        for site in self.simulation.sites.iter_mut().filter(|_| !shares) {
+            site.store_fails = Some("the store is lost".to_owned());
+        }
+    }
+}

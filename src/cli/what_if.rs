@@ -1,0 +1,192 @@
+//! `what-if`: predicts what happens after a loss.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{listed, rounded_span, rounded_up_span};
+use pointsman_decide::{Present, Setup};
+use pointsman_io::Clock;
+use pointsman_sim::predict::{Entry, EntryKind, Loss, Prediction, Start, WorkflowState, predict};
+
+use super::args::{Common, Output, WhatIfArguments};
+use super::client;
+use super::exit::{Done, Exit};
+use super::text::{Cell, Paint, count, painted, print, print_json, table};
+
+/// Most rows of the timeline, and of each other table.
+const TIMELINE_ROWS_MAX: usize = 60;
+const ROWS_MAX: usize = 15;
+/// Most rows of the timeline with one time and kind.
+const SIMULTANEOUS_MAX: usize = 5;
+
+pub(super) fn run(common: &Common, arguments: &WhatIfArguments) -> Done {
+    let setup = load(common)?;
+    let losses = arguments.lose.iter().map(|text| Loss::parse(&setup.config, text));
+    let losses = losses.collect::<Result<Vec<_>, _>>().map_err(|why| Exit::No(format!("--lose: {why}")))?;
+    let present = arguments.live.then(|| present(common, &setup)).transpose()?;
+    let start = present.as_ref().map_or_else(|| Start::Healthy(Clock.now().wall), Start::Live);
+    let prediction = predict(&setup, start, &losses).map_err(Exit::No)?;
+    match common.output {
+        Output::Json => print_json(&prediction),
+        Output::Text => print(&describe(&prediction, arguments.live)),
+    }
+    Ok(())
+}
+
+/// The configuration that `what-if` and `test` simulate.
+pub(super) fn load(common: &Common) -> Result<Arc<Setup>, Exit> {
+    Ok(pointsman_sys::load(&common.config)?.0)
+}
+
+/// The state of the daemon, which must run this setup.
+fn present(common: &Common, setup: &Setup) -> Result<Present, Exit> {
+    let present: Present = client::get(common, "/v1/present", &[]).map_err(|exit| match exit {
+        // The request has no arguments, so it is refused only if the route is unknown.
+        Exit::No(_) => {
+            Exit::Missing("the daemon is too old for --live: upgrade it, or omit --live".to_owned())
+        }
+        exit => exit,
+    })?;
+    if present.fingerprint != setup.fingerprint() {
+        return Err(Exit::No(format!(
+            "{} or its workflows differ from what the daemon runs: reload the daemon, or omit --live",
+            common.config.display()
+        )));
+    }
+    Ok(present)
+}
+
+fn describe(prediction: &Prediction, is_live: bool) -> String {
+    let Prediction { lost, site, not_modelled, simulated, assumptions, .. } = prediction;
+    let start = if is_live { "the daemon's present state" } else { "a healthy state" };
+    let mut out = format!("Loss of {}, simulated from {start}, as seen by {site}.\n", lost.join(", "));
+    out +=
+        &list("This prediction is UNCERTAIN, because the model does not cover the following", not_modelled);
+    out += &verdict(prediction);
+    out += &section("Timeline", &["TIME", "KIND", "NAME", "EVENT"], timeline(prediction), TIMELINE_ROWS_MAX);
+    let headings = ["SERVICES", "BEFORE", "AFTER", "LAST CLIENT MOVED"];
+    let title = format!("Answers at the end, after {}", rounded_span(*simulated));
+    out += &section(&title, &headings, answers(prediction), ROWS_MAX);
+    out += &section("Workflows", &["WORKFLOW", "STARTS", "STATE", "WHY"], workflows(prediction), ROWS_MAX);
+    out + &list("Assumptions", assumptions)
+}
+
+/// The impact on clients.
+fn verdict(prediction: &Prediction) -> String {
+    let failing = prediction.services.iter().filter(|service| service.failing);
+    let failing: Vec<&String> = failing.flat_map(|service| &service.names).collect();
+    let mut out = "\n".to_owned();
+    if !failing.is_empty() {
+        let _ = writeln!(out, "Clients of {} still get a failed region, or no records.", listed(&failing));
+    }
+    let moved = prediction.services.iter().filter(|service| service.last_client_moved.is_some());
+    let moved = count(moved.map(|service| service.names.len()).sum(), "service");
+    let _ = match prediction.last_client_moved.map(rounded_up_span) {
+        Some(last) => {
+            writeln!(
+                out,
+                "Answers change for {moved}. The last client that honours TTLs has moved after {last}."
+            )
+        }
+        None => writeln!(out, "No answer changes."),
+    };
+    out
+}
+
+fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
+    let moments = prediction.timeline.chunk_by(|one, next| (one.at, one.kind) == (next.at, next.kind));
+    // Many changes at one moment must not push later events out of the table.
+    let rows = moments.flat_map(|entries| {
+        let (shown, rest) = entries.split_at(entries.len().min(SIMULTANEOUS_MAX));
+        let rest = rest.first().map(|first| Entry {
+            names: rest.iter().flat_map(|entry| entry.names.clone()).collect(),
+            state: "other changes".to_owned(),
+            why: String::new(),
+            ..*first
+        });
+        shown.iter().cloned().chain(rest)
+    });
+    let rows = rows.map(|entry| {
+        let kind = match entry.kind {
+            EntryKind::Cluster => "cluster",
+            EntryKind::Region => "region",
+            EntryKind::Answers => "answers",
+            EntryKind::Workflow => "workflow",
+            EntryKind::Stage => "stage",
+            EntryKind::Site => "site",
+        };
+        // The table of workflows has the question.
+        let why =
+            entry.why.lines().next().filter(|_| entry.state != WorkflowState::WaitingForApproval.as_str());
+        let event = why.map_or_else(|| entry.state.clone(), |why| format!("{}: {why}", entry.state));
+        vec![rounded_span(entry.at).into(), kind.into(), few(&entry.names).into(), event.into()]
+    });
+    rows.collect()
+}
+
+fn answers(prediction: &Prediction) -> Vec<Vec<Cell>> {
+    let rows = prediction.services.iter().map(|service| {
+        let after = match service.failing {
+            true => painted(format!("{} (failing)", service.after), Paint::Bad),
+            false => service.after.as_str().into(),
+        };
+        vec![
+            few(&service.names).into(),
+            service.before.as_str().into(),
+            after,
+            time(service.last_client_moved, rounded_up_span),
+        ]
+    });
+    rows.collect()
+}
+
+fn workflows(prediction: &Prediction) -> Vec<Vec<Cell>> {
+    let rows = prediction.workflows.iter().map(|workflow| {
+        let why = workflow.why.replace('\n', "\n    ");
+        vec![
+            workflow.name.as_str().into(),
+            time(workflow.started, rounded_span),
+            workflow.state.as_str().into(),
+            why.into(),
+        ]
+    });
+    rows.collect()
+}
+
+fn time(at: Option<Duration>, round: fn(Duration) -> String) -> Cell {
+    at.map_or_else(|| "-".to_owned(), round).into()
+}
+
+/// Names for a column of a table.
+fn few(names: &[String]) -> String {
+    match names {
+        [first, _, _, _, ..] => format!("{first} and {} more", names.len() - 1),
+        _ => names.join(", "),
+    }
+}
+
+fn section(title: &str, headings: &[&str], mut rows: Vec<Vec<Cell>>, rows_max: usize) -> String {
+    if rows.is_empty() {
+        return format!("\n{title}: nothing happens\n");
+    }
+    let more = match rows.len().saturating_sub(rows_max) {
+        0 => String::new(),
+        more => format!("and {more} more; -o json lists all\n"),
+    };
+    rows.truncate(rows_max);
+    format!("\n{title}\n{}{more}", table(headings, &rows))
+}
+
+/// Sentences under a title; empty without any.
+pub(super) fn list(title: &str, items: &[String]) -> String {
+    if items.is_empty() {
+        return String::new();
+    }
+    let mut out =
+        items.iter().take(ROWS_MAX).fold(format!("\n{title}:\n"), |out, item| out + "- " + item + "\n");
+    if items.len() > ROWS_MAX {
+        let _ = writeln!(out, "and {} more; -o json lists all", items.len() - ROWS_MAX);
+    }
+    out
+}
