@@ -117,6 +117,12 @@ fn ask_for<T: DeserializeOwned>(
         tokio::time::timeout(timeout, exchange).await.map_err(|_| "no answer in time".to_owned())?
     });
     let (status, answer) = exchanged.map_err(|why: String| unreachable(&why))?;
+    // Only an unknown route has no explanation.
+    if status == StatusCode::NOT_FOUND && answer.is_empty() {
+        return Err(Exit::Missing(
+            "the daemon is too old for this command; run `pointsman upgrade`".to_owned(),
+        ));
+    }
     if !status.is_success() {
         let problem: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let detail = match problem["detail"].as_str() {

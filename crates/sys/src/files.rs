@@ -49,8 +49,8 @@ impl<'a> Files<'a> {
         &self.path
     }
 
-    pub(super) fn is_copy(&self) -> bool {
-        self.copy.is_some()
+    pub(super) fn copy(&self) -> Option<&'a Saved> {
+        self.copy.as_ref().map(|(saved, _)| *saved)
     }
 
     /// The configuration file.
@@ -99,8 +99,7 @@ impl<'a> Files<'a> {
 
     /// The copy of a zone; `None` if its file must be read.
     pub(super) fn zone(&self, config: &Config, file: &ZoneFile) -> Option<Zone> {
-        let (saved, _) = self.copy.as_ref()?;
-        saved.zone(file).or_else(|| Older::Kept.version(config, &file.name))
+        self.copy()?.zone(file).or_else(|| Older::Kept.version(config, &file.name))
     }
 
     /// The texts that were read.

@@ -165,7 +165,8 @@ pub(super) fn load_with(
     guard: &mut Guard<'_>,
     secrets: impl FnOnce(&Config, &mut Diagnostics) -> Vec<CookieSecret>,
 ) -> Result<Loaded, Diagnostics> {
-    let (config, mut diagnostics) = parse_config(files, purpose)?;
+    let (mut config, mut diagnostics) = parse_config(files, purpose)?;
+    config.digest = files.copy().map_or(config.digest, |saved| saved.digest);
     let (older, is_used) = (guard.older(), purpose == Purpose::Use);
     if is_used {
         check_certificate(&config, &mut diagnostics);
@@ -178,7 +179,7 @@ pub(super) fn load_with(
             Purpose::Use if file.follow => None,
             Purpose::Use => files.zone(&config, file),
             Purpose::Analyse => {
-                files.zone(&config, file).or_else(|| files.is_copy().then(|| zone::vacant(&file.name)))
+                files.zone(&config, file).or_else(|| files.copy().map(|_| zone::vacant(&file.name)))
             }
         };
         match copy {

@@ -29,6 +29,8 @@ pub struct Saved {
     pub(super) site: String,
     /// Whether the configuration enforces the reload guard.
     pub(super) enforces_guard: bool,
+    /// That of the original, whose comments may have had secrets. Sites compare their digests.
+    pub(super) digest: u64,
     /// Like [`Sources::texts`].
     files: BTreeMap<PathBuf, SavedText>,
     /// Empty in the copy of the served configuration, whose zones are kept as files.
@@ -92,6 +94,7 @@ impl Saved {
             site: setup.config.site.name.clone(),
             enforces_guard: setup.config.reload_guard.enforce,
             files: texts.iter().map(|(path, source)| (path.clone(), SavedText::of(source.text()))).collect(),
+            digest: setup.config.digest,
             zones: BTreeMap::new(),
         }
     }
