@@ -8,8 +8,10 @@ mod client;
 mod convert;
 mod exit;
 mod explain;
+mod explain_at;
 mod geo;
 mod guard;
+mod history;
 mod keys;
 mod manual;
 mod next_steps;
@@ -61,7 +63,9 @@ pub fn run() -> ExitCode {
             status::run(&common, &status_filter::Filter { names, problems })
         }
         Command::Top => status::top(&common),
-        Command::Explain { name, client } => explain::run(&common, &name, client),
+        Command::Explain { name, client, at: None } => explain::run(&common, &name, client),
+        Command::Explain { name, client, at: Some(at) } => explain_at::run(&common, &name, client, at),
+        Command::History(arguments) => history::run(&common, arguments),
         Command::Region(region) => region::run(&common, region),
         Command::Dial { service, release: true, why, .. } => order::release_dial(&common, service, why),
         Command::Dial { service, shares, expires, even_if, why, .. } => {

@@ -37,6 +37,7 @@ mod failovers;
 mod geo;
 mod guard;
 mod guard_rollback;
+mod history;
 mod keys;
 mod kubernetes;
 mod octodns;

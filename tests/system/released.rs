@@ -8,6 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
+use pointsman_decide::history::Topic;
+use pointsman_decide::recording::GapKind;
 use pointsman_store::Reader;
 use pointsman_workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -16,6 +18,7 @@ use serde_json::{Value, json};
 use crate::common::daemon::{BINARY, Daemon, Said, at_time, tested, with_system_resolver};
 use crate::common::net::Net;
 use crate::common::{Scratch, find_foreign, ports, until};
+use crate::history::{explain, history, topics};
 use crate::upgrade::install;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -101,6 +104,20 @@ fn a_released_state_directory_loads_completely() {
         daemon.start_by(at_that_time(&tested()).unwrap());
         is_whole(&daemon);
     }
+}
+
+#[test]
+fn the_history_has_what_a_released_version_stored() {
+    let mut daemon = on_the_state("released-history", "state-killed");
+    let Some(command) = at_that_time(&tested()) else { return };
+    daemon.start_by(command);
+    let history = history(&daemon, "");
+    assert_eq!(history.warnings, [""; 0]);
+    for topic in [Topic::Override, Topic::Dial, Topic::ExecutionStart, Topic::Steer, Topic::ExecutionEnd] {
+        assert!(topics(&history).contains(&topic), "{topic:?}: {history:?}");
+    }
+    let view = explain(&daemon, "www", history.recorded_from.unwrap());
+    assert_eq!(view.gap.unwrap().kind, GapKind::TooOld);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::time::Duration;
 use crate::common::daemon::{BINARY, Daemon, Said, complete};
 use crate::common::servers::certificates;
 use crate::common::{client, ports, until};
+use crate::history::{explain, history, moment};
 use hickory_proto::op::{DnsRequest, DnsRequestOptions, Query};
 use hickory_server::net::NetError;
 use hickory_server::net::h2::HttpsClientStream;
@@ -516,6 +517,20 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     assert!(world.daemon.ends_well());
     assert!(world.daemon.cli(&["status"]).succeeded());
     load.stop(1);
+}
+
+#[test]
+fn the_history_continues_after_an_upgrade() {
+    let mut world = World::start("upgrade-history");
+    world.drain("eu-west");
+    let (then, orders) = (moment(), history(&world.daemon, "--kind order").entries);
+    successor_of(&world.upgrade());
+    assert!(world.daemon.ends_well());
+    assert_eq!((orders.len(), history(&world.daemon, "--kind order").entries), (1, orders));
+    for at in [then, moment()] {
+        let answer = explain(&world.daemon, NAME, at).answer.unwrap();
+        assert_eq!(answer.outcomes[0].responses[0].regions, ["us-east"]);
+    }
 }
 
 #[test]

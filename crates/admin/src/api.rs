@@ -17,6 +17,7 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
+use super::history;
 use super::inbound;
 use super::limit::{self, Limits};
 use super::metrics::Metrics;
@@ -37,6 +38,8 @@ const INDEX: &str = "pointsman\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
+    /v1/history               orders, flips, reloads and executions\n\
+    /v1/history/answer?name=NAME&at=TIME   what a name was answered with at that time, and why\n\
     /v1/executions            running and finished executions\n\
     /v1/executions/ID         one execution\n\
     /v1/executions/ID/report  its incident report\n\
@@ -66,6 +69,8 @@ pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
         .route("/metrics", get(scrape))
         .route("/v1/status", get(status))
         .route("/v1/explain", get(explain))
+        .route("/v1/history", get(history::list))
+        .route("/v1/history/answer", get(history::answer))
         .route("/v1/executions", get(executions))
         .route("/v1/executions/{id}", get(execution))
         .route("/v1/executions/{id}/report", get(report))

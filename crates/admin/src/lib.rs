@@ -8,6 +8,7 @@
 mod activity;
 mod agent;
 mod api;
+mod history;
 mod inbound;
 mod limit;
 mod metrics;

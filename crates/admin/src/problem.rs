@@ -18,6 +18,8 @@ pub(super) enum Problem {
     Gone,
     /// The daemon's control loop does not answer.
     Stuck,
+    /// Too many requests read the journal.
+    Busy,
     /// There is nothing with that name.
     NotFound(String),
     /// The request is invalid.
@@ -33,6 +35,10 @@ impl IntoResponse for Problem {
             Self::Stuck => {
                 (StatusCode::SERVICE_UNAVAILABLE, "the daemon's control loop does not respond".to_owned())
             }
+            Self::Busy => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "other requests are reading the journal: try again".to_owned(),
+            ),
             Self::NotFound(detail) => (StatusCode::NOT_FOUND, detail),
             Self::Bad(detail) => (StatusCode::BAD_REQUEST, detail),
             Self::Broken(detail) => (StatusCode::INTERNAL_SERVER_ERROR, detail),

@@ -22,8 +22,9 @@ pub(super) fn log(event: &Event) {
         Event::Relocated { words } => {
             info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {words}")
         }
-        Event::Reloaded { words } => {
-            info!(target: LOG_TARGET, event = kind, "configuration applied: {words}")
+        Event::Reloaded { words, owner, reason, .. } => {
+            let (owner, reason) = (owner.as_deref(), reason.as_deref());
+            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {words}")
         }
         Event::Verdict { check, from, to, reason } => {
             info!(target: LOG_TARGET, event = kind, %check, from = from.as_str(), to = to.as_str(), "{check}: {}: {reason}", to.as_str());

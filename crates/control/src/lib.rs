@@ -20,6 +20,7 @@
 //! - `fences`: reads the fencing state kept in databases, and rebuilds the bars of guards
 //! - `pending_upgrade`: decides when a new process may take over
 //! - `updates`, `schedules`: turn dynamic updates and schedules into orders
+//! - `history`, `reports`: read the past from the store, outside the loop
 //! - `event_log`, `telemetry`, `unmeasured`: log lines and metrics
 
 mod aliases;
@@ -32,6 +33,7 @@ mod fences;
 mod file_change;
 mod geo;
 mod handle;
+mod history;
 mod keys;
 mod notices;
 mod parent;
@@ -52,6 +54,7 @@ pub mod telemetry;
 
 pub use aliases::resolve;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
+pub use history::HistorySource;
 pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
 pub use reload::Reloader;
 pub use reports::{report_on, report_on_disk};

@@ -53,6 +53,7 @@ impl Daemon {
         self.moved.extend(&moved);
         // Changed addresses of alias targets have their own event.
         moved.answers.extend(&self.aliases.take_changed());
+        self.recorder.note_moved(&moved);
         let Self { setup, traffic, aliases, outbox, events, .. } = self;
         let decided = Decided { setup, traffic, aliases, moved: &moved };
         effects.publish = self.publisher.compile(&decided, now, outbox, events);

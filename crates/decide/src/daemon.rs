@@ -23,6 +23,7 @@
 //! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The caller publishes the
 //!    table, makes the calls and plans the early probes before anything else, because clients wait for the table. It
 //!    must not drop a call: each is handed out only once, and its stage waits until the answer is overdue.
+//!    A caller that serves DNS then calls [`Daemon::record_answers`].
 //! 3. [`Daemon::aftermath`] returns what happened, the next write to the store, replies, and when to conclude again.
 //!
 //! What may be skipped:
@@ -61,6 +62,7 @@ use super::order::Off;
 use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
+use super::recording::Recorder;
 use super::seen::Nodes;
 use super::sense::Change;
 use super::sites::{SharedWork, Sites, Ticket};
@@ -162,6 +164,7 @@ pub struct Daemon {
     pub(super) storeless: Option<String>,
     pub(super) outbox: Outbox,
     pub(super) publisher: Publisher,
+    pub(super) recorder: Recorder,
     /// What dynamic updates have changed, by zone.
     pub(super) updates: Ledger,
     pub(super) bulletin: Bulletin,
@@ -258,6 +261,7 @@ impl Daemon {
             storeless,
             outbox: Outbox::default(),
             publisher,
+            recorder: Recorder::default(),
             updates,
             bulletin: Bulletin::default(),
             moved: Moved::default(),

@@ -26,6 +26,15 @@ pub enum Event {
     Reloaded {
         /// What has changed, for operators.
         words: String,
+        /// Operator who asked for it; `None` after a signal, or for a followed file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<String>,
+        /// Reason that the operator gave.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<String>,
+        /// Zones whose files are not in use, because they were refused.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        refused_zones: Vec<String>,
     },
     /// New geolocation data was loaded, without a configuration change.
     Relocated {

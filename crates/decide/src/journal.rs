@@ -12,10 +12,16 @@ use pointsman_workflow::{Entry, ExecutionView, Record};
 use serde_json::Value;
 
 use super::Event;
+use super::history::Remark;
 use super::keys::{CEILING, ZONES};
+use super::recording::Frame;
 
 /// Maximum number of facts that wait; the workflow engine's records are not counted.
 const WAITING_MAX: usize = 20_000;
+/// Maximum size of the frames that wait for a write, without the largest one, in octets.
+const FRAMES_OCTETS_MAX: usize = 32 << 20;
+/// The memory that a waiting frame takes in addition to its content, in octets.
+const FRAME_OCTETS: usize = 128;
 /// How long after a failed write the next one is tried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -34,12 +40,35 @@ pub struct Write {
     pub entries: Vec<Entry>,
     /// State keys and their new values; `None` removes a key.
     pub state: Vec<(String, Option<Value>)>,
+    /// Frames for the recording of answers, in order.
+    pub frames: Vec<Frame>,
+}
+
+/// A journal record that is not the workflow engine's.
+#[derive(Debug)]
+enum Fact {
+    Event(Event),
+    Remark(Remark),
+}
+
+impl Fact {
+    fn entry(&self, at: Timestamp) -> Entry {
+        let (kind, body) = match self {
+            Self::Event(event) => (event.kind(), serde_json::to_string(event)),
+            Self::Remark(remark) => (remark.kind(), serde_json::to_string(remark)),
+        };
+        let body = body.expect("keys are strings and numbers are finite");
+        Entry { at, kind, body, threads: Vec::new(), mark: None }
+    }
 }
 
 /// Facts and values on their way to the store.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    facts: VecDeque<(Timestamp, Event)>,
+    facts: VecDeque<(Timestamp, Fact)>,
+    /// Frames that are not durable, including those of the write under way, and their size.
+    frames: Vec<Frame>,
+    frames_octets: usize,
     state: BTreeMap<String, Option<Value>>,
     /// The engine's records that wait for the next write.
     engine: Option<Vec<Entry>>,
@@ -71,7 +100,9 @@ pub struct Limit {
 /// The write that the store is working on.
 #[derive(Debug, Default)]
 struct UnderWay {
-    facts: Vec<(Timestamp, Event)>,
+    facts: Vec<(Timestamp, Fact)>,
+    /// How many of the oldest frames it has.
+    frames: usize,
     state: Vec<(String, Option<Value>)>,
     engine: bool,
     entries: u64,
@@ -115,11 +146,50 @@ impl Outbox {
 
     /// Queues a fact for the journal.
     pub fn fact(&mut self, at: Timestamp, event: Event) {
+        self.queue_fact(at, Fact::Event(event));
+    }
+
+    /// Queues a record that only the history reads.
+    pub fn remark(&mut self, at: Timestamp, remark: Remark) {
+        self.queue_fact(at, Fact::Remark(remark));
+    }
+
+    fn queue_fact(&mut self, at: Timestamp, fact: Fact) {
         if self.facts.len() >= WAITING_MAX {
             self.facts.pop_front();
             self.given_up += 1;
         }
-        self.facts.push_back((at, event));
+        self.facts.push_back((at, fact));
+    }
+
+    /// Queues a frame for the recording of answers.
+    pub fn frame(&mut self, frame: Frame) {
+        self.frames_octets += octets(&frame);
+        self.frames.push(frame);
+    }
+
+    /// Drops the waiting frames if the store has failed for too long. Returns whether it did: the next frame must then
+    /// start a new recording.
+    pub fn drop_excess_frames(&mut self) -> bool {
+        if self.frames_octets <= FRAMES_OCTETS_MAX {
+            return false;
+        }
+        // The oldest frame stays, because it shows since when nothing is stored.
+        let kept = self.under_way.as_ref().map_or(0, |write| write.frames).max(1);
+        let waiting = self.frames[kept..].iter().map(octets);
+        // The frame that starts the new recording may be of any size, and must not be dropped at once.
+        let (all, largest) = (waiting.clone().sum::<usize>(), waiting.max().unwrap_or(0));
+        let is_excess = all - largest > FRAMES_OCTETS_MAX;
+        if is_excess {
+            self.frames.truncate(kept);
+            self.frames_octets -= all;
+        }
+        is_excess
+    }
+
+    /// The time of the oldest frame that is not durable.
+    pub fn oldest_frame(&self) -> Option<Timestamp> {
+        self.frames.first().map(|frame| frame.at)
     }
 
     /// Queues a value for the state, in place of an older one.
@@ -192,8 +262,7 @@ impl Outbox {
         if self.held {
             return self.next_bounds();
         }
-        let nothing = self.facts.is_empty() && self.state.is_empty() && self.engine.is_none();
-        if nothing && !has_more && self.failing.is_none() {
+        if self.is_settled() && !has_more && self.failing.is_none() {
             return None;
         }
         let (state, engine) = self.take_batch();
@@ -205,23 +274,18 @@ impl Outbox {
             _ => None,
         });
         let settled = settled.collect();
-        entries.extend(facts.iter().map(|(at, event)| Entry {
-            at: *at,
-            kind: event.kind(),
-            body: serde_json::to_string(event).expect("keys are strings and numbers are finite"),
-            threads: Vec::new(),
-            mark: None,
-        }));
+        entries.extend(facts.iter().map(|(at, fact)| fact.entry(*at)));
         let waiting = self.rounds.values().copied().chain(self.engine.as_ref().map(|_| self.engine_round));
         self.under_way = Some(UnderWay {
             facts,
+            frames: self.frames.len(),
             state: state.clone(),
             engine: engine.is_some(),
             entries: entries.len() as u64,
             settled,
             until: waiting.min().unwrap_or(self.round),
         });
-        Some(Write { entries, state })
+        Some(Write { entries, state, frames: self.frames.clone() })
     }
 
     /// The next write of reserved numbers, while everything else is held back.
@@ -234,13 +298,14 @@ impl Outbox {
         }
         // It completes no round, because it holds none of the orders that wait for a write.
         self.under_way = Some(UnderWay { state: state.clone(), ..UnderWay::default() });
-        Some(Write { entries: Vec::new(), state })
+        Some(Write { state, ..Write::default() })
     }
 
     /// The write under way is durable. Returns `None` if none was.
     pub fn stored(&mut self) -> Option<Written> {
         self.failing = None;
         let done = self.under_way.take()?;
+        self.frames_octets -= self.frames.drain(..done.frames).map(|frame| octets(&frame)).sum::<usize>();
         self.durable = self.durable.max(done.until);
         Some(Written { engine: done.engine, entries: done.entries, settled: done.settled })
     }
@@ -307,8 +372,13 @@ impl Outbox {
 
     /// Whether nothing waits and no write is under way.
     pub fn is_settled(&self) -> bool {
-        self.under_way.is_none() && self.facts.is_empty() && self.state.is_empty() && self.engine.is_none()
+        let is_empty = self.facts.is_empty() && self.state.is_empty() && self.frames.is_empty();
+        is_empty && self.under_way.is_none() && self.engine.is_none()
     }
+}
+
+fn octets(frame: &Frame) -> usize {
+    frame.body.len() + FRAME_OCTETS
 }
 
 #[cfg(test)]
@@ -336,6 +406,23 @@ mod tests {
         assert!(!outbox.has_written(ticket));
         outbox.stored();
         assert!(outbox.has_written(ticket));
+    }
+
+    #[test]
+    fn frames_survive_a_failed_write_until_there_are_too_many() {
+        let kind = crate::recording::FrameKind::Change;
+        let frame = Frame { at: Timestamp::UNIX_EPOCH, kind, body: "x".repeat(1 << 20) };
+        let mut outbox = Outbox::default();
+        outbox.frame(frame.clone());
+        outbox.next(NOW, false).unwrap();
+        outbox.frame(frame.clone());
+        outbox.failed("disk full", NOW);
+        assert_eq!(outbox.next(NOW + RETRY_AFTER, false).unwrap().frames.len(), 2);
+        assert!(!outbox.drop_excess_frames());
+        (0..40).for_each(|_| outbox.frame(frame.clone()));
+        assert!(outbox.drop_excess_frames());
+        outbox.stored();
+        assert!(outbox.is_settled() && outbox.frames_octets == 0);
     }
 
     #[test]

@@ -80,6 +80,16 @@ impl Daemon {
         self.outbox.given_up()
     }
 
+    /// Stands for everything that has happened so far; see [`Daemon::has_journaled`].
+    pub fn journal_ticket(&self) -> u64 {
+        self.outbox.ticket()
+    }
+
+    /// Whether everything before a ticket is in this site's store, or cannot be written now.
+    pub fn has_journaled(&self, ticket: u64) -> bool {
+        self.storeless.is_some() || self.outbox.failing().is_some() || self.outbox.has_written(ticket)
+    }
+
     /// Whether everything is written, or there is no store to write to.
     pub fn is_settled(&self) -> bool {
         let shared = self.sites.as_ref().is_none_or(|sites| !sites.leads() || sites.outbox.is_settled());

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Timestamp, legible_lines};
+use pointsman_workflow::By;
 
 /// A time as shown to operators.
 pub(super) fn moment(at: Timestamp) -> String {
@@ -12,4 +13,10 @@ pub(super) fn moment(at: Timestamp) -> String {
 pub(super) fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
     let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
     parts.join(", ")
+}
+
+/// The owner and the reason of a reload, fit for terminals and logs. Each is `None` if it is empty.
+pub(super) fn owner_and_reason(by: Option<By>) -> (Option<String>, Option<String>) {
+    let given = |text: &str| (!text.trim().is_empty()).then(|| legible_lines(text).into());
+    by.map_or((None, None), |by| (given(&by.who), given(&by.why)))
 }

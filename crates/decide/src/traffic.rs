@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_region::{
-    Audience, Choice, Dial, Duty, Eligibility, Membership, Note, Override, OverrideKind, Reason, Scene,
+    Audience, Choice, Dial, Duty, Eligibility, Membership, Note, Override, OverrideKind, Reason, Rule, Scene,
     Serving, choose, describe_rule, last_resort, reasons,
 };
 use serde::{Deserialize, Serialize};
@@ -564,6 +564,12 @@ impl Traffic {
             }
         }
         Some((describe_rule(spec, &scene, outcome.rule), reasons))
+    }
+
+    /// One rule of a service's current choice, as text.
+    pub(crate) fn describe_rule(&self, config: &Config, service: ServiceId, rule: Rule, now: Mono) -> String {
+        let scene = self.services[service].scene(config, self.eligibility_in(service), now);
+        describe_rule(&config.services[service], &scene, rule)
     }
 
     /// The part of a service's state that is kept in the store.

@@ -1,6 +1,7 @@
 //! Types for writing to the store and reading from it.
 
 use pointsman_base::Timestamp;
+use pointsman_decide::recording::Frame;
 use pointsman_workflow as workflow;
 use pointsman_workflow::{Mark, Stamp, Thread, Token};
 
@@ -11,6 +12,8 @@ pub struct Batch {
     pub entries: Vec<Entry>,
     /// Keys of the state with their new values, as JSON; `None` removes a key.
     pub puts: Vec<(String, Option<String>)>,
+    /// Frames for the recording of answers, in order.
+    pub frames: Vec<Frame>,
 }
 
 impl Batch {

@@ -3,7 +3,8 @@
 use redb::{Database, Durability};
 
 use super::batch::{Batch, ImportedJournal, Replayed};
-use super::tables::{Fault, Limits, Tables};
+use super::fault::Fault;
+use super::tables::{Limits, Tables};
 
 /// What a store holds, for deciding whether it needs an [`Import`].
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +35,7 @@ pub(super) fn apply(database: &Database, limits: Limits, import: Import) -> Resu
         if let Some(journal) = &import.journal {
             tables.import(journal)?;
         }
-        tables.batch(&Batch { entries: Vec::new(), puts: import.puts })?;
+        tables.batch(&Batch { puts: import.puts, ..Batch::default() })?;
         tables.finish(0)?;
     }
     Ok(transaction.commit()?)

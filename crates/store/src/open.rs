@@ -12,10 +12,11 @@ use super::batch::{Batch, Replayed};
 use super::careful::RecoverableFile;
 use super::database::database;
 use super::event::{Event, Ticket};
+use super::fault::Fault;
 use super::file::{Disk, Lock};
 use super::import::{Contents, Import};
 use super::reader::Reader;
-use super::tables::{Fault, Limits, RECORDS_MAX, Tables};
+use super::tables::{Limits, RECORDS_MAX, Tables};
 use super::writer::{Job, Writer};
 use super::{StoreError, file};
 

@@ -1,17 +1,21 @@
 //! Reads the store, either inside the daemon that owns it or while no daemon runs.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use pointsman_base::Timestamp;
+use pointsman_decide::recording::{Frame, FrameHead};
 use redb::{Database, ReadableDatabase};
 
 use super::batch::{Record, Replayed};
 use super::database::Base;
+use super::fault::Fault;
 use super::file::{Disk, Lock};
 use super::import::Import;
 use super::overlay::Overlay;
-use super::tables::{Fault, Limits, RECORDS_MAX, View};
-use super::{StoreError, database, file, import};
+use super::tables::{Limits, RECORDS_MAX, View};
+use super::{StoreError, database, file, frames, import};
 
 /// The database that readers use. `None` while the writer opens it again after a failure.
 pub(super) type Shared = Arc<RwLock<Option<Base>>>;
@@ -34,6 +38,15 @@ pub struct Head {
     pub next: u64,
     /// Records below this index are pruned, apart from those that are needed at a restart.
     pub pruned: u64,
+}
+
+/// How far back the journal is complete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Reach {
+    /// The time of the oldest record that is not pruned; `None` if there is none.
+    pub from: Option<Timestamp>,
+    /// Older records were pruned.
+    pub pruned: bool,
 }
 
 /// A journal that was checked from end to end.
@@ -78,6 +91,38 @@ impl Reader {
     /// The first record that is broken, or why it cannot be read.
     pub fn records(&self, from: u64, most: usize) -> Result<Vec<Record>, StoreError> {
         self.view(|view| view.records(from, most))
+    }
+
+    /// Passes all records of the wanted kinds to `visit`, in order. The writer continues meanwhile.
+    ///
+    /// # Errors
+    /// The first wanted record that is broken, or why the journal cannot be read.
+    pub fn scan(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        visit: impl FnMut(Record),
+    ) -> Result<Reach, StoreError> {
+        self.view(|view| {
+            view.scan(is_wanted, visit)?;
+            let from = view.records(view.meta.pruned, 1)?.first().map(|record| record.at);
+            Ok(Reach { from, pruned: view.meta.pruned > 0 })
+        })
+    }
+
+    /// Reads recorded answers. `select` gets all frames without their content, and the store's epoch. It returns the
+    /// positions of the frames to read, and a result that is passed on.
+    ///
+    /// # Errors
+    /// Why they cannot be read.
+    pub fn frames<T>(
+        &self,
+        select: impl FnOnce(&[FrameHead], u64) -> (Option<RangeInclusive<u64>>, T),
+    ) -> Result<(Vec<Frame>, T), StoreError> {
+        self.view(|view| {
+            let (positions, result) = select(&frames::heads(&view.transaction)?, view.meta.epoch);
+            let frames = positions.map(|positions| frames::read(&view.transaction, positions)).transpose()?;
+            Ok((frames.unwrap_or_default(), result))
+        })
     }
 
     /// What is read back at a restart: all records of open threads, and the last record of each closed one.

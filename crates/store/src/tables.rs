@@ -17,6 +17,7 @@ use redb::{ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransacti
 
 use super::batch::{Batch, Entry, ImportedJournal, Record, Replayed};
 use super::chain::{Hash, Link, ROOT, plain_hash, state_hash};
+use super::fault::Fault;
 
 /// Maximum number of records that are kept, apart from those that a restart needs.
 pub const RECORDS_MAX: u64 = 200_000;
@@ -62,34 +63,6 @@ const ROW_OCTETS: usize = 112;
 /// Version of the tables' format.
 const FORMAT: u64 = 1;
 const NOT_OURS: &str = "it is not a Pointsman store";
-
-/// Why something cannot be read or written.
-#[derive(Debug)]
-pub(super) enum Fault {
-    /// An error of the database, or of the file below it.
-    Database(redb::Error),
-    /// A record of the journal is not what was written.
-    Broken { index: u64, why: String },
-    /// Something else in the store is not what was written.
-    Unreadable(String),
-}
-
-impl<E: Into<redb::Error>> From<E> for Fault {
-    fn from(error: E) -> Self {
-        Self::Database(error.into())
-    }
-}
-
-impl std::fmt::Display for Fault {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Database(redb::Error::Io(why)) => why.fmt(f),
-            Self::Database(why) => why.fmt(f),
-            Self::Broken { index, why } => write!(f, "record {index}: {why}"),
-            Self::Unreadable(why) => f.write_str(why),
-        }
-    }
-}
 
 /// Where the journal begins and ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -404,7 +377,7 @@ type Journal = redb::ReadOnlyTable<u64, Row<'static>>;
 
 /// All tables as they are at one moment.
 pub(super) struct View {
-    transaction: redb::ReadTransaction,
+    pub transaction: redb::ReadTransaction,
     pub meta: Meta,
 }
 
@@ -426,6 +399,18 @@ impl View {
             records.push(record(index.value(), row.value())?);
         }
         Ok(records)
+    }
+
+    /// Passes all records of the wanted kinds to `visit`, in order.
+    pub fn scan(&self, is_wanted: impl Fn(&str) -> bool, mut visit: impl FnMut(Record)) -> Result<(), Fault> {
+        for row in self.transaction.open_table(JOURNAL)?.iter()? {
+            let (index, row) = row?;
+            let row = row.value();
+            if is_wanted(row.2) {
+                visit(record(index.value(), row)?);
+            }
+        }
+        Ok(())
     }
 
     /// What must be read back at a restart, in order.

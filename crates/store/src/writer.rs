@@ -26,8 +26,10 @@ use super::batch::Batch;
 use super::careful::RecoverableFile;
 use super::database;
 use super::event::{Event, Ticket};
+use super::fault::Fault;
+use super::frames;
 use super::reader::Shared;
-use super::tables::{Fault, Limits, RECORD_BYTES_MAX, Tables, View};
+use super::tables::{Limits, RECORD_BYTES_MAX, Tables, View};
 
 /// Maximum number of records that share one sync: enough for thousands of executions at once.
 const GROUP_RECORDS_MAX: usize = 8192;
@@ -164,6 +166,7 @@ impl Writer {
                 let start = tables.meta.next;
                 for batch in batches {
                     firsts.push(tables.batch(batch)?);
+                    frames::append(&transaction, tables.meta.epoch, &batch.frames, frames::OCTETS_MAX)?;
                 }
                 tables.finish(tables.meta.next - start)?;
                 aim = Some((tables.meta.commits, firsts.clone()));

@@ -59,6 +59,11 @@ pub(super) fn bucket_of(client: &Prefix, prefix: StickyPrefix, salt: u64) -> usi
     (hash >> (u64::BITS - BUCKET_BITS)) as usize
 }
 
+/// The position in `candidates` of the one that a client is bound to, without a compiled table.
+pub fn bound_candidate(candidates: &[(u64, u32)], client: &Prefix, prefix: StickyPrefix, salt: u64) -> usize {
+    winner(bucket_of(client, prefix, salt) as u64, candidates)
+}
+
 fn winner(bucket: u64, candidates: &[(u64, u32)]) -> usize {
     let scores = candidates.iter().map(|(name, weight)| (cost(mix(name ^ mix(bucket))), *weight, *name));
     let mut best: Option<(usize, u64, u32, u64)> = None;

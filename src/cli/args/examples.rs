@@ -3,7 +3,7 @@
 
 use clap::Command;
 
-const EXAMPLES: [&str; 53] = [
+const EXAMPLES: [&str; 55] = [
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman convert gdnsd /etc/gdnsd --to converted",
@@ -15,6 +15,8 @@ const EXAMPLES: [&str; 53] = [
     "pointsman status eu-west storefront",
     "pointsman top",
     "pointsman explain storefront.gtm.example.com --client 192.0.2.7",
+    "pointsman explain storefront.gtm.example.com --at 2026-03-01T14:05:00Z",
+    "pointsman history --since 2h --service storefront",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\"",
     "pointsman region force eu-west --expires 1h --reason \"faulty checks\"",
     "pointsman region hold eu-west --expires 1d --reason \"disks must be replaced first\"",

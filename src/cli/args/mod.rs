@@ -3,6 +3,7 @@
 mod agent;
 mod examples;
 mod guard;
+mod history;
 mod keys;
 mod order;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod workflow;
 
 pub use agent::AgentCommand;
 pub use guard::GuardArguments;
+pub use history::HistoryArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{EvenIf, OWNER_VARIABLE, Why};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
@@ -22,6 +24,7 @@ use std::time::Duration;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use pointsman_base::{Prefix, parse_span, show_span};
 use pointsman_control::UPGRADE_WAIT_MAX;
+use pointsman_decide::history::When;
 use pointsman_sys::Format;
 
 /// A health-sensing global traffic manager.
@@ -157,7 +160,13 @@ pub enum Command {
         /// The client's address, or its EDNS client subnet such as 192.0.2.0/24.
         #[arg(long, value_name = "ADDRESS")]
         client: Option<Prefix>,
+        /// Shows what this site answered at an earlier time: how long ago, such as 2h, or a time such as
+        /// 2026-03-01T14:05:00Z. Exits with 1 if that answer is not recorded.
+        #[arg(long, value_name = "TIME")]
+        at: Option<When>,
     },
+    /// Lists orders, flips, reloads and executions with their owner and reason, the oldest first.
+    History(HistoryArguments),
     /// Sets or releases an override on a region: drain, force or hold.
     #[command(subcommand)]
     Region(Region),

@@ -4,13 +4,16 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::daemon::{command_of, tested};
+use pointsman_decide::recording::GapKind;
+
+use crate::common::daemon::{Daemon, command_of, complete, tested};
 use crate::common::postgres::Postgres;
 use crate::common::{Program, Scratch, find_foreign, ports, until};
 use crate::failovers::returns::add_rejoin;
 use crate::failovers::world::{
     DIAL, PATIENCE, Setup, World, disconnect, insert, is_fenced, is_standby, obligations, postgres,
 };
+use crate::history::{explain, history, moment, owners};
 
 /// The binary of fe94a44. `None`: it is not available; the reason was printed.
 fn released() -> Option<PathBuf> {
@@ -144,4 +147,35 @@ fn the_execution_of_a_return_survives_a_downgrade() {
     assert_eq!(world.settled()["id"], rejoin["id"]);
     world.order(&["workflow", "approve", "--even-if-unfit"]);
     until("the execution to succeed", PATIENCE, || world.execution()["state"] == "succeeded");
+}
+
+#[test]
+#[ignore = "long: make test-long builds the released version"]
+fn the_history_survives_a_downgrade() {
+    let Some(released) = released() else { return };
+    let mut daemon = Daemon::prepare("history-downgrade");
+    let config = "regions: {eu: {}}\n\
+                  services: {www: {names: [www.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.1]}}}}\n";
+    let start = |daemon: &mut Daemon, program: &Path, owner: &str| {
+        daemon.write("pointsman.yaml", &complete(config));
+        daemon.start_by(command_of(program));
+        let said =
+            daemon.cli(&["region", "hold", "eu", "--expires", "1h", "--owner", owner, "--reason", "test"]);
+        assert!(said.succeeded() && !said.out.contains("not stored"), "{said}");
+        moment()
+    };
+    let before = start(&mut daemon, &tested(), "ada");
+    daemon.write("pointsman.yaml", &complete(&format!("{config}mode: wrong\n")));
+    assert!(!daemon.cli(&["reload"]).succeeded());
+    daemon.stop();
+    let during = start(&mut daemon, &released, "bob");
+    for command in [&["history"][..], &["explain", "www", "--at", "1s"]] {
+        let said = daemon.cli(command);
+        assert!(said.code == Some(3) && said.err.contains("too old"), "{said}");
+    }
+    daemon.stop();
+    start(&mut daemon, &tested(), "cid");
+    assert_eq!(owners(&history(&daemon, "--kind order")), ["ada test", "bob test", "cid test"]);
+    assert!(explain(&daemon, "www", before).answer.is_some());
+    assert_eq!(explain(&daemon, "www", during).gap.unwrap().kind, GapKind::OtherProcess);
 }

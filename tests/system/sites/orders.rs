@@ -7,6 +7,7 @@ use super::trio::{NAMES, REACTION, TRIGGER, Trio, US, answer, leader_at, through
 use super::world::{LEASE, PATIENCE};
 use crate::common::daemon::{Said, at_time, tested};
 use crate::common::until;
+use crate::history::{ASKING_WORKFLOW, history, owners, run_and_approve};
 
 /// The sites at which a reply says that the order is in force, and the sites that it names as exceptions.
 #[track_caller]
@@ -135,4 +136,32 @@ async fn an_isolated_order_does_not_override_a_workflows_dial() {
     });
     trio.until_in_step();
     trio.assert_answers(&[("shop", US)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_site_has_the_history_of_orders_and_executions() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    trio.sites.iter().for_each(|site| site.write("move.yaml", ASKING_WORKFLOW));
+    trio.start_all();
+    for (site, command) in [
+        (1, "region drain eu --expires 1h --owner ada"),
+        (2, "region release eu --owner bob"),
+        (0, "dial www us=100 --owner cid"),
+        (1, "dial www --release --owner ada"),
+        (2, "automation off --expires 1h --owner bob"),
+        (0, "automation on --owner cid"),
+    ] {
+        trio.order(site, command);
+    }
+    run_and_approve(&trio.sites[1]);
+    trio.until_succeeded(1);
+    trio.sites[2].stop();
+    trio.sites[2].start();
+    for site in &trio.sites {
+        let orders = owners(&history(site, "--kind order"));
+        assert_eq!(orders[..6], ["ada test", "bob test", "cid test"].repeat(2));
+        assert_eq!((&*orders[6], orders.len()), ("eve agreed", 8), "{orders:?}");
+        let executions = history(site, "--kind execution --service shop");
+        assert_eq!((executions.entries.len(), owners(&executions)), (2, vec!["dan moving".to_owned()]));
+    }
 }

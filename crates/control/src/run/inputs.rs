@@ -94,7 +94,7 @@ impl Control {
                 if let Err(ReloadRefused { message, .. }) = &taken {
                     error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not applied: {message}");
                 }
-                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), Clock.now());
+                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), None, Clock.now());
             }
             ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
@@ -201,7 +201,7 @@ impl Control {
             self.durations = Durations::of(&setup.config);
         }
         telemetry::start_counters(&setup);
-        self.daemon.reconfigure_with(setup, &image, words.clone());
+        self.daemon.reconfigure_with(setup, &image, words.clone(), None);
         self.daemon.sign(signed);
         self.systemd.ready();
         let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
@@ -247,6 +247,7 @@ impl Control {
         }
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);
+            self.daemon.record_alive(now);
             telemetry::keep(&self.daemon, &self.durations);
             self.alive_at = now.mono + ALIVE_EVERY;
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pointsman_decide::recording::FrameKind;
 use pointsman_decide::{SharedWork, Write};
 use pointsman_io::Clock;
 use pointsman_log::info;
@@ -34,6 +35,9 @@ impl Control {
         self.calls.call_off(|call| self.daemon.waits_in_vain(call));
         if let Some(probes) = &self.probes {
             probes.probe_early(effects.early_probes);
+        }
+        if self.server.is_some() {
+            self.daemon.record_answers(now);
         }
         let aftermath = self.daemon.aftermath(now);
         for event in aftermath.events {
@@ -84,7 +88,7 @@ impl Control {
     }
 
     fn write(&mut self, write: Write) {
-        let mut batch = Batch::default();
+        let mut batch = Batch { frames: write.frames, ..Batch::default() };
         batch.workflow(write.entries);
         batch
             .puts
@@ -92,6 +96,13 @@ impl Control {
         let Some(store) = &mut self.store else { return };
         if let Err(why) = store.append(batch) {
             self.daemon.store_failed(&why.to_string(), Clock.now());
+        }
+    }
+
+    /// Ends the recording of answers, just before the store is closed.
+    pub(super) fn end_recording(&mut self, kind: FrameKind) {
+        if let Some(frame) = self.daemon.last_frame(kind, Clock.now()) {
+            self.write(Write { frames: vec![frame], ..Write::default() });
         }
     }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use pointsman_config::Mode;
+use pointsman_decide::recording::FrameKind;
 use pointsman_io::{Certificate, Clock};
 use pointsman_log::{error, info, warn};
 use pointsman_notify::Notifier;
@@ -33,11 +34,15 @@ impl Control {
         let Some(sockets) = self.sockets.take() else { return };
         let addresses = sockets.udp_addresses();
         let limits = self.daemon.setup().config.dns.clone();
+        let opened = Clock.now();
         match Server::start(sockets, Arc::clone(&self.table), &limits, Some(self.updates.clone())) {
             Ok(server) => self.server = Some(server),
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
         }
         self.daemon.serves(true);
+        self.daemon.record_answers(opened);
+        // The next turn writes that frame.
+        self.wake = Some(opened.mono);
         if !self.daemon.has_joined() {
             warn!(
                 target: LOG_TARGET, "the shared store was not reached in time: DNS is served from this site's copy"
@@ -121,6 +126,7 @@ impl Control {
         }
         self.calls.abort();
         self.leave(true).await;
+        self.end_recording(FrameKind::Stop);
         // Dropping these joins their threads, which would block this one.
         let (server, store) = (self.server.take(), self.store.take());
         let _ = tokio::task::spawn_blocking(move || {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::rounded_span;
+use pointsman_decide::recording::FrameKind;
 use pointsman_io::Clock;
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
@@ -143,6 +144,7 @@ impl Control {
         let began = Clock.mono();
         self.calls.abort();
         self.leave(false).await;
+        self.end_recording(FrameKind::Handover);
         let store = self.store.take();
         let patience = self.daemon.setup().config.dns.open_after + TAKE_OVER_WAIT;
         let mut taking_over = tokio::task::spawn_blocking(move || {

@@ -3,8 +3,10 @@
 use pointsman_base::Now;
 use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
-use pointsman_workflow::Readiness;
+use pointsman_workflow::{By, Readiness};
 
+use crate::history::Remark;
+use crate::text::owner_and_reason;
 use crate::{Daemon, view};
 
 impl Daemon {
@@ -24,8 +26,12 @@ impl Daemon {
     }
 
     /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
-    /// refused.
-    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, now: Now) {
+    /// refused. `by`: who asked for it and why, for the history.
+    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, by: Option<By>, now: Now) {
+        if let Some(why) = trouble.clone().filter(|_| self.storeless.is_none()) {
+            let (zone, (owner, reason)) = (zone.as_ref().map(ToString::to_string), owner_and_reason(by));
+            self.outbox.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
+        }
         let refused = &mut self.bulletin.refused_reloads;
         match trouble {
             Some(why) => drop(refused.insert(zone, (now.wall, why))),

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use pointsman_config::Config;
 use pointsman_region::Duty;
 use pointsman_table::Image;
+use pointsman_workflow::By;
 use serde_json::Value;
 
 use super::{Daemon, is_unknown_to, kept_places, local_dials, value};
 use crate::dial_book::{DialBook, StoredDial, displaced, is_unusable};
 use crate::keys::StateKey;
 use crate::sense::place_name;
+use crate::text::owner_and_reason;
 use crate::{Event, ServiceMemory, Setup};
 
 impl Daemon {
@@ -46,11 +48,12 @@ impl Daemon {
     /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
     pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
         let image = Arc::clone(&setup.image);
-        self.reconfigure_with(setup, &image, words);
+        self.reconfigure_with(setup, &image, words, None);
     }
 
     /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
-    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String) {
+    /// `by`: who asked for it and why, for the history.
+    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String, by: Option<By>) {
         let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         self.park(&old, &new);
@@ -91,7 +94,9 @@ impl Daemon {
         self.inherit_dials(&dials);
         self.geo_in_trouble(None);
         self.notices.stale = true;
-        self.events.push(Event::Reloaded { words });
+        let (owner, reason) = owner_and_reason(by);
+        let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
+        self.events.push(Event::Reloaded { words, owner, reason, refused_zones });
     }
 
     /// Applies new geolocation data under the same configuration. Only answers change.

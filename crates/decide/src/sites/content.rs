@@ -135,6 +135,10 @@ impl Content {
         self.states().filter_map(|(key, text)| Some((key.to_string(), read(text)?))).collect()
     }
 
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     pub(super) fn text(&self, key: StateKey<'_>) -> Option<&str> {
         self.0.get(&key.shared()).map(String::as_str)
     }

@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pointsman_base::{Now, ServiceId, Timestamp};
+use pointsman_base::{Now, ServiceId, Timestamp, Token};
 use pointsman_region::Override;
 use pointsman_wire::Name;
 
 use super::content::{Content, Key, read};
+use super::journal::order_in;
+use super::late::Stamp;
 use super::protocol::{Leader, SharedEvent};
 use super::site_report::SiteReport;
 use super::{COPY, Changes, Link, Sites, region_in};
 use crate::Event;
 use crate::daemon::Daemon;
 use crate::dial_book::{StoredDial, is_unusable, missing_regions};
+use crate::history::Remark;
 use crate::keys::StateKey;
 use crate::order::Off;
 
@@ -137,6 +140,12 @@ impl Daemon {
         let Some(sites) = self.sites.as_mut().filter(|_| !changes.is_empty()) else { return };
         for (key, text) in changes {
             self.outbox.set(format!("{COPY}{key}"), text.as_ref());
+            if let Some((at, order)) = text.as_deref().and_then(|text| order_in(key, text))
+                && self.storeless.is_none()
+                && !sites.copy.has(key)
+            {
+                self.outbox.remark(at, Remark::Steered { order });
+            }
         }
         sites.keep(changes);
         let (leads, head) = (sites.leads(), sites.head());
@@ -246,7 +255,7 @@ impl Daemon {
             }
             None => {
                 let word = self.traffic.end_override(id).map(|word| word.kind.as_str().to_owned());
-                let (owner, reason) = released_elsewhere();
+                let (owner, reason) = self.ended_by(StateKey::Override(name), None);
                 self.events.push(Event::Released { region, word, owner, reason });
             }
         }
@@ -287,7 +296,8 @@ impl Daemon {
                 });
             }
             (Some(_), None) => {
-                let (by, reason) = released_elsewhere();
+                let token = self.traffic.ordered(id).0.map(|dial| dial.token);
+                let (by, reason) = self.ended_by(StateKey::Dial(name), token);
                 self.events.push(Event::DialReleased { service, by, reason });
             }
             _ => {}
@@ -299,10 +309,23 @@ impl Daemon {
             return;
         }
         self.outbox.set(StateKey::Automation, off.as_ref());
-        let by = off.as_ref().or(self.off.as_ref());
-        let (owner, reason) = by.map(|off| (Some(off.owner.clone()), off.reason.clone())).unwrap_or_default();
+        let (owner, reason) = match &off {
+            Some(off) => (Some(off.owner.clone()), off.reason.clone()),
+            None => self.ended_by(StateKey::Automation, None),
+        };
         self.events.push(Event::Automation { enabled: off.is_none(), owner, reason });
         self.off = off;
+    }
+
+    /// The owner and the reason of an order's end that this site knows only from the store. `token`: that of a dial.
+    fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
+        let key = subject.to_string();
+        let stamp =
+            self.sites.as_ref().and_then(|sites| sites.current().get::<Stamp>(StateKey::Ordered(&key)));
+        match stamp.filter(|stamp| stamp.token == token) {
+            Some(Stamp { owner, ended_because: Some(reason), .. }) => (Some(owner), reason),
+            _ => (Some("another site".to_owned()), "released at that site, or expired".to_owned()),
+        }
     }
 }
 
@@ -364,9 +387,4 @@ fn update<T: serde::de::DeserializeOwned>(values: &mut BTreeMap<String, T>, site
         Some(value) => values.insert(site.to_owned(), value),
         None => values.remove(site),
     };
-}
-
-/// The owner and the reason of an order's end that this site knows only from the store.
-fn released_elsewhere() -> (Option<String>, String) {
-    (Some("another site".to_owned()), "released at that site".to_owned())
 }

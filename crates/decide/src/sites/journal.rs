@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Timestamp;
-use pointsman_workflow::{Entry, Record, Replayed, Stamp, Thread, Token};
+use pointsman_workflow::{Entry, Order, Record, Replayed, Stamp, Thread, Token};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of ended executions that are kept.
@@ -161,6 +161,15 @@ fn place(key: &str) -> Option<(Option<u64>, u64)> {
 /// Whether a key belongs to the journal.
 pub(super) fn is_journal(key: &str) -> bool {
     key.starts_with(OPEN) || key.starts_with(ENDED)
+}
+
+/// The order to an execution that a key holds, and its time; `None` for any other key.
+pub(super) fn order_in(key: &str, text: &str) -> Option<(Timestamp, Order)> {
+    let row: Row = key.starts_with(OPEN).then(|| serde_json::from_str(text).ok())??;
+    match (row.kind == "workflow.order").then(|| Record::read(&row.kind, &row.body))?? {
+        Ok(Record::Order(order)) => Some((row.at, order)),
+        _ => None,
+    }
 }
 
 /// What the next leader reads back, in the order of the journal.

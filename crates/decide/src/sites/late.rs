@@ -37,7 +37,7 @@ pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
 }
 
 /// Who gave an order, where and when. It is stored under [`StateKey::Ordered`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     pub(super) owner: String,
     pub(super) site: String,
@@ -46,6 +46,16 @@ pub(crate) struct Stamp {
     /// The token that the order gave to a dial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<Token>,
+    /// The reason of an order that ends another one. Nothing else in the store tells it to the other sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ended_because: Option<String>,
+}
+
+/// Without the reason, because sites of earlier releases drop it from the stamps that they send back.
+impl PartialEq for Stamp {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.owner, &self.site, self.at, self.token) == (&other.owner, &other.site, other.at, other.token)
+    }
 }
 
 /// Identifies the stored value of a subject.
@@ -154,7 +164,7 @@ mod tests {
 
     fn stamp(site: &str, second: i64, index: u64) -> Stamp {
         let (at, token) = (Timestamp::from_second(second).unwrap(), Some(Token { epoch: 1, index }));
-        Stamp { owner: "ada".to_owned(), site: site.to_owned(), at, token }
+        Stamp { owner: "ada".to_owned(), site: site.to_owned(), at, token, ended_because: None }
     }
 
     fn stored(stamp: &Stamp) -> Revision {

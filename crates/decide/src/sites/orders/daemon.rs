@@ -295,7 +295,8 @@ impl Daemon {
         if expiry(&mut order.what).is_some_and(|expires| *expires <= now.wall) {
             return done("the order has expired");
         }
-        let late = Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token: None };
+        let late =
+            Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token: None, ended_because: None };
         let offset =
             |site: &str| sites.clocks.offset(site).or((site == sites.name).then_some(SignedDuration::ZERO));
         let is_contested =
@@ -356,7 +357,12 @@ impl Daemon {
         let service =
             if let StateKey::Dial(service) = key { self.setup.config.services.id(service) } else { None };
         let token = service.and_then(|service| self.traffic.ordered(service).0).map(|dial| dial.token);
-        let stamp = Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token };
+        let ends = matches!(
+            order.what,
+            OrderKind::Release { .. } | OrderKind::ReleaseDial { .. } | OrderKind::AutomationOn
+        );
+        let ended_because = ends.then(|| order.reason.clone());
+        let stamp = Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token, ended_because };
         sites.share(StateKey::Ordered(&key.to_string()), Some(&stamp));
     }
 

@@ -1,0 +1,33 @@
+//! Journal records that only the history reads. They are not logged, and earlier releases skip them.
+
+use pointsman_workflow::Order;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum Remark {
+    /// A reload was refused: of one zone, or of everything.
+    ReloadRefused {
+        zone: Option<String>,
+        why: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<String>,
+    },
+    /// An order to an execution. The shared store forgets it when the execution ends, so each site keeps a copy.
+    Steered { order: Order },
+}
+
+impl Remark {
+    pub const RELOAD_REFUSED: &str = "history.reload_refused";
+    pub const STEERED: &str = "history.steered";
+
+    /// The record's kind in the journal.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::ReloadRefused { .. } => Self::RELOAD_REFUSED,
+            Self::Steered { .. } => Self::STEERED,
+        }
+    }
+}
