@@ -35,7 +35,7 @@ fn text(name: &str, view: &PastView) -> String {
             let before = view.last_known.as_ref().zip(gap.from).map(|(answer, from)| {
                 format!("\nbefore that, at {}, {site} answered {}", precise(from), describe(answer))
             });
-            format!("{site} has no answer on record for {at}: {gap}\n{}", before.unwrap_or_default())
+            format!("{site} cannot tell what it answered at {at}\n{gap}\n{}", before.unwrap_or_default())
         }
         (None, None) => format!(
             "at {at}, `{name}` was neither a service nor one of a service's names at {site}\n\
@@ -120,7 +120,7 @@ fn describe_region(region: &PastRegion, answer: &PastAnswer) -> String {
         region.alias_gone.then(|| "its alias target had no address".to_owned()),
         region.order.as_ref().map(ToString::to_string),
         region.quarantined.then(|| "quarantined".to_owned()),
-        region.withdrawn.then(|| "withdrawn, and not failed back yet".to_owned()),
+        region.withdrawn.then(|| "out of service".to_owned()),
         share.map(|share| format!("dialled to {share}")),
     ];
     facts.into_iter().flatten().collect::<Vec<_>>().join("; ")

@@ -59,6 +59,10 @@ async fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
     world.edit("  blog:", "  #");
     run(&world.daemon, "reload");
     let reloaded = serves(22);
+    // A new region changes the positions of the others.
+    world.edit("regions:\n", "regions:\n  aa: {}\n");
+    run(&world.daemon, "reload");
+    serves(22);
     run(&world.daemon, "dial www --release --reason test");
     serves(1);
     world.daemon.stop();

@@ -39,7 +39,7 @@ defaults: {{check: {{interval: 500ms, timeout: 450ms, fall: 2, rise: 2}}}}
 workflows: [{{file: move.yaml}}]
 regions:
   eu: {{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}
-  us: {{layers: {{service: [{{exec: {{command: [/bin/true]}}}}]}}}}
+  us: {{layers: {{service: [{{exec: {{argv: [/bin/true]}}}}]}}}}
   ap: {{}}
 services:
   blog: {{names: [{BLOG}], policy: ap, answers: {{ap: 192.0.2.3}}}}

@@ -232,7 +232,7 @@ impl Entry {
             Event::Reloaded { words, owner, reason, refused_zones } => {
                 let refused = refused_zones.iter().map(|zone| format!("the file of {zone} is refused"));
                 let parts: Vec<_> = std::iter::once(words).chain(refused).collect();
-                new(Topic::Reload, format!("applied: {}", parts.join("; "))).by(owner, reason)
+                new(Topic::Reload, parts.join("; ")).by(owner, reason)
             }
             Event::Relocated { words } => new(Topic::GeoReload, format!("geo data loaded: {words}")),
             Event::Started { version, .. } => new(Topic::Start, format!("version {version} starts")),

@@ -91,7 +91,10 @@ impl Entries {
                 let id = ExecutionId::new(&plan.workflow, index, &tag);
                 self.add_start(at, &id, &cause, [&plan.deactivate, &plan.activate], services);
             }
-            Record::Settled(view) => self.add_view(&view),
+            // Release 0.1 stores the time of the end only as that of the record.
+            Record::Settled(view) => {
+                self.add_view(&ExecutionView { ended: view.ended.or(Some(at)), ..*view })
+            }
             Record::Order(order) => self.add_order(at, order),
             _ => {}
         }

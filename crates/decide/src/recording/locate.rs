@@ -52,7 +52,7 @@ impl fmt::Display for Gap {
             GapKind::NotRunning => {
                 return write!(f, "the daemon was not running (or had no store) from {from} until {until}");
             }
-            GapKind::Crashed => "the daemon was killed, crashed or lost its store in that period",
+            GapKind::Crashed => "early in that period, the daemon was killed, crashed or lost its store",
             GapKind::Upgrade => "the daemon was handing over to a new process",
             GapKind::OtherProcess => {
                 "the daemon was not running, did not serve DNS, or was a release that records no answers"
