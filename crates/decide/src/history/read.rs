@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 
 use pointsman_base::{Now, Timestamp};
-use pointsman_workflow::{Cause, ExecutionId, ExecutionView, Moved, Op, Order, Record, Started, Subject};
+use pointsman_workflow::{
+    Cause, ExecutionId, ExecutionView, Moved, Op, Order, OrderVerb, Record, Started, Subject,
+};
 
 use super::entry::{EVENT_KINDS, Entry, Topic};
 use super::remark::Remark;
@@ -26,6 +28,8 @@ struct Execution {
 #[derive(Debug, Default)]
 pub struct Entries {
     executions: HashMap<ExecutionId, Execution>,
+    /// The orders to executions so far. A site that has stopped sharing a store has some of them twice.
+    orders: BTreeSet<(i64, Subject, OrderVerb)>,
     ready: Vec<Entry>,
     /// How many records could not be read.
     pub unreadable: usize,
@@ -138,6 +142,9 @@ impl Entries {
     }
 
     fn add_order(&mut self, at: Timestamp, Order { of, what, by }: Order) {
+        if !self.orders.insert((at.as_microsecond(), of.clone(), what)) {
+            return;
+        }
         let entry = Entry::new(at, Topic::Steer, format!("{what} {of}")).by(Some(by.who), by.why);
         match &of {
             Subject::Execution(execution) | Subject::Stage { execution, .. } => self.add(execution, entry),
