@@ -93,6 +93,8 @@ async fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
     }
     let addresses: BTreeSet<u8> = compared.iter().map(|(last, _)| *last).collect();
     assert_eq!(addresses, [1, 2, 3, 21, 22].into());
+    // While `eu` waits for failback, only the TTL changes.
+    assert!(compared.iter().filter(|(last, _)| *last == 2).count() >= 3, "{compared:?}");
 
     assert_eq!(causes(daemon, at_first), []);
     assert_eq!(causes(daemon, flipped), [Topic::RegionFlip]);

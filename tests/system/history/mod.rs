@@ -39,7 +39,7 @@ defaults: {{check: {{interval: 500ms, timeout: 450ms, fall: 2, rise: 2}}}}
 workflows: [{{file: move.yaml}}]
 regions:
   eu: {{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}
-  us: {{layers: {{service: [{{exec: {{argv: [/bin/true]}}}}]}}}}
+  us: {{layers: {{service: [{{exec: {{argv: [/bin/true], interval: 5s}}}}]}}}}
   ap: {{}}
 services:
   blog: {{names: [{BLOG}], policy: ap, answers: {{ap: 192.0.2.3}}}}
@@ -49,7 +49,7 @@ answers: {{eu: 192.0.2.11, us: 192.0.2.12}}}}
     names: [{WWW}]
     policy: {{failover: [eu, us]}}
     answers: {{eu: 192.0.2.1, us: 192.0.2.2}}
-    failback: {{auto: {{after: 1s}}}}
+    failback: {{auto: {{after: 4s}}}}
     ttl: {{min: 1s, max: 30s}}
 ",
             world.eu.url("/healthz")
