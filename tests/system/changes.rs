@@ -126,8 +126,12 @@ fn a_rollback_restores_included_files() {
 fn a_confirmed_change_stays_and_edited_files_replace_a_rollback() {
     let mut daemon = start("changes-confirm", CONFIG);
     edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
-    run(&daemon, &["reload", "--confirm-within", "1h"]);
-    run(&daemon, &["reload", "--confirm"]);
+    run(&daemon, &["reload", "--confirm-within", "1h", "--owner", "ada", "--reason", "new address"]);
+    run(&daemon, &["reload", "--confirm", "--owner", "bob"]);
+    until("both to be in the history", PATIENCE, || {
+        let history = daemon.cli_json::<Value>(&["history", "--kind", "reload"]).to_string();
+        ["ada (uid", "new address", "bob (uid", "reload_confirmed"].iter().all(|fact| history.contains(fact))
+    });
     restart(&mut daemon);
     assert_eq!(daemon.status().unconfirmed_reload, None);
     assert_eq!(daemon.cli(&["reload", "--roll-back"]).code, Some(1));

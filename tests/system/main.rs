@@ -39,6 +39,7 @@ mod geo;
 mod guard;
 mod guard_rollback;
 mod included;
+mod history;
 mod keys;
 mod kubernetes;
 mod octodns;

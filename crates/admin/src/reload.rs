@@ -8,7 +8,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use pointsman_control::{ReloadRefused, ReloadRequest, Reloaded, Reloader, Requester, TRIAL_MAX};
+use pointsman_base::legible;
+use pointsman_control::{ReloadRefused, ReloadRequest, Reloaded, Reloader, TRIAL_MAX};
+use pointsman_workflow::By;
 use serde::{Deserialize, Serialize};
 
 use super::order::Peer;
@@ -44,9 +46,9 @@ impl Parameters {
             zone: self.zone,
             accepted: self.accept.split(',').map(str::to_owned).collect(),
             confirm_within: self.seconds.map(|seconds| Duration::from_secs(seconds).min(TRIAL_MAX)),
-            by: Requester {
-                owner: Some(peer.identify(self.owner.as_deref().unwrap_or("unknown"))),
-                reason: self.reason,
+            by: By {
+                who: peer.identify(&legible(self.owner.as_deref().unwrap_or("unknown"))),
+                why: self.reason.unwrap_or_default(),
             },
         }
     }
@@ -89,7 +91,7 @@ async fn confirm(
     Extension(peer): Extension<Peer>,
     Query(asked): Query<Parameters>,
 ) -> Response {
-    let confirmed = async move { reloader.confirm(&asked.request(peer).by).await };
+    let confirmed = async move { reloader.confirm(asked.request(peer).by).await };
     respond(async { confirmed.await.map(|said| Reloaded { said, changes: None }) }).await
 }
 
@@ -98,7 +100,7 @@ async fn roll_back(
     Extension(peer): Extension<Peer>,
     Query(asked): Query<Parameters>,
 ) -> Response {
-    respond(async move { reloader.roll_back(&asked.request(peer).by).await }).await
+    respond(async move { reloader.roll_back(asked.request(peer).by).await }).await
 }
 
 /// Runs the work in a task of its own, so that a client that disconnects cannot leave it half done.

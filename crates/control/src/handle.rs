@@ -12,7 +12,7 @@ use pointsman_probe::Inbox;
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store::Reader;
 use pointsman_wire::Name;
-use pointsman_workflow::Readiness;
+use pointsman_workflow::{By, Readiness};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pending_upgrade::UpgradeObstacle;
@@ -34,11 +34,13 @@ pub(super) enum ControlMessage {
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
     /// Why newer geo databases cannot be loaded; `None` clears the error.
     GeoTrouble(Option<String>),
-    /// Another configuration, read and validated, with its zones updated and signed, and the event that reports it.
+    /// Another configuration, read and validated, with its zones updated and signed, its summary, and who applies it.
     /// The reply lists what the operator must know.
-    Reconfigure(Arc<Setup>, Compiled, String, oneshot::Sender<Result<Vec<String>, String>>),
+    Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),
     /// The reload that is rolled back unless it is confirmed.
     Unconfirmed(Option<Unconfirmed>),
+    /// An operator has confirmed that reload.
+    Confirmed(By),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
     Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
@@ -47,7 +49,7 @@ pub(super) enum ControlMessage {
     /// Result of testing whether workflows could be carried out now.
     Ready(Vec<Readiness>),
     /// Result of a reload, of one zone (`Some`) or of everything (`None`).
-    Reloaded(Option<Name>, Result<(), ReloadRefused>),
+    Reloaded(Option<Name>, Result<(), ReloadRefused>, Option<By>),
     /// Hands over to a new process that runs the program on disk, after waiting at most this long for running stages.
     Upgrade(Duration, oneshot::Sender<Result<String, String>>),
     /// Asks what the requested upgrade waits for.
@@ -183,11 +185,11 @@ impl Handle {
         &self,
         setup: Arc<Setup>,
         compiled: Compiled,
-        words: String,
+        change: (String, By),
     ) -> Result<Result<Vec<String>, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         self.messages
-            .send(ControlMessage::Reconfigure(setup, compiled, words, reply))
+            .send(ControlMessage::Reconfigure(setup, compiled, change, reply))
             .await
             .map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)
@@ -196,6 +198,11 @@ impl Handle {
     /// Shows the reload that is rolled back unless it is confirmed.
     pub(super) async fn unconfirmed(&self, reload: Option<Unconfirmed>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::Unconfirmed(reload)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Journals the confirmation of a reload.
+    pub(super) async fn confirmed(&self, by: By) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Confirmed(by)).await.map_err(|_| DaemonStopped)
     }
 
     /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they have not changed.
@@ -244,8 +251,9 @@ impl Handle {
         &self,
         zone: Option<Name>,
         taken: Result<(), ReloadRefused>,
+        by: Option<By>,
     ) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Reloaded(zone, taken)).await.map_err(|_| DaemonStopped)
+        self.messages.send(ControlMessage::Reloaded(zone, taken, by)).await.map_err(|_| DaemonStopped)
     }
 
     /// Hands over to a new process. Returns when that process serves, or when the upgrade has failed.

@@ -19,6 +19,8 @@ const EXAMPLES: &[&str] = &[
     "pointsman status eu-west storefront",
     "pointsman top",
     "pointsman explain storefront.gtm.example.com --client 192.0.2.7",
+    "pointsman explain storefront.gtm.example.com --at 2026-03-01T14:05:00Z",
+    "pointsman history --since 2h --service storefront",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\"",
     "pointsman region force eu-west --expires 1h --reason \"faulty checks\"",
     "pointsman region hold eu-west --expires 1d --reason \"disks must be replaced first\"",

@@ -15,6 +15,7 @@ use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
 use pointsman_sys::{self as sys, Saved};
 use pointsman_wire::Name;
+use pointsman_workflow::By;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -33,7 +34,7 @@ const ALIASES_WAIT: Duration = Duration::from_secs(10);
 const CATCH_UPS_MAX: usize = 8;
 
 /// What to reload, and how.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct ReloadRequest {
     /// `None`: everything.
     pub zone: Option<String>,
@@ -41,8 +42,8 @@ pub struct ReloadRequest {
     pub accepted: Vec<String>,
     /// The change is rolled back unless it is confirmed within this time.
     pub confirm_within: Option<Duration>,
-    /// Who asks.
-    pub by: Requester,
+    /// Who asks, and why. The reason may be empty.
+    pub by: By,
 }
 
 impl ReloadRequest {
@@ -63,21 +64,6 @@ impl ReloadRequest {
         } else {
             "the running configuration is unchanged"
         }
-    }
-}
-
-/// Who asks for a reload, and why.
-#[derive(Clone, Debug, Default)]
-pub struct Requester {
-    /// `None`: a signal, or the daemon itself.
-    pub owner: Option<String>,
-    /// For the journal.
-    pub reason: Option<String>,
-}
-
-impl Requester {
-    fn owner(&self) -> String {
-        self.owner.clone().unwrap_or_else(|| "the daemon".to_owned())
     }
 }
 
@@ -159,7 +145,7 @@ impl Reloader {
         let _turn = self.turn.lock().await;
         let applied = self.apply(&request, zone.clone()).await;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
-        self.handle.reloaded(zone.clone(), outcome).await?;
+        self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
         let (setup, reloaded) = applied?;
         if zone.is_none() {
             log_refused(&setup);
@@ -169,8 +155,9 @@ impl Reloader {
 
     /// A reload that no client waits for. Its result is logged. Returns whether it has succeeded.
     pub async fn reload_unattended(&self, zone: Option<&Name>, reason: &str) -> bool {
-        let by = Requester { owner: None, reason: Some(reason.to_owned()) };
-        let request = ReloadRequest { zone: zone.map(ToString::to_string), by, ..ReloadRequest::default() };
+        let zone = zone.map(ToString::to_string);
+        let request =
+            ReloadRequest { zone, accepted: Vec::new(), confirm_within: None, by: By::daemon(reason) };
         // Errors are logged where the reload is refused.
         self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.said)).is_ok()
     }
@@ -276,7 +263,9 @@ impl Reloader {
         let Prepared { before, setup, changes, trial } = self.prepare(request).await?;
         let (headline, mut notes) = (changes.headline(), warnings(&before, &setup));
         self.begin_trial(&trial, &before).await?;
-        match self.replace(&before, setup, (&headline, &request.by), request.on_error()).await {
+        let prefix = if matches!(trial, trial::TrialStep::Try { .. }) { "unconfirmed: " } else { "" };
+        let change = (format!("{prefix}{headline}"), request.by.clone());
+        match self.replace(&before, setup, change, request.on_error()).await {
             Ok(more) => notes.extend(more),
             Err(why) => {
                 self.end_trial_step(trial, None).await;
@@ -296,7 +285,7 @@ impl Reloader {
         &self,
         before: &Arc<Setup>,
         setup: Arc<Setup>,
-        (headline, _by): (&str, &Requester),
+        change: (String, By),
         on_error: &str,
     ) -> Result<Vec<String>, ReloadRefused> {
         let before = Arc::clone(before);
@@ -325,7 +314,7 @@ impl Reloader {
         let _ = Clock.deadline(ALIASES_WAIT).bound(looked_up).await;
         self.handle.resolved(found).await?;
         let compiled = self.catch_up(compiled, &setup).await?;
-        let doubts = self.handle.reconfigure(setup, compiled, headline.to_owned()).await??;
+        let doubts = self.handle.reconfigure(setup, compiled, change).await??;
         Ok(doubts.into_iter().chain(notes).collect())
     }
 

@@ -13,9 +13,10 @@ use pointsman_diff::{Diff, dial_changes, irreversible};
 use pointsman_io::Clock;
 use pointsman_log::{info, warn};
 use pointsman_sys::{self as sys, Kept, Origin, Trial};
+use pointsman_workflow::By;
 use tokio::time::sleep;
 
-use super::{ReloadRequest, Reloaded, Reloader, Requester, blocking, load_blocking};
+use super::{ReloadRequest, Reloaded, Reloader, blocking, load_blocking};
 use crate::handle::{DaemonStopped, ReloadRefused};
 
 /// The longest time to confirm a reload in.
@@ -93,7 +94,7 @@ impl Reloader {
         let _ = self.show_trial(self.trial().await.ok().flatten()).await;
         if let Some(refusal) = refusal {
             // An error means that the daemon has ended.
-            let _ = self.handle.reloaded(None, Err(refusal)).await;
+            let _ = self.handle.reloaded(None, Err(refusal), None).await;
         }
     }
 
@@ -118,7 +119,7 @@ impl Reloader {
         // A damaged record cannot be rolled back to, and must not block the reload that replaces it.
         let earlier = self.trial().await.ok().flatten();
         let pending = earlier.as_ref().filter(|trial| is_pending(trial));
-        let asked = request.confirm_within.map(|span| (request.by.owner(), Clock.now().after(span).wall));
+        let asked = request.confirm_within.map(|span| (request.by.who.clone(), Clock.now().after(span).wall));
         let Some((owner, until)) = asked.or_else(|| pending.map(|trial| (trial.owner.clone(), trial.until)))
         else {
             return Ok(if zone.is_some() { TrialStep::Leave } else { TrialStep::Forget });
@@ -182,16 +183,17 @@ impl Reloader {
     ///
     /// # Errors
     /// There is none, or the confirmation cannot be written.
-    pub async fn confirm(&self, by: &Requester) -> Result<String, ReloadRefused> {
+    pub async fn confirm(&self, by: By) -> Result<String, ReloadRefused> {
         let _turn = self.turn.lock().await;
         let trial = self.pending_trial().await?;
         self.set_trial(None).await?;
         if Clock.now().wall >= trial.until {
             // Clears the report of a rollback that has failed.
-            self.handle.reloaded(None, Ok(())).await?;
+            self.handle.reloaded(None, Ok(()), None).await?;
         }
         let said = format!("the reload by {} is confirmed", trial.owner);
-        info!(event = "config.confirmed", owner = by.owner(), "{said}");
+        info!(event = "config.confirmed", owner = by.who, "{said}");
+        self.handle.confirmed(by).await?;
         Ok(said)
     }
 
@@ -199,13 +201,13 @@ impl Reloader {
     ///
     /// # Errors
     /// No change is on trial, or the previous configuration cannot be applied.
-    pub async fn roll_back(&self, by: &Requester) -> Result<Reloaded, ReloadRefused> {
+    pub async fn roll_back(&self, by: By) -> Result<Reloaded, ReloadRefused> {
         let _turn = self.turn.lock().await;
         let trial = self.pending_trial().await?;
         self.restore_previous(trial, by).await
     }
 
-    async fn restore_previous(&self, trial: Trial, by: &Requester) -> Result<Reloaded, ReloadRefused> {
+    async fn restore_previous(&self, trial: Trial, by: By) -> Result<Reloaded, ReloadRefused> {
         const UNCHANGED: &str = "the unconfirmed configuration stays";
         let (before, conditions) = self.served().await?;
         let kept = Kept::of(&before.config);
@@ -218,14 +220,14 @@ impl Reloader {
         self.ensure_applicable(&setup).await?;
         let changes = super::compare([&before, &setup], conditions).await?;
         let headline = format!("rolled back: {}", changes.headline());
-        let notes = self.replace(&before, setup, (&headline, by), UNCHANGED).await?;
+        let notes = self.replace(&before, setup, (headline.clone(), by), UNCHANGED).await?;
         // Without this copy a restart would serve the change again, so the trial stays until it is written.
         self.keep(None).await?.1?;
         let trial = Trial { rolled_back: Some(Clock.now().wall), ..trial };
         let why = describe_rollback(&trial);
         self.set_trial(Some(trial)).await?;
         warn!(event = "config.rolled_back", "{headline}");
-        self.handle.reloaded(None, Err(why.into())).await?;
+        self.handle.reloaded(None, Err(why.into()), None).await?;
         Ok(Reloaded::new(headline, changes, notes))
     }
 
@@ -244,7 +246,7 @@ impl Reloader {
                     )
                 };
                 let why = ReloadRefused { message: explain(why.message), brief: explain(why.brief), ..why };
-                let _ = self.handle.reloaded(None, Err(why)).await;
+                let _ = self.handle.reloaded(None, Err(why), None).await;
             }
             sleep(if reported.is_some() { RETRY_AFTER } else { POLL_EVERY }).await;
         }
@@ -262,8 +264,8 @@ impl Reloader {
         }
         let _turn = self.turn.lock().await;
         if self.trial().await?.as_ref() == Some(&trial) {
-            let by = Requester { owner: None, reason: Some(format!("not confirmed by {}", trial.owner)) };
-            self.restore_previous(trial, &by).await?;
+            let by = By::daemon(&format!("not confirmed by {}", trial.owner));
+            self.restore_previous(trial, by).await?;
         }
         Ok(())
     }

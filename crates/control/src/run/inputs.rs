@@ -11,7 +11,7 @@ use pointsman_probe::Report;
 use pointsman_serve::{Server, renew};
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store as store;
-use pointsman_workflow::{Call, Memory, Outcome};
+use pointsman_workflow::{By, Call, Memory, Outcome};
 use tokio::sync::oneshot;
 
 use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};
@@ -90,18 +90,19 @@ impl Control {
         match message {
             ControlMessage::Query(query) => query(&self.daemon, &self.running()),
             ControlMessage::Order(order, reply) => self.order(order, reply),
-            ControlMessage::Reloaded(zone, taken) => {
+            ControlMessage::Reloaded(zone, taken, by) => {
                 if let Err(ReloadRefused { message, .. }) = &taken {
                     error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not applied: {message}");
                 }
-                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), Clock.now());
+                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), by, Clock.now());
             }
             ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
+            ControlMessage::Confirmed(by) => self.daemon.reload_confirmed(by, Clock.now()),
             ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
-            ControlMessage::Reconfigure(setup, compiled, words, reply) => {
-                let said = self.reconfigure(setup, compiled, words, inputs).await;
+            ControlMessage::Reconfigure(setup, compiled, change, reply) => {
+                let said = self.reconfigure(setup, compiled, change, inputs).await;
                 if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
                     upgrade.note_reload();
                 }
@@ -172,7 +173,7 @@ impl Control {
         &mut self,
         setup: Arc<Setup>,
         Compiled { image, signed }: Compiled,
-        words: String,
+        (words, by): (String, By),
         inputs: &mut Inputs,
     ) -> Result<Vec<String>, String> {
         let old = Arc::clone(&self.daemon.setup().config);
@@ -199,7 +200,7 @@ impl Control {
             self.durations = Durations::of(&setup.config);
         }
         telemetry::start_counters(&setup);
-        self.daemon.reconfigure_with(setup, &image, words);
+        self.daemon.reconfigure_with(setup, &image, words, Some(by));
         self.daemon.sign(signed);
         self.systemd.ready();
         let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
@@ -245,6 +246,7 @@ impl Control {
         }
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);
+            self.daemon.record_alive(now);
             telemetry::keep(&self.daemon, &self.durations);
             self.alive_at = now.mono + ALIVE_EVERY;
         }
