@@ -201,6 +201,9 @@ async fn serve(
     if succeeds && serves_dns && handle.serving().await.is_err() {
         return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
     }
+    // The daemon may already have reported that it is ready, and be asked to stop.
+    let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
     reloader.started(origin).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
@@ -232,8 +235,6 @@ async fn serve(
             handle.established().await;
         });
     }
-    let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
     let mut asked_to_stop = false;
     loop {
         tokio::select! {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, nearest, stable_hash};
 
-use super::Environment;
+use super::environment::Environment;
 use crate::read::{Placed, keys_of, read};
 use crate::spec;
 use crate::yaml::{self, Key, Node, Value};

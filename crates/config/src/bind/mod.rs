@@ -9,6 +9,7 @@ mod clusters;
 mod database_host;
 mod dns_options;
 mod countries;
+mod environment;
 mod geo;
 mod dnssec;
 mod include;
@@ -31,6 +32,7 @@ pub use agents::parse_bus;
 pub use database_host::{
     CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
 };
+pub use environment::Environment;
 pub(crate) use include::INCLUDED_KEYS;
 pub use include::ReadDirectory;
 pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
@@ -56,36 +58,6 @@ use super::model::{
 use super::read::{Entries, Placed, read};
 use super::spec;
 use super::yaml::{self, Node, Value};
-
-/// What a configuration depends on besides its file.
-#[derive(Clone, Debug)]
-pub struct Environment {
-    /// The directory that relative paths start from: that of the file.
-    pub directory: PathBuf,
-    /// Where state goes if the file does not say: `$STATE_DIRECTORY` under systemd.
-    pub state: Option<PathBuf>,
-    /// Where the control socket goes if the file does not say: `$RUNTIME_DIRECTORY` under systemd.
-    pub runtime: Option<PathBuf>,
-    /// How many processors there are, for the default number of threads.
-    pub processors: usize,
-    /// The site's name from the command line or the environment; `None` uses the name in the file.
-    pub site: Option<String>,
-}
-
-impl Environment {
-    fn path(&self, path: &Path) -> PathBuf {
-        values::normal(&self.directory.join(path))
-    }
-
-    /// Where the control socket is, given what the file says.
-    fn control(&self, named: Option<&Path>) -> PathBuf {
-        match (named, &self.runtime) {
-            (Some(path), _) => self.path(path),
-            (None, Some(runtime)) => runtime.join("control.sock"),
-            (None, None) => self.path(Path::new("control.sock")),
-        }
-    }
-}
 
 /// Reads a configuration file that includes no directories.
 ///
@@ -464,7 +436,7 @@ impl<'a> Binder<'a> {
     }
 
     fn path(&self, path: &Path) -> PathBuf {
-        values::normal(&self.directory.join(path))
+        environment::normal(&self.directory.join(path))
     }
 
     /// Binds the part at `place`, whose relative paths start at the directory of its own file.

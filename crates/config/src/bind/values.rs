@@ -1,7 +1,6 @@
 //! Texts that become values: addresses, URLs, status codes, headers, paths.
 
 use std::net::SocketAddr;
-use std::path::{Component, Path, PathBuf};
 
 use pointsman_base::{Diagnostics, SecretRef, SourceSpan};
 use url::Url;
@@ -138,34 +137,4 @@ pub fn parse_status(node: &Node) -> Result<StatusRange, InvalidValue> {
         message: format!("`{}` is not a status code", node.place.text()),
         help: Some("write 200, or a range such as 200-299"),
     })
-}
-
-/// Removes `.` and `..` from a path without asking the file system, so that the path reads well in messages.
-pub(super) fn normal(path: &Path) -> PathBuf {
-    let mut out = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::CurDir => {}
-            Component::ParentDir => match out.components().next_back() {
-                Some(Component::Normal(_)) => drop(out.pop()),
-                Some(Component::RootDir) => {}
-                _ => out.push(".."),
-            },
-            part => out.push(part),
-        }
-    }
-    if out.as_os_str().is_empty() { PathBuf::from(".") } else { out }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_read_well() {
-        assert_eq!(normal(Path::new("config/../zones/./a.zone")), Path::new("zones/a.zone"));
-        assert_eq!(normal(Path::new("../a")), Path::new("../a"));
-        assert_eq!(normal(Path::new("/../a")), Path::new("/a"));
-        assert_eq!(normal(Path::new("a/..")), Path::new("."));
-    }
 }

@@ -150,7 +150,7 @@ impl Reloader {
         if zone.is_none() {
             log_refused(&setup);
         }
-        unless_refused(&setup, zone.as_ref(), reloaded)
+        unless_refused(&setup, zone.as_ref(), "applied; ", reloaded)
     }
 
     /// A reload that no client waits for. Its result is logged. Returns whether it has succeeded.
@@ -171,7 +171,7 @@ impl Reloader {
         let Prepared { before, setup, changes, .. } = self.prepare(&request).await?;
         let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
         let headline = format!("dry run: {}", changes.headline());
-        unless_refused(&setup, zone, Reloaded::new(headline, changes, warnings(&before, &setup)))
+        unless_refused(&setup, zone, "", Reloaded::new(headline, changes, warnings(&before, &setup)))
     }
 
     /// A copy of what is served.
@@ -380,8 +380,13 @@ fn log_refused(setup: &Setup) {
 }
 
 /// Fails with the errors of the refused zones, and what is served instead. `only`: the zone that was read; errors in
-/// the others were reported when those were read.
-fn unless_refused(setup: &Setup, only: Option<&Name>, reloaded: Reloaded) -> Result<Reloaded, ReloadRefused> {
+/// the others were reported when those were read. `outcome` says what became of the other files.
+fn unless_refused(
+    setup: &Setup,
+    only: Option<&Name>,
+    outcome: &str,
+    reloaded: Reloaded,
+) -> Result<Reloaded, ReloadRefused> {
     let (mut messages, mut diagnostics) = (Vec::new(), Diagnostics::default());
     for (zone, errors) in setup.refused.iter().filter(|(zone, _)| only.is_none_or(|only| only == *zone)) {
         messages.push(format!("{}{zone} {}", errors.render(false), setup.in_place_of(zone)));
@@ -390,7 +395,8 @@ fn unless_refused(setup: &Setup, only: Option<&Name>, reloaded: Reloaded) -> Res
     if messages.is_empty() {
         return Ok(reloaded);
     }
-    let rest = if only.is_none() { format!("; everything else: {}", reloaded.said) } else { String::new() };
+    let rest =
+        if only.is_none() { format!("; everything else: {outcome}{}", reloaded.said) } else { String::new() };
     Err(ReloadRefused { message: messages.join("\n") + &rest, brief: diagnostics.brief(), diagnostics })
 }
 

@@ -59,6 +59,8 @@ pub(super) struct Field {
     pub(super) label: String,
     pub(super) value: String,
     pub(super) shown: Shown,
+    /// What the value is made from, if the value depends on more than the setting. Equal origins count as no change.
+    pub(super) origin: Option<String>,
 }
 
 /// How a change of a setting is reported.
@@ -74,12 +76,12 @@ pub(super) enum Shown {
 }
 
 fn shown(label: &str, value: impl Display) -> Field {
-    Field { label: label.to_owned(), value: value.to_string(), shown: Shown::Value }
+    Field { label: label.to_owned(), value: value.to_string(), shown: Shown::Value, origin: None }
 }
 
 /// Compares by `Debug`, because many settings hold patterns, which have no equality.
 fn hidden(label: &str, value: impl Debug) -> Field {
-    Field { label: label.to_owned(), value: format!("{value:?}"), shown: Shown::Label }
+    Field { label: label.to_owned(), value: format!("{value:?}"), shown: Shown::Label, origin: None }
 }
 
 fn optional(label: &str, value: Option<impl Display>) -> Field {
@@ -156,6 +158,9 @@ impl<'a> Inventory<'a> {
         let config = self.config;
         let located: Vec<_> = site_regions.iter().map(|(site, region)| (site, self.name(*region))).collect();
         let keys: Vec<_> = keys.iter().map(|key| (&key.name, key.algorithm, &key.secret)).collect();
+        let mut dns_options = dns_options.clone();
+        let cookie_secrets: Vec<_> =
+            dns_options.cookies.secrets.drain(..).map(|(secret, _)| secret).collect();
         let geo_files: Vec<_> = geo.files().map(|file| &file.path).collect();
         let aliases = aliases.iter().map(|(name, alias)| {
             let cluster = alias.cluster.map(|id| config.clusters.name(id));
@@ -173,7 +178,10 @@ impl<'a> Inventory<'a> {
             ("evidence", vec![shown("sites", evidence)]),
             ("listen", vec![hidden("addresses", listen)]),
             ("tls", vec![hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
-            ("dns", vec![hidden("options", (dns, dns_options)), hidden("resolvers", resolvers)]),
+            (
+                "dns",
+                vec![hidden("options", (dns, dns_options, cookie_secrets)), hidden("resolvers", resolvers)],
+            ),
             ("keys", vec![hidden("TSIG keys", keys)]),
             ("geo", vec![hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
             ("self_check", vec![optional("at_least", self_check.as_ref().map(|it| it.at_least))]),
@@ -290,7 +298,7 @@ impl<'a> Inventory<'a> {
         } = service;
         let votes = layers.values().flat_map(|layers| self.votes(layers));
         let mut fields = vec![
-            Field { label: "policy".to_owned(), value: self.policy(policy), shown: Shown::Policy },
+            Field { shown: Shown::Policy, ..shown("policy", self.policy(policy)) },
             shown("ecs", ecs),
             shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
             hidden("checks that must pass", votes.collect::<Vec<_>>()),
@@ -315,6 +323,7 @@ impl<'a> Inventory<'a> {
             label: format!("records of {}:", self.name(*region)),
             value: records_of(self.config, service, *region).join(", "),
             shown: Shown::Records(self.name(*region).to_owned()),
+            origin: None,
         }));
         self.add(Section::Service, name, fields);
     }
@@ -375,7 +384,11 @@ impl<'a> Inventory<'a> {
         let region =
             |label, region: Option<RegionId>| optional(label, region.map(|id| config.regions.name(id)));
         let fields = vec![
-            hidden("stages", &workflow.hash),
+            // The hash includes absolute paths.
+            Field {
+                origin: Some(workflow.place.source().text().to_owned()),
+                ..hidden("stages", &workflow.hash)
+            },
             region("activate", *activate),
             region("deactivate", *deactivate),
             hidden("parameters", parameters),

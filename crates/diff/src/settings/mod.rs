@@ -94,6 +94,9 @@ fn details(
     let changed = after.iter().filter_map(|new| {
         let old =
             before.iter().find(|old| old.label == new.label && !is_same([&old.value, &new.value], files))?;
+        if new.origin.is_some() && new.origin == old.origin {
+            return None;
+        }
         let label = &new.label;
         match &new.shown {
             Shown::Value => Some(format!("{label} {} → {}", old.value, new.value)),
