@@ -51,7 +51,7 @@ pub(super) fn diff(common: &Common, arguments: &DiffArguments) -> Done {
     };
     let (new, hazards) = sys::load_for_comparison(new, &old, &conditions)?;
     let changes = compare(&old, &new, &conditions);
-    let is_enforced = old.config.reload_guard.enforce || new.config.reload_guard.enforce;
+    let is_enforced = old.config.reload_guard.and(new.config.reload_guard).enforce;
     match common.output {
         Output::Json => {
             let hazards = hazards.iter().map(|it| json!({"description": it.description, "hash": it.hash}));

@@ -377,7 +377,7 @@ fn the_order_and_the_directory_of_files_do_not_count() {
         let texts = old.sources.texts.values();
         let secrets = texts.flat_map(|source| {
             let secrets =
-                pointsman_base::literal_secrets(source.text()).into_iter().filter(|it| !it.is_in_comment);
+                pointsman_config::literal_secrets(source).into_iter().filter(|it| !it.is_in_comment);
             secrets.map(|secret| &source.text()[secret.range])
         });
         assert_eq!(secrets.collect::<Vec<_>>(), [""; 0], "{file}");

@@ -106,6 +106,31 @@ fn an_unconfirmed_change_is_rolled_back_and_stays_so_until_the_files_are_reloade
 }
 
 #[test]
+fn a_rollback_that_cannot_be_saved_is_served_once_and_saved_later() {
+    let mut daemon = start("changes-unsaved", CONFIG);
+    edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
+    run(&daemon, &["reload", "--confirm-within", "1h"]);
+    // Even root cannot write a file where a directory is.
+    let obstacle = daemon.directory().join("state/configuration/served.json.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    run(&daemon, &["reload", "--roll-back"]);
+    assert_eq!(daemon.addresses(SHOP), ["192.0.2.1"]);
+    assert_eq!(daemon.cli(&["reload", "--confirm"]).code, Some(1));
+    std::fs::remove_dir(&obstacle).unwrap();
+    let previous = daemon.directory().join("state/configuration/previous.json");
+    until("the rollback to be saved", PATIENCE, || !previous.exists());
+    assert_eq!(daemon.log().matches("config.rolled_back").count(), 1);
+    restart(&mut daemon);
+    assert_eq!(daemon.addresses(SHOP), ["192.0.2.1"]);
+
+    // Without its copy the daemon does not fall back to the files that were rolled back.
+    daemon.kill();
+    daemon.write("state/configuration/served.json", "{");
+    daemon.launch(crate::common::daemon::binary());
+    assert!(!daemon.ends_well());
+}
+
+#[test]
 fn a_rollback_restores_included_files() {
     let (main, team) = CONFIG.split_once('\n').unwrap();
     let mut daemon = Daemon::prepare("changes-included");
@@ -170,6 +195,8 @@ fn a_rollback_keeps_dials_and_waits_if_it_would_undo_one() {
     run(&daemon, &["reload", "--confirm-within", "1s"]);
     until("the alert", PATIENCE, || daemon.metric(RELOADED) == Some(0.0));
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.3"]);
+    run(&daemon, &["reload"]);
+    until("the alert to return", PATIENCE, || daemon.metric(RELOADED) == Some(0.0));
     dial("eu=100");
     until("the rollback", PATIENCE, || daemon.status().regions.len() == 2);
     until_shop_is(&daemon, "192.0.2.1");

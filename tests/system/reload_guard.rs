@@ -92,6 +92,17 @@ fn a_change_cannot_turn_the_guard_off_for_itself() {
 }
 
 #[test]
+fn a_change_cannot_raise_the_limit_for_itself() {
+    let daemon = start(
+        "guard-limit",
+        &format!("{}reload_guard: {{enforce: true, max_removed_percent: 5}}\n", services(20)),
+        3,
+    );
+    daemon.write("pointsman.yaml", &format!("{CONFIG}{}", services(15)));
+    assert_eq!(daemon.cli(&["reload"]).code, Some(1));
+}
+
+#[test]
 fn small_zones_and_names_that_become_services_pass() {
     let small = start("guard-small", ENFORCED, 9);
     small.write("a.zone", &zone(2));

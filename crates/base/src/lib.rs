@@ -28,7 +28,7 @@ pub use legible::{legible, legible_lines, listed, no_such, push_escaped, shorten
 pub use names::nearest;
 pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};
-pub use redact::{LiteralSecret, SECRET_STARTS, is_secret_key, literal_secrets, masked};
+pub use redact::{SECRET_STARTS, contains_secret, is_secret_key, masked, may_be_secret_key, written_secrets};
 pub use secret::{Secret, SecretRef};
 pub use time::{
     Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span, show_span,

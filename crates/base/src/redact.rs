@@ -37,8 +37,8 @@ pub fn is_secret_key(name: &str) -> bool {
     SECRET_KEYS.iter().any(|word| name == *word || name.ends_with(&format!("_{word}")))
 }
 
-/// Like [`is_secret_key`], but also for similar and misspelt names. A wrong guess only hides part of a quoted line.
-fn may_be_secret_key(name: &str) -> bool {
+/// Like [`is_secret_key`], but also for similar and misspelt names. For uses in which a wrong guess does little harm.
+pub fn may_be_secret_key(name: &str) -> bool {
     let plain = name.to_ascii_lowercase().replace('-', "_");
     is_secret_key(name)
         || LIKELY_ENDS.iter().any(|end| plain.ends_with(end))
@@ -68,7 +68,7 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
 
 /// Finds likely secrets in a text: the value of a key such as `password`, the password in a URL, or a token of a
 /// well-known form. References such as `{file: …}` are not secrets.
-pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
+pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for (at, sign) in text.match_indices([':', '=']) {
         let (before, after) = (text[..at].trim_end_matches(['"', '\'', ' ']), &text[at + 1..]);
@@ -94,40 +94,12 @@ pub(super) fn written_secrets(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// A likely secret that is written in a YAML file.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LiteralSecret {
-    /// Its byte offsets.
-    pub range: Range<usize>,
-    /// The file means the same without it.
-    pub is_in_comment: bool,
-}
-
-/// The likely secrets in a YAML file, in order and without overlaps.
-pub fn literal_secrets(text: &str) -> Vec<LiteralSecret> {
-    let mut ranges = written_secrets(text);
-    // Switches, small numbers, anchors and aliases are syntax.
-    ranges.retain(|range| {
-        let value = &text[range.clone()];
-        value.len() > MASK.len()
-            && !["true", "false", "null"].contains(&value)
-            && !value.starts_with(['&', '*'])
-    });
-    ranges.sort_by_key(|range| range.start);
-    let mut secrets: Vec<LiteralSecret> = Vec::new();
-    for range in ranges {
-        match secrets.last_mut().filter(|last| range.start <= last.range.end) {
-            Some(last) => last.range.end = last.range.end.max(range.end),
-            None => {
-                let line = text[..range.start].rsplit('\n').next().unwrap_or_default();
-                // After a quote, a `#` may be part of a string.
-                let unquoted = line.split(['"', '\'']).next().unwrap_or_default();
-                let is_in_comment = unquoted.starts_with('#') || unquoted.contains(" #");
-                secrets.push(LiteralSecret { range, is_in_comment });
-            }
-        }
-    }
-    secrets
+/// Whether a value, such as a URL or an argument of a program, likely contains a secret.
+pub fn contains_secret(value: &str) -> bool {
+    // In `auth:8080`, a host's name only looks like a key.
+    let is_port =
+        |found: &Range<usize>| value[..found.start].ends_with(':') && !value[found.end..].starts_with('@');
+    written_secrets(value).iter().any(|found| !is_port(found))
 }
 
 /// The scalar that begins at an offset, without its quotes. Only a value of YAML may contain spaces without quotes.

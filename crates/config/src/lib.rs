@@ -10,6 +10,7 @@ mod bind;
 mod calendar;
 mod conninfo;
 mod dns_options;
+mod literal_secrets;
 mod model;
 mod policy;
 pub mod read;
@@ -27,6 +28,7 @@ pub use bind::{
 pub use calendar::Calendar;
 pub use conninfo::Conninfo;
 pub use dns_options::*;
+pub use literal_secrets::{LiteralSecret, literal_secrets};
 pub use model::*;
 pub use policy::{Country, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};
 pub use spec::Span;

@@ -39,6 +39,8 @@ pub(super) enum ControlMessage {
     Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),
     /// The reload that is rolled back unless it is confirmed.
     Unconfirmed(Option<Unconfirmed>),
+    /// What a reload has applied is saved for the next start, or could not be saved.
+    Saved,
     /// An operator has confirmed that reload.
     Confirmed(By),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
@@ -180,7 +182,7 @@ impl Handle {
         said.await.map_err(|_| DaemonStopped)
     }
 
-    /// Applies a new configuration, with its zones updated and signed.
+    /// Applies a new configuration, with its zones updated and signed. [`Self::saved`] has to follow.
     pub(super) async fn reconfigure(
         &self,
         setup: Arc<Setup>,
@@ -198,6 +200,11 @@ impl Handle {
     /// Shows the reload that is rolled back unless it is confirmed.
     pub(super) async fn unconfirmed(&self, reload: Option<Unconfirmed>) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::Unconfirmed(reload)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Lets an upgrade continue after [`Self::reconfigure`].
+    pub(super) async fn saved(&self) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Saved).await.map_err(|_| DaemonStopped)
     }
 
     /// Journals the confirmation of a reload.

@@ -200,6 +200,8 @@ struct Control {
     succession: Option<Arc<Succession>>,
     /// An upgrade that was requested and has not begun to hand over.
     upgrade: Option<PendingUpgrade>,
+    /// A reload is applied, and not yet saved.
+    is_saving: bool,
     /// Its successor, while that is preparing.
     preparing: JoinSet<Result<Successor, String>>,
     /// A successor that is prepared and waits for the store.

@@ -29,6 +29,8 @@ pub struct Traffic {
     touched: bool,
     /// Dials or operators' orders may have changed since [`Self::take_ordered`].
     ordered: bool,
+    /// Counts the steps that may have changed something, under this configuration.
+    revision: u64,
 }
 
 /// The state of one service.
@@ -121,6 +123,7 @@ impl Traffic {
             dials_end,
             touched: true,
             ordered: true,
+            revision: 0,
         }
     }
 
@@ -167,6 +170,7 @@ impl Traffic {
             dials_end,
             touched: true,
             ordered: true,
+            revision: 0,
         }
     }
 
@@ -238,6 +242,7 @@ impl Traffic {
             (state.note, state.last_resort) = (note, last_resort);
             state.chosen = Some(chosen);
         }
+        self.revision += u64::from(!only_time || !moved.places.is_empty() || !moved.picks.is_empty());
         moved
     }
 
@@ -279,6 +284,11 @@ impl Traffic {
     /// The regions that secondary servers get for a service while it answers none, because no region is fit.
     pub(crate) fn last_resort(&self, service: ServiceId) -> &[RegionId] {
         &self.services[service].last_resort
+    }
+
+    /// Stays the same while health, orders and answers do, until the next reload.
+    pub fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// What a service answers; `None` before the first step.

@@ -26,6 +26,13 @@ pub struct Hazard {
 }
 
 impl Hazard {
+    /// The configuration with this digest cannot be compared with the earlier one.
+    pub fn unknown(digest: u64, why: &str, place: &SourceSpan) -> Self {
+        let description =
+            format!("the files have changed, and cannot be compared with those that were served ({why})");
+        Self::new(description, &digest.to_be_bytes(), place)
+    }
+
     fn new(description: String, identity: &[u8], place: &SourceSpan) -> Self {
         Self { description, hash: format!("{:012x}", stable_hash(identity) >> 16), place: place.clone() }
     }
@@ -75,7 +82,12 @@ pub fn service_hazards(
     let (before, after) = (names(old.config), names(new.config));
     let removed = before.difference(&after).filter(|name| !is_in_zone(name)).map(|name| name.to_vec());
     let removal = Removal { before: before.len(), names: removed.collect() };
-    let removal = removal.hazard(new.config.reload_guard, "the configuration", "the services'", file);
+    let removal = removal.hazard(
+        new.config.reload_guard.and(old.config.reload_guard),
+        "the configuration",
+        "the services'",
+        file,
+    );
     removal.into_iter().chain(stranded(old, new, conditions)).collect()
 }
 

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{LiteralSecret, literal_secrets};
-use pointsman_config::{Config, SerialPolicy};
+use pointsman_config::{Config, LiteralSecret, SerialPolicy, ZoneFile, literal_secrets};
 use pointsman_decide::Setup;
 
 /// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those whose records differ.
@@ -17,9 +16,17 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
     reasons.extend(
         resigned.iter().map(|zone| format!("a rollback would undo a change to the signing of {zone}")),
     );
-    for zone in old.config.zones.iter().chain(&new.config.zones) {
-        let has_secondaries = zone.serial == SerialPolicy::Keep && !zone.transfer.allow.is_empty();
-        if has_secondaries && !zone.follow && changed_zones.contains(&zone.name.to_string()) {
+    let has_secondaries =
+        |zone: &ZoneFile| zone.serial == SerialPolicy::Keep && !zone.transfer.allow.is_empty();
+    for zone in &old.config.zones {
+        let Some(after) = new.config.zones.iter().find(|after| after.name == zone.name) else { continue };
+        // A followed file stays as it is. Any other zone returns to its saved version, whatever was served since.
+        let returns = match (zone.follow, after.follow) {
+            (true, true) => zone.file != after.file,
+            (false, true) => true,
+            (_, false) => changed_zones.contains(&zone.name.to_string()),
+        };
+        if returns && (has_secondaries(zone) || has_secondaries(after)) {
             reasons.push(format!(
                 "a rollback would lower the serial of {}, so secondary servers would keep the change \
                  (`serial: increment` prevents that)",
@@ -67,7 +74,7 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
         add(format!("tls {:?}", tls.key), "the previous TLS key".to_owned());
     }
     for source in setup.sources.texts.values() {
-        let secrets = literal_secrets(source.text()).into_iter().filter(|secret| !secret.is_in_comment);
+        let secrets = literal_secrets(source).into_iter().filter(|secret| !secret.is_in_comment);
         for LiteralSecret { range: secret, .. } in secrets {
             let (line, _) = source.line_column(secret.start);
             let what = format!("the secret that was written in line {line} of {}", source.name());

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan};
-use pointsman_config::{Config, ZoneFile};
+use pointsman_config::{Config, ReloadGuard, ZoneFile};
 use pointsman_decide::{Conditions, Setup, Unguarded, Warned};
 use pointsman_diff::{Hazard, Removal, Routing, emptied_lists, service_hazards};
 use pointsman_geo::World;
@@ -18,9 +18,10 @@ use super::older::Older;
 /// Judges the changes of one load.
 pub(super) struct Guard<'a> {
     older: Older<'a>,
-    /// `None`: the guard only lists hazards. Otherwise whether the earlier configuration enforced it, which still counts:
-    /// a configuration that was cut off has lost the key too.
-    was_enforced: Option<bool>,
+    /// The settings of the earlier configuration.
+    earlier: Option<ReloadGuard>,
+    /// The guard only lists hazards.
+    is_passive: bool,
     /// The hashes of the hazards that an operator allows.
     accepted: &'a [String],
     found: Vec<Hazard>,
@@ -28,23 +29,35 @@ pub(super) struct Guard<'a> {
 }
 
 impl<'a> Guard<'a> {
-    pub(super) fn new(older: Older<'a>, was_enforced: bool, accepted: &'a [String]) -> Self {
-        Self { was_enforced: Some(was_enforced), accepted, ..Self::listing(older) }
+    pub(super) fn new(older: Older<'a>, earlier: Option<ReloadGuard>, accepted: &'a [String]) -> Self {
+        Self { earlier, is_passive: false, accepted, ..Self::listing(older) }
     }
 
     /// For the successor of a setup that is served.
     pub(super) fn after(served: &'a Setup, accepted: &'a [String]) -> Self {
-        Self::new(Older::Served(served), served.config.reload_guard.enforce, accepted)
+        Self::new(Older::Served(served), Some(served.config.reload_guard), accepted)
     }
 
     /// A guard that refuses nothing.
     pub(super) fn listing(older: Older<'a>) -> Self {
         let unguarded = older.served().map(|setup| setup.unguarded.clone()).unwrap_or_default();
-        Self { older, was_enforced: None, accepted: &[], found: Vec::new(), unguarded }
+        let earlier = older.served().map(|setup| setup.config.reload_guard);
+        Self { older, earlier, is_passive: true, accepted: &[], found: Vec::new(), unguarded }
     }
 
     pub(super) fn older(&self) -> Older<'a> {
         self.older
+    }
+
+    fn limits(&self, config: &Config) -> ReloadGuard {
+        self.earlier.map_or(config.reload_guard, |earlier| earlier.and(config.reload_guard))
+    }
+
+    /// Judges a change that cannot be compared with the earlier configuration. Returns the warnings.
+    pub(super) fn admit_unknown(&mut self, new: &Setup, why: &str) -> Result<Diagnostics, Diagnostics> {
+        let file = new.sources.texts.values().next().map(SourceSpan::whole);
+        let hazard = file.map(|file| Hazard::unknown(new.config.digest, why, &file));
+        self.admit_all(&new.config, hazard.into_iter().collect())
     }
 
     /// Passes a zone and its warnings on, unless it removes too much and the guard is enforced.
@@ -56,7 +69,7 @@ impl<'a> Guard<'a> {
     ) -> Result<(Zone, Diagnostics), Diagnostics> {
         let cause = file.file.display().to_string();
         let removal = self.removal(config, &zone);
-        let hazard = removal.and_then(|it| it.hazard(config.reload_guard, &cause, "the zone's", &file.place));
+        let hazard = removal.and_then(|it| it.hazard(self.limits(config), &cause, "the zone's", &file.place));
         if let Some(warned) = self.judge(config, hazard.into_iter().collect(), &mut warnings)? {
             self.unguarded.zones.insert(file.name.clone(), warned);
         }
@@ -84,7 +97,7 @@ impl<'a> Guard<'a> {
             names.retain(|name| !is_in_zone(name));
             let whose = format!("the zone {}'s", zone.name.to_string().trim_end_matches('.'));
             hazards.extend(Removal { before, names }.hazard(
-                config.reload_guard,
+                self.limits(config),
                 "the configuration",
                 &whose,
                 &file,
@@ -117,8 +130,10 @@ impl<'a> Guard<'a> {
         self.found.extend(hazards.iter().cloned());
         let all: String = hazards.iter().flat_map(|hazard| [" --accept ", &hazard.hash]).collect();
         hazards.retain(|hazard| !self.accepted.contains(&hazard.hash));
-        let Some(was_enforced) = self.was_enforced.filter(|_| !hazards.is_empty()) else { return Ok(None) };
-        if was_enforced || config.reload_guard.enforce {
+        if self.is_passive || hazards.is_empty() {
+            return Ok(None);
+        }
+        if self.limits(config).enforce {
             let mut errors = Diagnostics::default();
             for Hazard { description, place, .. } in hazards {
                 // Part of the message, because `status` shows no hints.

@@ -69,7 +69,7 @@ pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
 /// # Errors
 /// As for [`load`]; also secrets that cannot be read or are invalid.
 pub fn load_to_serve(path: &Path) -> Result<Loaded, Diagnostics> {
-    serve_with(&Files::on_disk(path), &mut Guard::new(Older::Kept, false, &[]))
+    serve_with(&Files::on_disk(path), &mut Guard::new(Older::Kept, None, &[]))
 }
 
 /// [`load_to_serve`] for a running daemon, with the reload guard. `accepted`: hashes that the guard has printed.

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{SourceText, hex, literal_secrets};
-use pointsman_config::ZoneFile;
+use pointsman_base::{SourceText, hex};
+use pointsman_config::{ReloadGuard, ZoneFile, literal_secrets};
 use pointsman_decide::{Setup, Sources};
 use pointsman_zone::Zone;
 use ring::digest;
@@ -27,8 +27,7 @@ pub struct Saved {
     /// The absolute path of the configuration file.
     pub(super) path: PathBuf,
     pub(super) site: String,
-    /// Whether the configuration enforces the reload guard.
-    pub(super) enforces_guard: bool,
+    pub(super) guard: ReloadGuard,
     /// That of the original, whose comments may have had secrets. Sites compare their digests.
     pub(super) digest: u64,
     /// Like [`Sources::texts`].
@@ -92,8 +91,8 @@ impl Saved {
         Self {
             path: std::path::absolute(path).unwrap_or_else(|_| path.clone()),
             site: setup.config.site.name.clone(),
-            enforces_guard: setup.config.reload_guard.enforce,
-            files: texts.iter().map(|(path, source)| (path.clone(), SavedText::of(source.text()))).collect(),
+            guard: setup.config.reload_guard,
+            files: texts.iter().map(|(path, source)| (path.clone(), SavedText::of(source))).collect(),
             digest: setup.config.digest,
             zones: BTreeMap::new(),
         }
@@ -116,7 +115,7 @@ impl Saved {
         });
         let sources: Vec<Arc<SourceText>> = known.texts.values().cloned().chain(on_disk).collect();
         let secrets = sources.iter().flat_map(|source| {
-            let secrets = literal_secrets(source.text()).into_iter().filter(|secret| !secret.is_in_comment);
+            let secrets = literal_secrets(source).into_iter().filter(|secret| !secret.is_in_comment);
             secrets.map(|secret| &source.text()[secret.range])
         });
         let secrets: HashMap<String, &str> = secrets.map(|secret| (checksum(secret), secret)).collect();
@@ -149,9 +148,10 @@ impl Saved {
 }
 
 impl SavedText {
-    fn of(whole: &str) -> Self {
+    fn of(source: &Arc<SourceText>) -> Self {
+        let whole = source.text();
         let (mut text, mut gaps, mut copied) = (String::with_capacity(whole.len()), Vec::new(), 0);
-        for secret in literal_secrets(whole) {
+        for secret in literal_secrets(source) {
             text.push_str(&whole[copied..secret.range.start]);
             copied = secret.range.end;
             if !secret.is_in_comment {

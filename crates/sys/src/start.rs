@@ -55,22 +55,28 @@ pub fn load_at_start(
         let place = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
         notes.warn(&place, format!("the files are not compared with the last configuration: {why}"));
     };
-    let served = kept.served().map_err(&mut note).ok().flatten().filter(|it| it.site == config.site.name);
-    let trial = kept.trial().map_err(&mut note).ok().flatten();
+    let served = kept.served().map_err(&mut note).ok().flatten();
+    let is_ours = served.as_ref().is_none_or(|served| served.site == config.site.name);
+    let (served, trial) = (served.filter(|_| is_ours), kept.trial().map_err(&mut note).ok().flatten());
     let conditions = kept.conditions().ok().flatten().unwrap_or_default();
-    let was_enforced = served.as_ref().is_some_and(|served| served.enforces_guard);
-    let new_guard = || Guard::new(Older::Kept, was_enforced, accepted);
+    let earlier = served.as_ref().map(|served| served.guard);
+    let new_guard = || Guard::new(Older::Kept, earlier, accepted);
     let files = Files::on_disk(path);
     let load_kept = |served: &Saved| {
         let copy = Files::of_copy(served, &files.sources(), LostSecret::Fail)?;
         serve_with(&copy, &mut new_guard())
     };
 
-    if let Some((trial, served)) = trial.zip(served.as_ref()) {
+    if let Some(trial) = trial.filter(|_| is_ours) {
         let is_edited = trial.files != fingerprint(path);
         if holds_files_back(&trial, is_edited, Clock.now().wall) {
             parse_config(&files, Purpose::Use)?;
-            let loaded = load_kept(served).map_err(|errors| explained(errors, path, &trial))?;
+            let loaded = match &served {
+                Some(served) => load_kept(served),
+                None if trial.rolled_back.is_none() && !is_edited => serve_with(&files, &mut new_guard()),
+                None => Err(notes),
+            };
+            let loaded = loaded.map_err(|errors| explained(errors, path, &trial))?;
             return Ok((loaded, Origin::Trial { trial, is_edited }));
         }
     }
@@ -78,10 +84,10 @@ pub fn load_at_start(
     let mut guard = new_guard();
     let (setup, mut warnings) = serve_with(&files, &mut guard)?;
     if let Some(served) = served.filter(|served| !served.has_files_of(&Saved::without_zones(&setup))) {
-        match compare(&served, &setup, &conditions, &mut guard) {
-            Err(errors) => note(errors.brief()),
-            Ok(Ok(more)) => warnings.extend(more),
-            Ok(Err(refusal)) => {
+        let verdict = compare(&served, &setup, &conditions, &mut guard);
+        match verdict.unwrap_or_else(|errors| guard.admit_unknown(&setup, &errors.brief())) {
+            Ok(more) => warnings.extend(more),
+            Err(refusal) => {
                 let loaded = load_kept(&served).map_err(|errors| unserved(refusal.clone(), errors))?;
                 return Ok((loaded, Origin::Refused(refusal)));
             }

@@ -36,7 +36,7 @@ pub struct ZoneFile {
 }
 
 /// How many names one change may remove, from a zone or from all services.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ReloadGuard {
     /// Hazards are refused. Otherwise they are only reported.
     pub enforce: bool,
@@ -44,6 +44,19 @@ pub struct ReloadGuard {
     pub max_removed_percent: usize,
     /// Any share may be removed from fewer names.
     pub min_names: usize,
+}
+
+impl ReloadGuard {
+    /// The stricter of each setting. A change is judged by the earlier settings too, because a file that was cut off
+    /// may have lost them.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            enforce: self.enforce || other.enforce,
+            max_removed_percent: self.max_removed_percent.min(other.max_removed_percent),
+            min_names: self.min_names.min(other.min_names),
+        }
+    }
 }
 
 /// The records of a zone that clients in some networks get in place of the common ones.

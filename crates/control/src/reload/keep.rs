@@ -38,14 +38,19 @@ impl Reloader {
     /// Saves health and orders whenever they change, until the daemon ends.
     pub async fn watch_conditions(&self) {
         let mut saved = None;
-        while let Ok((setup, conditions)) = self.served().await {
-            if saved.as_ref() != Some(&conditions) {
-                let (kept, copy) = (Kept::of(&setup.config), conditions.clone());
-                // A failure is retried. The store reports a state directory that cannot be written.
-                let written = blocking(move || kept.keep_conditions(&copy)).await.flatten();
-                saved = written.is_ok().then_some(conditions);
+        loop {
+            let changed = self.handle.query(move |daemon, _| {
+                // Collecting the conditions visits every service.
+                let version = Some((daemon.generation(), daemon.traffic().revision()));
+                (version != saved).then(|| (version, Kept::of(&daemon.setup().config), daemon.conditions()))
+            });
+            let Ok(changed) = changed.await else { return };
+            // A failure is retried. The store reports a state directory that cannot be written.
+            if let Some((version, kept, conditions)) = changed
+                && blocking(move || kept.keep_conditions(&conditions)).await.flatten().is_ok()
+            {
+                saved = version;
             }
-            drop(setup);
             sleep(CONDITIONS_EVERY).await;
         }
     }

@@ -5,6 +5,7 @@ mod trial;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use pointsman_base::Diagnostics;
@@ -114,12 +115,14 @@ pub struct Reloader {
     pub(super) handle: Handle,
     /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
     pub(super) turn: Mutex<()>,
+    /// The trial on disk has been rolled back, but that could not be saved. Changes only during a turn.
+    is_rollback_unsaved: AtomicBool,
 }
 
 impl Reloader {
     /// For a daemon and its configuration file.
     pub fn new(path: PathBuf, handle: Handle) -> Self {
-        Self { path, handle, turn: Mutex::new(()) }
+        Self { path, handle, turn: Mutex::new(()), is_rollback_unsaved: AtomicBool::new(false) }
     }
 
     /// Reads all files, or that of one zone, and applies them if they are valid.
@@ -144,6 +147,7 @@ impl Reloader {
         }
         let _turn = self.turn.lock().await;
         let applied = self.apply(&request, zone.clone()).await;
+        self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
         self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
         let (setup, reloaded) = applied?;

@@ -4,6 +4,7 @@
 //! change is served, and is marked as rolled back only after the previous configuration is served and kept.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp, listed, rounded_span};
@@ -163,7 +164,10 @@ impl Reloader {
     /// Completes [`Self::begin_trial`]. `served`: the new setup, if it was applied. Returns what the operator must know.
     pub(super) async fn end_trial_step(&self, step: TrialStep, served: Option<&Setup>) -> Vec<String> {
         let written = match (step, served) {
-            (TrialStep::Try { trial, .. }, Some(served)) => return instructions(&trial, served),
+            (TrialStep::Try { trial, .. }, Some(served)) => {
+                self.is_rollback_unsaved.store(false, Relaxed);
+                return instructions(&trial, served);
+            }
             (TrialStep::Try { earlier, .. }, None) => self.set_trial(earlier).await,
             (TrialStep::Forget, Some(_)) => self.set_trial(None).await,
             (TrialStep::Forget, None) | (TrialStep::Leave, _) => Ok(()),
@@ -173,7 +177,7 @@ impl Reloader {
 
     async fn pending_trial(&self) -> Result<Trial, ReloadRefused> {
         match self.trial().await? {
-            Some(trial) if is_pending(&trial) => Ok(trial),
+            Some(trial) if is_pending(&trial) && !self.is_rollback_unsaved.load(Relaxed) => Ok(trial),
             Some(trial) => Err(describe_rollback(&trial).into()),
             None => Err("no reload is waiting for confirmation".to_owned().into()),
         }
@@ -208,6 +212,28 @@ impl Reloader {
     }
 
     async fn restore_previous(&self, trial: Trial, by: By) -> Result<Reloaded, ReloadRefused> {
+        let mut reloaded = self.serve_previous(by).await?;
+        self.is_rollback_unsaved.store(true, Relaxed);
+        self.show_trial(None).await?;
+        self.handle.reloaded(None, Err(describe_rollback(&trial).into()), None).await?;
+        self.save_rollback(trial).await?;
+        if self.is_rollback_unsaved.load(Relaxed) {
+            reloaded.said += "\nwarning: the rollback is not saved yet, so a restart would undo it; the log says why";
+        }
+        Ok(reloaded)
+    }
+
+    /// A failure is logged, and retried at the next poll. Until then a restart serves the change again, and rolls it
+    /// back at its deadline.
+    async fn save_rollback(&self, trial: Trial) -> Result<(), DaemonStopped> {
+        let trial = Trial { rolled_back: Some(Clock.now().wall), ..trial };
+        if self.keep(None).await?.1.is_ok() && self.set_trial(Some(trial)).await.is_ok() {
+            self.is_rollback_unsaved.store(false, Relaxed);
+        }
+        self.handle.saved().await
+    }
+
+    async fn serve_previous(&self, by: By) -> Result<Reloaded, ReloadRefused> {
         const UNCHANGED: &str = "the unconfirmed configuration stays";
         let (before, conditions) = self.served().await?;
         let kept = Kept::of(&before.config);
@@ -221,22 +247,20 @@ impl Reloader {
         let changes = super::compare([&before, &setup], conditions).await?;
         let headline = format!("rolled back: {}", changes.headline());
         let notes = self.replace(&before, setup, (headline.clone(), by), UNCHANGED).await?;
-        // Without this copy a restart would serve the change again, so the trial stays until it is written.
-        self.keep(None).await?.1?;
-        let trial = Trial { rolled_back: Some(Clock.now().wall), ..trial };
-        let why = describe_rollback(&trial);
-        self.set_trial(Some(trial)).await?;
         warn!(event = "config.rolled_back", "{headline}");
-        self.handle.reloaded(None, Err(why.into()), None).await?;
         Ok(Reloaded::new(headline, changes, notes))
     }
 
     /// Rolls back at the deadline, until the daemon ends.
     pub async fn watch_trial(&self) {
         let (mut deadline, mut reported) = (None, None);
-        while self.kept().await.is_ok() {
-            let failure = self.poll_trial(&mut deadline).await.err();
-            let is_new = failure.as_ref().map(|why| &why.brief) != reported.as_ref();
+        let is_alerting =
+            || self.handle.query(|daemon, _| daemon.refused_reloads().any(|it| it.zone.is_none()));
+        while let Ok(is_alerting) = is_alerting().await {
+            // Without a trial, a state directory that cannot be read is the store's trouble.
+            let failure = self.poll_trial(&mut deadline).await.err().filter(|_| deadline.is_some());
+            // A reload that has succeeded since has cleared the alert.
+            let is_new = !is_alerting || failure.as_ref().map(|why| &why.brief) != reported.as_ref();
             reported = failure.as_ref().map(|why| why.brief.clone());
             if let Some(why) = failure.filter(|_| is_new) {
                 let explain = |why: String| {
@@ -248,22 +272,32 @@ impl Reloader {
                 let why = ReloadRefused { message: explain(why.message), brief: explain(why.brief), ..why };
                 let _ = self.handle.reloaded(None, Err(why), None).await;
             }
-            sleep(if reported.is_some() { RETRY_AFTER } else { POLL_EVERY }).await;
+            let has_failed = reported.is_some() || self.is_rollback_unsaved.load(Relaxed);
+            sleep(if has_failed { RETRY_AFTER } else { POLL_EVERY }).await;
         }
     }
 
     /// `deadline`: that of the trial by both clocks, so that setting the clock back does not prolong it.
     async fn poll_trial(&self, deadline: &mut Option<(Timestamp, Mono)>) -> Result<(), ReloadRefused> {
-        let Some(trial) = self.trial().await?.filter(is_pending) else { return Ok(()) };
+        let Some(trial) = self.trial().await?.filter(is_pending) else {
+            *deadline = None;
+            return Ok(());
+        };
         let now = Clock.now();
         let left = Duration::try_from(trial.until.duration_since(now.wall)).unwrap_or_default();
         let known = deadline.filter(|(until, _)| *until == trial.until);
         let (_, due) = *deadline.insert(known.unwrap_or((trial.until, now.mono + left.min(TRIAL_MAX))));
-        if !left.is_zero() && now.mono < due {
+        if !left.is_zero() && now.mono < due && !self.is_rollback_unsaved.load(Relaxed) {
             return Ok(());
         }
         let _turn = self.turn.lock().await;
-        if self.trial().await?.as_ref() == Some(&trial) {
+        if self.trial().await?.as_ref() != Some(&trial) {
+            return Ok(());
+        }
+        if self.is_rollback_unsaved.load(Relaxed) {
+            return Ok(self.save_rollback(trial).await?);
+        }
+        if left.is_zero() || now.mono >= due {
             let by = By::daemon(&format!("not confirmed by {}", trial.owner));
             self.restore_previous(trial, by).await?;
         }

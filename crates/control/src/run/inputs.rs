@@ -99,13 +99,16 @@ impl Control {
             ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
+            ControlMessage::Saved => {
+                if let (true, Some(upgrade)) = (std::mem::take(&mut self.is_saving), &mut self.upgrade) {
+                    upgrade.note_reload();
+                }
+            }
             ControlMessage::Confirmed(by) => self.daemon.reload_confirmed(by, Clock.now()),
             ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
             ControlMessage::Reconfigure(setup, compiled, change, reply) => {
                 let said = self.reconfigure(setup, compiled, change, inputs).await;
-                if let (Ok(_), Some(upgrade)) = (&said, &mut self.upgrade) {
-                    upgrade.note_reload();
-                }
+                self.is_saving |= said.is_ok();
                 // Publish first: a client that hears of the reload must find it served.
                 self.decide();
                 // An error means that the client has gone.
@@ -177,6 +180,11 @@ impl Control {
         inputs: &mut Inputs,
     ) -> Result<Vec<String>, String> {
         let old = Arc::clone(&self.daemon.setup().config);
+        if self.is_stopping() {
+            return Err(
+                "the daemon is stopping or hands over to another process: try again in a moment".to_owned()
+            );
+        }
         // This was checked before the keys were made; orders given since then count too.
         if let Some(why) = refusal(&self.daemon, &setup.config) {
             return Err(why);

@@ -138,6 +138,7 @@ impl Control {
             stop_at: None,
             succession,
             upgrade: None,
+            is_saving: false,
             preparing: JoinSet::new(),
             successor: None,
         };

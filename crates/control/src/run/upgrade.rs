@@ -84,7 +84,9 @@ impl Control {
     /// Every durable start of a stage must have been turned into a call, so call this only after a decision and before
     /// the store reports another write.
     pub(super) fn upgrade_if_due(&mut self) {
-        let Some(mut upgrade) = self.upgrade.take_if(|upgrade| upgrade.successor.is_some()) else { return };
+        // A successor may start from the saved configuration, so that must be the served one.
+        let is_due = |upgrade: &mut PendingUpgrade| upgrade.successor.is_some() && !self.is_saving;
+        let Some(mut upgrade) = self.upgrade.take_if(is_due) else { return };
         if self.is_stopping() {
             return drop(upgrade.reply.send(Err("the daemon is stopping".to_owned())));
         }
@@ -239,6 +241,7 @@ impl Control {
             ControlMessage::Reloaded(..)
             | ControlMessage::Unconfirmed(_)
             | ControlMessage::Confirmed(_)
+            | ControlMessage::Saved
             | ControlMessage::GeoTrouble(_)
             | ControlMessage::Keys(..)
             | ControlMessage::Resolved(_)
