@@ -392,7 +392,8 @@ fn the_order_and_the_directory_of_files_do_not_count() {
     .unwrap();
     let (new, _) = valid(sys::load_for_comparison(&path, &old, &Conditions::default()));
     let diff = compare(&old, &new, &Conditions::default());
-    assert!(matches!(settings(&diff)[..], [(Section::Trigger, _, Edit::Changed)]), "{diff:?}");
+    let triggers = ["make-room when eu-west returns", "reference when eu-west fails"];
+    assert_eq!(settings(&diff), triggers.map(|name| (Section::Trigger, name, Edit::Changed)));
 }
 
 #[test]
