@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint doc deny bench bench-peers dist install package clean
+.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint lint-page doc deny bench bench-peers dist install package clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -62,6 +62,11 @@ failovers:
 lint:
 	cargo fmt --all -- --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+
+# Checks the formatting, the lints and the types of the status page. Needs npm; building Pointsman does not.
+lint-page:
+	cd crates/admin/src/page && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off
+	cd crates/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked

@@ -32,6 +32,7 @@ ldnsutils:ldns-key2ds
 openssl:openssl
 knot-dnsutils:kdig
 curl:curl
+chromium:chromium
 haproxy:haproxy
 dnsdist:dnsdist
 nginx-light:nginx
@@ -65,7 +66,6 @@ if [ "${1:-}" = --long ]; then
     # A local DynamoDB comes from npm.
     wanted="$wanted
 npm:npm
-chromium:chromium
 debhelper:dh
 debootstrap:debootstrap
 default-jdk-headless:javac"

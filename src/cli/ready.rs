@@ -88,16 +88,3 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     }
     out
 }
-
-/// A line in `status` for each workflow that could not be carried out.
-pub(super) fn lines(ready: &[Readiness]) -> String {
-    let lines = ready.iter().filter(|of| !of.is_ready()).map(|of| {
-        let name = &of.workflow;
-        let words = format!(
-            "{name} is not ready: {}; `pointsman workflow ready {name}` shows how to fix it",
-            of.describe_obstacles()
-        );
-        format!("{}\n", paint(&words, Paint::Bad, colour(false)))
-    });
-    lines.collect()
-}

@@ -20,7 +20,7 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
     match common.output {
         Output::Json => print_json(&filter.apply(&status)),
-        Output::Text => print(&pasted(common, &show_status(&status, &unfinished(common, &status)?, filter))),
+        Output::Text => print(&pasted(common, &show_status(&status, &work(common)?, filter))),
     }
     let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
     match unfit.is_empty() {
@@ -29,17 +29,11 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     }
 }
 
-/// The executions that are not over, and the obligations that no region of the status shows. Both outlive a reload
-/// that removes their workflow or region.
-fn unfinished(common: &Common, status: &Status) -> Result<String, Exit> {
-    let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-    let obligations: Vec<ObligationView> = client::get(common, "/v1/obligations", &[])?;
-    let is_shown = |owed: &ObligationView| status.regions.iter().any(|region| region.name == owed.place());
-    let removed = obligations.iter().filter(|owed| !is_shown(owed)).map(|owed| {
-        let (id, region, what) = (owed.id, owed.place(), &owed.what);
-        format!("{region} is no longer configured, but obligation {id} is open ({what}): pointsman workflow list\n")
-    });
-    Ok(super::workflow::under_way(&executions) + &removed.collect::<String>())
+/// Executions and obligations. Both outlive a reload that removes their workflow or region.
+type Work = (Vec<ExecutionView>, Vec<ObligationView>);
+
+fn work(common: &Common) -> Result<Work, Exit> {
+    Ok((client::get(common, "/v1/executions", &[])?, client::get(common, "/v1/obligations", &[])?))
 }
 
 /// Shows the status on the whole terminal, and again every [`REFRESH_EVERY`], until the user ends it.
@@ -50,10 +44,9 @@ pub(super) fn top(common: &Common) -> Done {
     let mut rows = usize::from(size.ws_row);
     loop {
         let text = match client::get::<Status>(common, "/v1/status", &[]) {
-            Ok(status) => pasted(
-                common,
-                &show_status(&status, &unfinished(common, &status).unwrap_or_default(), &Filter::default()),
-            ),
+            Ok(status) => {
+                pasted(common, &show_status(&status, &work(common).unwrap_or_default(), &Filter::default()))
+            }
             Err(exit) => format!("{}\n", exit.message()),
         };
         let text = super::text::harmless(&text, super::text::colour(false));
@@ -72,7 +65,7 @@ pub(super) fn top(common: &Common) -> Done {
     }
 }
 
-fn show_status(status: &Status, under_way: &str, filter: &Filter) -> String {
+fn show_status(status: &Status, (executions, obligations): &Work, filter: &Filter) -> String {
     let colour = text::colour(false);
     let mut out = format!(
         "site {}  mode {}  table {}  {}  {}\n",
@@ -85,9 +78,10 @@ fn show_status(status: &Status, under_way: &str, filter: &Filter) -> String {
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );
-    let problems = status_problems::summary(status);
+    let problems = status_problems::summary(status, executions, obligations);
+    let under_way = super::workflow::under_way(executions);
     out.push_str(if problems.is_empty() && under_way.is_empty() { "no problems\n" } else { &problems });
-    out.push_str(&paint(under_way, Paint::Warn, colour));
+    out.push_str(&paint(&under_way, Paint::Warn, colour));
     out.push_str(&shared_store(status));
     let tables = tables(&filter.apply(status), filter.is_set());
     if tables.is_empty() && !filter.names.is_empty() {

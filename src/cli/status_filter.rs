@@ -1,82 +1,7 @@
 //! Selects and orders the entries that `status` lists.
 
-use pointsman_base::Health;
-use pointsman_cluster::Standing;
-use pointsman_decide::oversight::ProtectionView;
-use pointsman_decide::view::{
-    CheckView, GroupView, RegionView, ServedZone, ServiceView, SiteView, Status, WorkflowView,
-};
-use pointsman_decide::{AliasState, AliasView};
-use pointsman_health::Verdict;
-use pointsman_region::Duty;
-use pointsman_sign::{ParentView, ZoneView};
-
-/// A row of one of the tables.
-pub(super) trait Entry {
-    /// Whether an operator should know about its state.
-    fn has_problem(&self) -> bool;
-}
-
-impl Entry for RegionView {
-    fn has_problem(&self) -> bool {
-        self.health != Health::Healthy || self.duty != Duty::Active
-    }
-}
-
-impl Entry for CheckView {
-    fn has_problem(&self) -> bool {
-        self.verdict != Verdict::Pass || self.unknown_for.is_some()
-    }
-}
-
-impl Entry for GroupView {
-    fn has_problem(&self) -> bool {
-        self.standing != Some(Standing::Quorum)
-    }
-}
-
-impl Entry for ProtectionView {
-    fn has_problem(&self) -> bool {
-        self.protected != Some(true)
-    }
-}
-
-impl Entry for ServiceView {
-    fn has_problem(&self) -> bool {
-        let has_no_answer = self.answers.is_empty() && !self.regions.is_empty();
-        has_no_answer || self.places.iter().any(|place| place.health != Health::Healthy)
-    }
-}
-
-impl Entry for AliasView {
-    fn has_problem(&self) -> bool {
-        self.state != AliasState::Current
-    }
-}
-
-impl Entry for WorkflowView {
-    fn has_problem(&self) -> bool {
-        matches!(self.state.as_str(), "blocked" | "holding")
-    }
-}
-
-impl Entry for SiteView {
-    fn has_problem(&self) -> bool {
-        !self.connected || !self.serving || self.blind.is_some() || !self.differs.is_empty()
-    }
-}
-
-impl Entry for ServedZone {
-    fn has_problem(&self) -> bool {
-        self.refused.is_some() || self.withheld.is_some() || !self.update_problems.is_empty()
-    }
-}
-
-impl Entry for ZoneView {
-    fn has_problem(&self) -> bool {
-        self.trouble.is_some() || matches!(self.parent, ParentView::Differs { .. })
-    }
-}
+use pointsman_decide::problems::{Entry, Regions, Routing};
+use pointsman_decide::view::{CheckView, Status};
 
 /// The entries with a problem, then the others, each in their original order.
 pub(super) fn problems_first<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>) -> Vec<&'a T> {
@@ -108,6 +33,7 @@ impl Filter {
 
     /// The status with only the selected entries. A region or service stays if one of its checks is selected.
     pub(super) fn apply(&self, status: &Status) -> Status {
+        let regions = Regions::new(&status.regions);
         let mut status = status.clone();
         let selects_check = |check: &CheckView| self.selects(&check.name, check);
         status.anchors.retain(selects_check);
@@ -118,10 +44,11 @@ impl Filter {
         status.services.retain_mut(|service| {
             let is_named =
                 std::iter::once(&service.name).chain(&service.names).any(|name| self.matches(name));
+            let is_selected = is_named && self.admits(&Routing::of(service, &regions));
             for place in &mut service.places {
                 place.checks.retain(|check| (is_named || self.matches(&check.name)) && self.admits(check));
             }
-            (is_named && self.admits(service)) || service.places.iter().any(|place| !place.checks.is_empty())
+            is_selected || service.places.iter().any(|place| !place.checks.is_empty())
         });
         status.groups.retain(|group| self.selects(&group.name, group));
         status.protection.retain(|view| self.selects(&view.cluster, view));

@@ -3,13 +3,14 @@
 use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_cluster::{Evidence, MemberReport, Standing};
 use pointsman_config::SwitchedBy;
-use pointsman_decide::view::{GeoView, ProofView, Status};
+use pointsman_decide::problems::{Entry, Regions, Routing, Severity};
+use pointsman_decide::view::{GeoView, ProofView, ServiceView, Status};
 use pointsman_decide::{AliasState, AliasView};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
 use pointsman_region::Duty;
 
-use super::status_filter::{Entry, all_checks, problems_first};
+use super::status_filter::{all_checks, problems_first};
 use super::text;
 use super::text::{Cell, Paint, ago, painted, table};
 
@@ -295,14 +296,27 @@ fn parts(evidence: Option<&Evidence>) -> String {
     }
 }
 
+/// A service and the severity of its problem, which depends on its regions.
+struct Judged<'a>(&'a ServiceView, Option<Severity>);
+
+impl Entry for Judged<'_> {
+    fn severity(&self) -> Option<Severity> {
+        self.1
+    }
+}
+
 fn services(status: &Status, in_full: bool) -> String {
-    let (services, left_out) = shortened(&status.services, in_full);
+    let regions = Regions::new(&status.regions);
+    let services = status.services.iter();
+    let services: Vec<_> =
+        services.map(|service| Judged(service, Routing::of(service, &regions).severity())).collect();
+    let (services, left_out) = shortened(&services, in_full);
     let rows: Vec<_> = services
         .iter()
-        .map(|service| {
+        .map(|Judged(service, severity)| {
             vec![
                 service.name.as_str().into(),
-                describe_answers(&service.answers).into(),
+                painted(describe_answers(&service.answers), severity.map_or(Paint::Plain, severity_paint)),
                 format!("{} s", service.ttl).into(),
                 switched_by_name(service.switched_by).into(),
                 service.rule.as_str().into(),
@@ -378,6 +392,13 @@ pub(super) fn switched_by_name(switched_by: SwitchedBy) -> &'static str {
     match switched_by {
         SwitchedBy::Health => "health",
         SwitchedBy::Workflow => "workflow",
+    }
+}
+
+pub(super) fn severity_paint(severity: Severity) -> Paint {
+    match severity {
+        Severity::Critical => Paint::Bad,
+        Severity::Warning | Severity::Notice => Paint::Warn,
     }
 }
 

@@ -226,14 +226,9 @@ pub(super) fn current_headlines(executions: &[ExecutionView]) -> String {
     headlines(live.into_iter().chain(over.into_iter().next_back()))
 }
 
-/// Headlines of the executions that are not over, and which of them wait for an operator.
+/// Headlines of the executions that are not over.
 pub(super) fn under_way(executions: &[ExecutionView]) -> String {
-    let live = || executions.iter().filter(|view| !view.state.is_over());
-    let waits = |view: &ExecutionView| {
-        (!view.decisions.is_empty())
-            .then(|| format!("{0} waits for an operator: pointsman workflow show {0}\n", view.id))
-    };
-    headlines(live()) + &live().filter_map(waits).collect::<String>()
+    headlines(executions.iter().filter(|view| !view.state.is_over()))
 }
 
 fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {

@@ -1,6 +1,12 @@
 //! The page at the daemon's address, in a real browser.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod chromium;
+mod hostile;
+mod incident;
+mod scale;
+mod world;
+
 use std::process::Command;
 use std::time::Duration;
 
@@ -58,38 +64,31 @@ fn browsers_get_a_page_and_scripts_the_list() {
     assert!(!page.contains("http://") && !page.contains("https://"), "nothing comes from elsewhere");
 }
 
-/// A browser shows the state, logs no error, and interprets no text as HTML.
 #[test]
-#[ignore = "long: part of `make test-long`"]
-fn a_browser_shows_the_state() {
-    let Some(browser) = find("chromium", "chromium", &[]) else { return };
-    let daemon = start("page-in-a-browser");
-    let address = daemon.http.unwrap();
-    let report = "{\"status\": \"fail\", \"reason\": \"<img src=x onerror=alert(1)> is out\"}";
-    let header = format!("Authorization: Bearer {TOKEN}");
-    curl(&["-X", "POST", "-H", &header, "-d", report, &format!("http://{address}/v1/push/shop")]);
-    until("the report to count", Duration::from_secs(20), || {
-        daemon.region("eu-west")["checks"][0]["reason"]
-            .as_str()
-            .is_some_and(|reason| reason.contains("is out"))
-    });
-    let profile = Scratch::new("browser");
-    let output = Command::new(browser)
-        .args([
-            "--headless",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--enable-logging=stderr",
-            "--virtual-time-budget=4000",
-        ])
-        .arg(format!("--user-data-dir={}", profile.path().display()))
-        .args(["--dump-dom", &format!("http://{address}/")])
-        .output()
-        .unwrap();
-    let (page, log) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(page.contains("&lt;img src=x onerror=alert(1)&gt; is out"), "{page}");
-    assert!(!page.contains("<img") && page.contains("<circle") && page.contains("fra1 · answer"), "{page}");
-    assert!(!log.contains("CONSOLE"), "{log}");
+fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
+    if find("curl", "curl", &[]).is_none() {
+        return;
+    }
+    let daemon = start("page-refusals");
+    for path in ["", "page.js", "page.css", "parts/dom.js"] {
+        let head =
+            curl(&["-I", "-H", "Accept: text/html", &format!("http://{}/{path}", daemon.http.unwrap())]);
+        assert!(head.contains("frame-ancestors 'none'") && !head.contains("unsafe"), "{head}");
+    }
+    for (path, code, detail) in [
+        ("services?offset=-1", 400, "offset"),
+        ("services?condition=fine", 400, "expected one of `no_answer`"),
+        ("region", 400, "missing field `name`"),
+        ("region?name=mars", 404, "there is no region `mars`"),
+        ("service?name=www.gtm.example.com", 404, "there is no service"),
+        ("cluster?name=x", 404, "there is no cluster"),
+        ("execution?name=x", 404, "there is no execution"),
+    ] {
+        let (status, body) = daemon.request("GET", &format!("/v1/page/{path}"), "").unwrap();
+        assert!(status == code && body.contains(detail), "{path}: {status} {body}");
+    }
+    let beyond = daemon.get(&format!("/v1/page/services?offset={}", u64::MAX));
+    assert_eq!(beyond["view"]["rows"][0]["name"], "www", "a list that has shrunk shows its last page");
 }
 
 /// Prometheus has a result for each expression of the dashboard.

@@ -42,6 +42,7 @@ const INDEX: &str = "pointsman\n\
     /v1/executions/ID/report  its incident report\n\
     /v1/obligations           open obligations, such as an old writer to fence\n\
     /v1/leave/REGION          what stays in a region when it is drained, and the orders that move it\n\
+    /v1/page/overview         problems and totals, as the status page shows them\n\
     /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes no server\n\
     POST /v1/push/NAME        a target reports its own state, with its token\n\
     POST /v1/alertmanager/NAME             Alertmanager's webhook, with its token\n\
@@ -59,8 +60,6 @@ pub fn serve(listener: TcpListener, handle: Handle, metrics: Metrics) -> BoxFutu
 pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
     Router::new()
         .route("/", get(index))
-        .route("/page.css", get(page::style))
-        .route("/page.js", get(page::script))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .route("/metrics", get(scrape))
@@ -76,12 +75,13 @@ pub(super) fn routes(handle: Handle, metrics: Metrics) -> Router {
         .route("/v1/alertmanager/{name}", post(inbound::alertmanager))
         .route("/v1/workflows/{name}/obstacles", get(obstacles))
         .route("/v1/workflows/{name}/run", post(start::run))
+        .merge(page::routes(handle.clone()))
         .with_state(Shared { handle, metrics })
 }
 
 async fn index(headers: HeaderMap) -> Response {
     match page::is_wanted(&headers) {
-        true => page::html().await,
+        true => page::html(),
         false => INDEX.into_response(),
     }
 }

@@ -9,6 +9,10 @@ use super::{Guard, OrderKind};
 
 /// The command that gives this order with this reason.
 pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
+    format!("{} --reason {}", without_reason(what, now), quoted(reason))
+}
+
+fn without_reason(what: &OrderKind, now: Timestamp) -> String {
     let q = quoted;
     let order = match what {
         OrderKind::Override { region, kind, expires, .. } => {
@@ -67,7 +71,12 @@ pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
     };
     let given = Guard::ALL.into_iter().filter(|guard| what.overrides(*guard));
     let flags: String = given.map(|guard| format!(" {}", guard.flag())).collect();
-    format!("pointsman {order}{flags} --reason {}", quoted(reason))
+    format!("pointsman {order}{flags}")
+}
+
+/// The command for an order that Pointsman suggests, with a placeholder for the reason.
+pub(crate) fn suggested(what: &OrderKind, now: Timestamp) -> String {
+    format!("{} --reason \"…\"", without_reason(what, now))
 }
 
 /// The time from now until then, rounded up to whole seconds, as the operator typed it a moment ago.

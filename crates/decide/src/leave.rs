@@ -135,7 +135,13 @@ impl StateView<'_> {
         services.chain(clusters.map(|id| format!("the writer of {}", config.clusters.name(*id)))).collect()
     }
 
-    fn way_by(&self, workflow: &Workflow, region: RegionId, now: Now) -> Result<OrderKind, String> {
+    /// A run of a workflow that moves things out of a region, or why the guards would refuse it.
+    pub(super) fn way_by(
+        &self,
+        workflow: &Workflow,
+        region: RegionId,
+        now: Now,
+    ) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let wish = Wish { deactivate: Some(region), activate: None };
         let ends = self.ends(workflow, wish, &|_| true)?;

@@ -11,7 +11,8 @@
 //! `sense` turns samples into flips, `traffic` turns flips and operators' orders into choices, `trigger` starts
 //! workflows, `daemon` combines them with the workflow engine and the table, and `view` shows the state. The module
 //! documentation of `daemon` gives the order in which its methods are called. A submodule named `daemon` holds the
-//! methods of [`Daemon`] that use its parent's state.
+//! methods of [`Daemon`] that use its parent's state. `problems` decides what operators should know about a view, and
+//! `snapshot` prepares the state for the status page.
 
 mod admit;
 mod alias_state;
@@ -37,6 +38,7 @@ mod objection;
 mod order;
 pub mod oversight;
 mod positions;
+pub mod problems;
 mod publisher;
 mod ready;
 mod report;
@@ -46,6 +48,7 @@ mod sense;
 mod setup;
 mod sites;
 mod show;
+pub mod snapshot;
 mod stall;
 mod state_view;
 mod stored_values;

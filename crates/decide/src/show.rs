@@ -194,6 +194,12 @@ impl Daemon {
 
     /// The whole state of the daemon at this moment.
     pub fn status(&self, serving: bool, now: Now) -> view::Status {
+        let services = self.setup.config.services.ids().map(|id| self.service_view(id, None, now)).collect();
+        view::Status { services, ..self.status_without_services(serving, now) }
+    }
+
+    /// The status without its services, which take most of the time if there are thousands.
+    pub(super) fn status_without_services(&self, serving: bool, now: Now) -> view::Status {
         let config: &Config = &self.setup.config;
         let owed: Vec<ObligationView> = self.obligations(now);
         let obligations = |region: &str| -> Vec<String> {
@@ -209,8 +215,8 @@ impl Daemon {
                         format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
                     },
                 );
-            let stays = self.view().stays_in(id);
-            if region.duty == Duty::Drained && !stays.is_empty() {
+            let stays = if region.duty == Duty::Drained { self.view().stays_in(id) } else { Vec::new() };
+            if !stays.is_empty() {
                 let word = region.duty_why.take().unwrap_or_default();
                 region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));
             }
@@ -237,7 +243,7 @@ impl Daemon {
             store_behind: self.store_summary(now),
             regions,
             groups: view::groups(config, &self.senses, now),
-            services: config.services.ids().map(|id| self.service_view(id, None, now)).collect(),
+            services: Vec::new(),
             aliases: self.alias_views(),
             workflows: self
                 .setup
@@ -362,10 +368,19 @@ impl Daemon {
         let Some(id) = by_name.or_else(|| self.setup.config.services.id(name)) else {
             return self.explain_alias(&parsed?);
         };
+        Some(self.explain_service(id, client, now))
+    }
+
+    pub(super) fn explain_service(
+        &self,
+        id: ServiceId,
+        client: Option<&Prefix>,
+        now: Now,
+    ) -> view::ServiceView {
         let blind = self.senses.self_check.blind().map(|blind| blind.description.clone());
         let aliases = self.aliases.views(&self.setup, Some(id));
         let decided_by = self.decided_by(id);
-        Some(view::ServiceView { blind, aliases, decided_by, ..self.service_view(id, client, now) })
+        view::ServiceView { blind, aliases, decided_by, ..self.service_view(id, client, now) }
     }
 }
 

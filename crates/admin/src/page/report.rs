@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use pointsman_base::{Timestamp, rounded_span};
+use pointsman_base::{Timestamp, legible_lines, rounded_span};
 use pointsman_decide::Report;
-use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS};
+use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS, State};
 
 /// The key figures of an execution, as labels and values.
 pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
@@ -68,50 +68,58 @@ pub fn title(execution: &ExecutionView) -> String {
     )
 }
 
-/// The style of the report's page. The server's policy names it by its digest.
-pub(super) const STYLE: &str = "
-    :root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }
-    body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
-    h1 { font-size: 1.4rem }
-    table { border-collapse: collapse; width: 100%; margin: 1.5rem 0 }
-    th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-bottom: 1px solid #8884 }
-    time { font-variant-numeric: tabular-nums; white-space: nowrap }
-    td { overflow-wrap: anywhere }
-    td + td + td { width: 70% }
-    th[scope] { white-space: nowrap }
-    .person { border-left: .25rem solid #d97706; padding-left: .5rem }
-";
+/// The style of the report's page, which shares its theme with the status page. The server's policy names it by its
+/// digest.
+pub(super) const STYLE: &str = concat!(include_str!("web/theme.css"), include_str!("web/report.css"));
 
 /// The report as a self-contained HTML file.
 pub fn page(report: &Report) -> String {
-    let title = escaped(&title(&report.execution));
+    let execution = &report.execution;
+    let tone = match execution.state {
+        State::Succeeded => "good",
+        State::Failed | State::Failing => "critical",
+        State::Paused | State::SucceededWithExceptions => "warning",
+        State::Running | State::Cancelling | State::Cancelled => "notice",
+    };
     let mut out = format!(
-        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title}</title>\n\
-         <meta name=\"viewport\" content=\"width=device-width\">\n<style>{STYLE}</style>\n"
+        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{}</title>\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<style>{STYLE}</style>\n\
+         <main>\n<header class=\"heading\">\n<p class=\"quiet\">Pointsman incident report</p>\n\
+         <h1>{} <span class=\"badge {tone}\">{}</span></h1>\n<p>From {} to {}, because {}</p>\n</header>\n",
+        escaped(&title(execution)),
+        escaped(&execution.id.0),
+        execution.state.describe(),
+        escaped(&execution.deactivate),
+        escaped(&execution.activate),
+        escaped(&execution.cause.to_string()),
     );
-    let _ =
-        writeln!(out, "<h1>{title}</h1>\n<p>Because {}</p>", escaped(&report.execution.cause.to_string()));
-    out.push_str("<table>\n");
+    out.push_str("<section class=\"panel\">\n<header><h2>Key figures</h2></header>\n<dl class=\"facts\">\n");
     for (what, value) in figures(report) {
-        let _ = writeln!(out, "<tr><th scope=\"row\">{what}</th><td>{}</td></tr>", escaped(&value));
+        let _ = writeln!(out, "<dt>{what}</dt><dd>{}</dd>", escaped(&value));
     }
-    out.push_str("</table>\n<h2>What happened</h2>\n<table>\n<tr><th>Time (UTC)</th><th>About</th><th>What</th></tr>\n");
+    out.push_str(
+        "</dl>\n</section>\n<section class=\"panel\">\n<header><h2>What happened</h2></header>\n\
+         <table class=\"steps\">\n<thead><tr><th>Time (UTC)</th><th>About</th><th>What</th></tr></thead>\n",
+    );
     for step in &report.steps {
-        let class = if step.by_person { " class=\"person\"" } else { "" };
+        let (class, label) = match step.by_person {
+            true => (" class=\"person\"", "<b>Operator:</b> "),
+            false => ("", ""),
+        };
         let _ = writeln!(
             out,
-            "<tr><td{class}><time datetime=\"{}\">{}</time></td><td>{}</td><td>{}</td></tr>",
+            "<tr{class}><td><time datetime=\"{}\">{}</time></td><td>{}</td><td>{label}{}</td></tr>",
             step.at,
             step.at.strftime("%H:%M:%S%.3f"),
             escaped(&step.about),
             escaped(&step.what)
         );
     }
-    out.push_str("</table>\n<p>Decisions of operators are marked on the left.</p>\n</html>\n");
+    out.push_str("</table>\n</section>\n</main>\n</html>\n");
     out
 }
 
-/// Escapes a text for HTML.
+/// Escapes a text for HTML. Control characters and direction marks are written out.
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    legible_lines(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

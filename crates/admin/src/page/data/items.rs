@@ -1,0 +1,151 @@
+//! One region, service, cluster or execution.
+
+use std::collections::BTreeSet;
+
+use axum::extract::State;
+use pointsman_decide::problems::{
+    Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
+};
+use pointsman_decide::snapshot::{ExecutionRow, Snapshot, execution_commands, region_commands};
+use pointsman_workflow::Moved;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::lists::Filter;
+use super::paging::{Page, ROWS_MAX};
+use super::source::{Answer, Asked, Source, parameters};
+use crate::problem::{Problem, within};
+
+/// Rows of the lists that link to a longer one.
+const ROWS: usize = 10;
+
+#[derive(Deserialize)]
+pub(super) struct Item {
+    name: String,
+    /// The first row of a region's checks.
+    #[serde(default)]
+    offset: usize,
+}
+
+fn missing(kind: &str, name: &str) -> Problem {
+    Problem::NotFound(format!("there is no {kind} `{name}`"))
+}
+
+/// The problems that concern an item.
+fn problems(snapshot: &Snapshot, is_meant: impl Fn(&Found) -> bool) -> Vec<&Found> {
+    snapshot.problems.iter().filter(|problem| is_meant(problem)).take(ROWS).collect()
+}
+
+/// The ids of the open executions that concern an item.
+fn open(snapshot: &Snapshot, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeSet<&String> {
+    snapshot
+        .executions
+        .iter()
+        .filter(|row| !row.state.is_over() && is_meant(row))
+        .map(|row| &row.id)
+        .collect()
+}
+
+pub(super) async fn region(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+    let Item { name, offset } = parameters(asked)?;
+    let select = move |snapshot: &Snapshot| {
+        let row = snapshot.regions.iter().find(|row| row.name == name);
+        let view = snapshot.status.regions.iter().find(|view| view.name == name);
+        let (row, view) = row.zip(view).ok_or_else(|| missing("region", &name))?;
+        let mut checks = Vec::from_iter(&view.checks);
+        checks.sort_by_key(|check| !check.has_problem());
+        let filter = Filter::of_region(&name);
+        let moving = open(snapshot, |row| row.from == name || row.to == name);
+        let is_meant = |problem: &Found| match &problem.about {
+            Subject::Execution(id) => moving.contains(id),
+            Subject::Region(region) | Subject::Services { region: Some(region), .. } => *region == name,
+            Subject::Service(service) => filter.services(snapshot).any(|row| row.routing.name == *service),
+            _ => false,
+        };
+        Ok(json!({
+            "region": row,
+            "last_known": view.last_known,
+            "duty_why": view.duty_why,
+            "together": view.together,
+            "problems": problems(snapshot, is_meant),
+            "commands": region_commands(view, snapshot.status.at),
+            "checks": Page::at(offset, ROWS_MAX, checks),
+            "services": Page::first(ROWS, filter.services(snapshot)),
+            "timeline": Page::first(ROWS, filter.timeline(snapshot)),
+        }))
+    };
+    source.answer(select).await
+}
+
+pub(super) async fn service(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+    let Item { name, .. } = parameters(asked)?;
+    let wanted = name.clone();
+    let found =
+        source.handle.query(move |daemon, running| daemon.service_with_commands(&wanted, running.now));
+    let (service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
+    let select = move |snapshot: &Snapshot| {
+        let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
+        let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
+        let moving = open(snapshot, |row| row.moves.contains(&Moved::Service(name.clone())));
+        let is_meant = |problem: &Found| match &problem.about {
+            Subject::Execution(id) => moving.contains(id),
+            Subject::Region(region) => routing.sends_to(region),
+            _ => false,
+        };
+        Ok(json!({
+            "problems": problems(snapshot, is_meant),
+            "routing": routing,
+            "regions": snapshot.regions.iter().filter(|row| is_used(&row.name)).collect::<Vec<_>>(),
+            "commands": commands,
+            "service": service,
+        }))
+    };
+    source.answer(select).await
+}
+
+pub(super) async fn cluster(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+    let Item { name, .. } = parameters(asked)?;
+    let select = move |snapshot: &Snapshot| {
+        let row =
+            snapshot.clusters.iter().find(|row| row.name == name).ok_or_else(|| missing("cluster", &name))?;
+        let groups =
+            snapshot.groups(&name).map(|group| json!({"severity": group.severity(), "group": group}));
+        let moving = open(snapshot, |row| row.moves.contains(&Moved::Database(name.clone())));
+        let is_meant = |problem: &Found| match &problem.about {
+            Subject::Execution(id) => moving.contains(id),
+            Subject::Cluster(cluster) => *cluster == name,
+            _ => false,
+        };
+        Ok(json!({
+            "cluster": row,
+            "protection": snapshot.status.protection.iter().find(|view| view.cluster == name),
+            "problems": problems(snapshot, is_meant),
+            "groups": groups.collect::<Vec<_>>(),
+        }))
+    };
+    source.answer(select).await
+}
+
+pub(super) async fn execution(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+    let Item { name, .. } = parameters(asked)?;
+    let wanted = name.clone();
+    let found = source.handle.query(move |daemon, running| daemon.execution(&wanted, running.now));
+    let execution = within(found).await?.ok_or_else(|| missing("execution", &name))?;
+    let select = move |snapshot: &Snapshot| {
+        // Questions are not taken from the snapshot: they must belong to the stages that are shown.
+        let mut found = Vec::from_iter(decisions(&execution));
+        let is_owed = |problem: &Found| {
+            problem.kind == ProblemKind::Obligation && problem.about.name() == Some(&execution.id.0)
+        };
+        found.extend(problems(snapshot, is_owed).into_iter().cloned());
+        let losses = execution.losses.iter().map(|loss| json!({"summary": loss.summary(), "loss": loss}));
+        Ok(json!({
+            "row": ExecutionRow::of(&execution),
+            "problems": found,
+            "commands": execution_commands(&execution, snapshot.status.at),
+            "losses": losses.collect::<Vec<_>>(),
+            "execution": execution,
+        }))
+    };
+    source.answer(select).await
+}

@@ -1,0 +1,139 @@
+//! Filtered lists, and the search across all of them.
+
+use axum::extract::State;
+use pointsman_decide::problems::{Condition, Entry, Problem};
+use pointsman_decide::snapshot::{
+    ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::paging::{Page, ROWS_MAX, Search};
+use super::source::{Answer, Asked, Source, parameters};
+
+/// Rows of each list in the results of a search.
+const FOUND_MAX: usize = 10;
+
+/// The parameters of a list. Each list uses those that apply to its rows.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Filter {
+    q: Search,
+    offset: usize,
+    only: Option<Only>,
+    region: Option<String>,
+    condition: Option<Condition>,
+    kind: Option<HappeningKind>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Only {
+    Problems,
+    NeedsOperator,
+    Dialled,
+    Open,
+}
+
+impl Filter {
+    /// Selects what concerns a region.
+    pub(super) fn of_region(region: &str) -> Self {
+        Self { region: Some(region.to_owned()), ..Self::default() }
+    }
+
+    fn admits(&self, entry: &impl Entry) -> bool {
+        self.only != Some(Only::Problems) || entry.has_problem()
+    }
+
+    fn problems<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Problem> {
+        snapshot.problems.iter().filter(|problem| {
+            (self.only != Some(Only::NeedsOperator) || problem.needs_operator)
+                && self.q.matches([&problem.summary, &problem.detail])
+        })
+    }
+
+    fn regions<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a RegionRow> {
+        snapshot.regions.iter().filter(|row| self.admits(*row) && self.q.matches([&row.name]))
+    }
+
+    pub(super) fn services<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ServiceRow> {
+        snapshot.services.iter().filter(|row| {
+            self.admits(*row)
+                && (self.only != Some(Only::Dialled) || row.dialled)
+                && self.condition.is_none_or(|condition| row.routing.condition == condition)
+                && self.region.as_ref().is_none_or(|region| row.routing.sends_to(region))
+                && self.q.matches(row.names.iter().chain([&row.routing.name]))
+        })
+    }
+
+    fn clusters<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ClusterRow> {
+        snapshot.clusters.iter().filter(|row| self.admits(*row) && self.q.matches([&row.name, &row.kind]))
+    }
+
+    fn executions<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ExecutionRow> {
+        snapshot.executions.iter().filter(|row| {
+            self.admits(*row)
+                && (self.only != Some(Only::Open) || !row.state.is_over())
+                && self.q.matches([&row.id, &row.from, &row.to])
+        })
+    }
+
+    pub(super) fn timeline<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Happening> {
+        snapshot.timeline.iter().filter(|entry| {
+            self.kind.is_none_or(|kind| entry.kind == kind)
+                && self.region.as_ref().is_none_or(|region| entry.regions.contains(region))
+                && self.q.matches([&entry.summary, &entry.detail])
+        })
+    }
+
+    fn page<T: serde::Serialize>(&self, rows: impl Iterator<Item = T>) -> Value {
+        json!(Page::at(self.offset, ROWS_MAX, rows))
+    }
+}
+
+async fn list(source: Source, asked: Asked<Filter>, select: fn(&Filter, &Snapshot) -> Value) -> Answer {
+    let filter = parameters(asked)?;
+    source.answer(move |snapshot| Ok(select(&filter, snapshot))).await
+}
+
+pub(super) async fn problems(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| filter.page(filter.problems(snapshot))).await
+}
+
+pub(super) async fn regions(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| filter.page(filter.regions(snapshot))).await
+}
+
+pub(super) async fn services(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| filter.page(filter.services(snapshot))).await
+}
+
+pub(super) async fn clusters(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| filter.page(filter.clusters(snapshot))).await
+}
+
+pub(super) async fn executions(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| {
+        let listed = snapshot.executions.iter().filter(|row| !row.state.is_over()).count();
+        let mut page = filter.page(filter.executions(snapshot));
+        page["open_not_listed"] = json!(snapshot.open_executions.saturating_sub(listed));
+        page
+    })
+    .await
+}
+
+pub(super) async fn timeline(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| filter.page(filter.timeline(snapshot))).await
+}
+
+pub(super) async fn search(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+    list(source, asked, |filter, snapshot| {
+        json!({
+            "regions": Page::first(FOUND_MAX, filter.regions(snapshot)),
+            "services": Page::first(FOUND_MAX, filter.services(snapshot)),
+            "clusters": Page::first(FOUND_MAX, filter.clusters(snapshot)),
+            "executions": Page::first(FOUND_MAX, filter.executions(snapshot)),
+        })
+    })
+    .await
+}

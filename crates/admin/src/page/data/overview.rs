@@ -1,0 +1,45 @@
+//! The first screen: whether clients are served, what is wrong, and what waits for an operator.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use pointsman_decide::problems::Condition;
+use pointsman_decide::snapshot::Snapshot;
+use serde_json::{Value, json};
+
+use super::paging::Page;
+use super::source::{Answer, Source};
+
+/// Rows of each list on the first screen.
+const ROWS: usize = 8;
+/// Problems that wait for an operator take more room, because of their commands.
+const WAITING_ROWS: usize = 4;
+const REGION_ROWS: usize = 24;
+
+pub(super) async fn overview(State(source): State<Source>) -> Answer {
+    source.answer(|snapshot| Ok(select(snapshot))).await
+}
+
+fn select(snapshot: &Snapshot) -> Value {
+    let mut conditions: BTreeMap<Condition, usize> = BTreeMap::new();
+    for row in &snapshot.services {
+        *conditions.entry(row.routing.condition).or_default() += 1;
+    }
+    let (waiting, others): (Vec<_>, Vec<_>) =
+        snapshot.problems.iter().partition(|problem| problem.needs_operator);
+    let open = snapshot.executions.iter().filter(|row| !row.state.is_over());
+    json!({
+        "conditions": conditions,
+        "blind": snapshot.status.blind.is_some(),
+        "serving": snapshot.status.serving,
+        "affecting_clients": snapshot.problems.iter().find(|problem| problem.affects_clients),
+        "worst": snapshot.problems.iter().find(|problem| !problem.affects_clients).or(snapshot.problems.first()),
+        "waiting": Page::first(WAITING_ROWS, waiting),
+        "problems": Page::first(ROWS, others),
+        "regions": Page::first(REGION_ROWS, &snapshot.regions),
+        "services": Page::first(ROWS, &snapshot.services),
+        "executions": Page::first(WAITING_ROWS, open),
+        "timeline": Page::first(ROWS, &snapshot.timeline),
+        "sites": snapshot.sites,
+    })
+}

@@ -1,0 +1,93 @@
+//! Shares one snapshot among all requests, so that the control loop's work does not grow with the number of browsers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use pointsman_base::Mono;
+use pointsman_control::{DaemonStopped, Handle};
+use pointsman_decide::problems::Severity;
+use pointsman_decide::snapshot::Snapshot;
+use pointsman_io::Clock;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use crate::problem::{Problem, within};
+
+/// For how long a snapshot answers requests.
+const REUSE_FOR: Duration = Duration::from_secs(1);
+
+pub(super) type Answer = Result<Json<Value>, Problem>;
+/// The parameters of a request, or why they are invalid.
+pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;
+
+pub(super) fn parameters<T>(asked: Asked<T>) -> Result<T, Problem> {
+    asked.map(|Query(parameters)| parameters).map_err(|why| Problem::Bad(why.body_text()))
+}
+
+/// A snapshot, and when it was complete.
+type Taken = (Arc<Snapshot>, Mono);
+
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) handle: Handle,
+    newest: Arc<Mutex<Option<Taken>>>,
+}
+
+impl Source {
+    pub(super) fn new(handle: Handle) -> Self {
+        Self { handle, newest: Arc::default() }
+    }
+
+    /// Answers with what `select` takes from the snapshot. It runs on a thread of its own, because the control loop
+    /// shares its threads with the handlers.
+    pub(super) async fn answer(
+        &self,
+        select: impl FnOnce(&Snapshot) -> Result<Value, Problem> + Send + 'static,
+    ) -> Answer {
+        let snapshot = within(self.snapshot()).await?;
+        let answer =
+            spawn_blocking(move || Ok(Json(json!({"head": head(&snapshot), "view": select(&snapshot)?}))));
+        answer.await.map_err(|why| Problem::Broken(why.to_string()))?
+    }
+
+    async fn snapshot(&self) -> Result<Arc<Snapshot>, DaemonStopped> {
+        let mut newest = Arc::clone(&self.newest).lock_owned().await;
+        if let Some((snapshot, taken)) = &*newest
+            && Clock.mono().since(*taken) < REUSE_FOR
+        {
+            return Ok(Arc::clone(snapshot));
+        }
+        let handle = self.handle.clone();
+        // The task keeps the lock and ends even if this request is abandoned, so that only one copy is made at a time.
+        let taking = tokio::spawn(async move {
+            let capture =
+                handle.query(|daemon, running| daemon.capture(running.serving, running.now)).await.ok()?;
+            let sorting = spawn_blocking(move || {
+                let snapshot = Arc::new(Snapshot::of(capture));
+                *newest = Some((Arc::clone(&snapshot), Clock.mono()));
+                snapshot
+            });
+            sorting.await.ok()
+        });
+        taking.await.ok().flatten().ok_or(DaemonStopped)
+    }
+}
+
+/// What the frame around every view shows.
+fn head(snapshot: &Snapshot) -> Value {
+    let (status, problems) = (&snapshot.status, &snapshot.problems);
+    let count = |severity| problems.iter().filter(|problem| problem.severity == severity).count();
+    json!({
+        "site": status.site,
+        "mode": status.mode,
+        "version": status.version,
+        "at": status.at,
+        "critical": count(Severity::Critical),
+        "warnings": count(Severity::Warning),
+        "needs_operator": problems.iter().filter(|problem| problem.needs_operator).count(),
+    })
+}

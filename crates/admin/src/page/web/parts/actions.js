@@ -1,0 +1,29 @@
+// What an operator can do about an item. Every view shows this through `actions`.
+
+import { html, update } from "./dom.js";
+import { panel } from "./layout.js";
+import { unbroken } from "./text.js";
+
+/** @param {string[]} commands */
+export function actions(commands) {
+  const action = (/** @type {string} */ command) =>
+    html(
+      "li",
+      {},
+      html("code", {}, unbroken(command)),
+      html("button", { type: "button", class: "copy", "aria-label": `Copy: ${command}` }, "Copy"),
+    );
+  return commands.length > 0 && html("ul", { class: "actions" }, commands.map(action));
+}
+
+/** The actions on the page of one item. @param {string[]} commands */
+export const actionPanel = (commands) => commands.length > 0 && panel("Commands", null, actions(commands));
+
+/** Copies the command of a button. @param {Element} button */
+export function copy(button) {
+  const command = button.previousElementSibling;
+  if (!command) return;
+  // `navigator.clipboard` does not exist on a page without TLS.
+  getSelection()?.selectAllChildren(command);
+  update(button, document.execCommand("copy") ? "Copied" : "Selected");
+}

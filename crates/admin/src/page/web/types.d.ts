@@ -1,0 +1,190 @@
+// What the routes below /v1/page return. Only the type checker reads this file.
+
+type Child = Node | string | null | undefined | false | Child[];
+type Severity = "critical" | "warning" | "notice";
+type Tone = Severity | "good";
+type State = { tone: Tone; words: string };
+type Health = "healthy" | "degraded" | "no_quorum" | "unreachable" | "unknown";
+type Condition =
+  "no_answer" | "unhealthy_region" | "drained_region" | "own_checks" | "degraded_region" | "unknown" | "served";
+type Shares = [string, number | null][];
+
+/** The part of the URL after `#`. */
+type Address = { hash: string; section: string; name: string | null; parameters: URLSearchParams };
+/** What a view knows besides its data. `now` is the daemon's time, in milliseconds. */
+type Context = { address: Address; head: Head; now: number };
+// biome-ignore lint/suspicious/noExplicitAny: each view declares the type of its own data
+type View = { route: string; title: string; render: (data: any, context: Context) => Child };
+
+type Head = {
+  site: string;
+  mode: "observe" | "answer" | "act";
+  version: string;
+  at: string;
+  critical: number;
+  warnings: number;
+  needs_operator: number;
+};
+type Reply = { head: Head; view: unknown };
+type Page<T> = { total: number; offset: number; size: number; rows: T[] };
+
+type Subject =
+  | { type: "daemon" }
+  | { type: "site" | "region" | "service" | "cluster" | "workflow" | "execution" | "alias" | "zone"; name: string }
+  | { type: "services"; name: { condition: Condition; region: string | null } };
+type Problem = {
+  severity: Severity;
+  about: Subject;
+  summary: string;
+  detail: string;
+  commands: string[];
+  needs_operator: boolean;
+};
+type Happening = {
+  at: string;
+  kind: string;
+  severity: Severity | null;
+  about: Subject;
+  summary: string;
+  detail: string;
+};
+
+type RegionRow = {
+  name: string;
+  severity: Severity | null;
+  health: Health;
+  duty: string;
+  since: string | null;
+  why: string;
+  location: { latitude: number; longitude: number } | null;
+  services: number;
+  configured: number;
+};
+type Target = { region: string; percent?: number; by_location?: boolean; condition: Condition };
+type Routing = { name: string; condition: Condition; targets: Target[] };
+type ServiceRow = Routing & { dns_name: string | null; policy: string; switched_by: string; dialled: boolean };
+type ClusterRow = {
+  name: string;
+  kind: string;
+  severity: Severity | null;
+  standing: string | null;
+  why: string;
+  voters: number;
+  reached: number;
+  writer: string | null;
+  protected: boolean | null;
+};
+type Cause = { flip: { region: string; health: Health; why: string } } | { person: { who: string; why: string } };
+type ExecutionRow = {
+  id: string;
+  from: string;
+  to: string;
+  state: string;
+  waits_for_operator: boolean;
+  cause: Cause;
+  started: string;
+  ended: string | null;
+  stages: number;
+  stages_done: number;
+};
+type SiteRow = { name: string; severity: Severity | null; state: string; here: boolean; leads: boolean };
+type Check = {
+  name: string;
+  layer: string;
+  verdict: "pass" | "fail" | "unknown";
+  reason: string;
+  newest?: string;
+  unknown_for?: number;
+  monitoring_only?: boolean;
+};
+
+type Overview = {
+  conditions: Partial<Record<Condition, number>>;
+  blind: boolean;
+  serving: boolean;
+  affecting_clients: Problem | null;
+  worst: Problem | null;
+  waiting: Page<Problem>;
+  problems: Page<Problem>;
+  regions: Page<RegionRow>;
+  services: Page<ServiceRow>;
+  executions: Page<ExecutionRow>;
+  timeline: Page<Happening>;
+  sites: SiteRow[];
+};
+type Found = {
+  regions: Page<RegionRow>;
+  services: Page<ServiceRow>;
+  clusters: Page<ClusterRow>;
+  executions: Page<ExecutionRow>;
+};
+type RegionItem = {
+  region: RegionRow;
+  last_known: Health | null;
+  duty_why: string | null;
+  together: string | null;
+  problems: Problem[];
+  commands: string[];
+  checks: Page<Check>;
+  services: Page<ServiceRow>;
+  timeline: Page<Happening>;
+};
+type ServiceItem = {
+  routing: Routing;
+  regions: RegionRow[];
+  problems: Problem[];
+  commands: string[];
+  service: {
+    name: string;
+    names: string[];
+    switched_by: string;
+    rule: string;
+    ttl: number;
+    policy: string;
+    regions: { region: string; words: string }[];
+    elsewhere?: { answers: Shares; classes: number }[];
+    places?: { checks: Check[] }[];
+    aliases?: { target: string; state: string; addresses: string[]; why?: string }[];
+    blind?: string;
+    decided_by?: string;
+  };
+};
+type Voter = { voter: string; says: string; words: string; answered_ago: number | null };
+type Group = {
+  name: string;
+  standing: string | null;
+  reason: string;
+  evidence: { voters: number; reached: number; margin: number; leader: string | null; told?: Voter[] } | null;
+  proof?: { result: string; reason?: string };
+  regions: [string, string, string][];
+};
+type ClusterItem = {
+  cluster: ClusterRow;
+  protection: { protected: boolean | null; why: string } | null;
+  problems: Problem[];
+  groups: { severity: Severity | null; group: Group }[];
+};
+type Stage = {
+  name: string;
+  agent: string;
+  state: string;
+  attempts: number;
+  why?: string;
+  waits_for?: string[];
+  began?: string;
+  ended?: string;
+};
+type ExecutionItem = {
+  row: ExecutionRow;
+  problems: Problem[];
+  commands: string[];
+  losses: { summary: string; loss: { transactions: number; at_least?: boolean; detail: string } }[];
+  execution: {
+    workflow: string;
+    owner?: string;
+    headline?: string;
+    why?: string;
+    stays_because?: string;
+    stages: Stage[];
+  };
+};

@@ -1,0 +1,55 @@
+// One cluster: its writer, its groups of voters, and what each voter reports.
+
+import { facts, heading, link, panel, quiet, table } from "../parts/layout.js";
+import { problemPanel } from "../parts/problems.js";
+import { ofCluster, ofGroup, ofProtection, state } from "../parts/states.js";
+import { plain, prose, span } from "../parts/text.js";
+
+/** @param {ClusterItem} item */
+export function cluster({ cluster, protection, problems, groups }) {
+  const details = facts([
+    ["Writer last seen in", cluster.writer && link("regions", cluster.writer)],
+    ["Protection", protection && [state(ofProtection(protection.protected)), " ", quiet(prose(protection.why))]],
+  ]);
+  return [
+    heading(
+      "Clusters",
+      cluster.name,
+      ofCluster(cluster),
+      `${cluster.kind}; ${cluster.reached} of ${cluster.voters} voters answer.`,
+    ),
+    problemPanel(problems),
+    (protection || cluster.writer) && panel("Database", null, details),
+    groups.map(groupPanel),
+  ];
+}
+
+/** @param {ClusterItem["groups"][number]} item */
+function groupPanel({ severity, group }) {
+  const { evidence, proof } = group;
+  const isMeasured = evidence && group.standing !== "unknown" && group.standing !== "unreachable";
+  /** @type {[string, Child][]} */
+  const regions = group.regions.map(([region, standing, why]) => [region, [`${plain(standing)}: `, prose(why)]]);
+  const details = facts([
+    ["Reason", prose(group.reason)],
+    ["Leader", evidence?.leader],
+    ["Voters to spare", isMeasured && `${Math.max(0, evidence.margin)}`],
+    ["Quorum probe", proof && [plain(proof.result), proof.reason && `: ${proof.reason}`]],
+    ...regions,
+  ]);
+  const title = state(ofGroup(severity, group.standing));
+  return panel(group.name, title, details, evidence?.told && voterTable(evidence.told));
+}
+
+/** @param {Voter[]} voters */
+const voterTable = (voters) =>
+  table(voters, [
+    ["Voter", (voter) => voter.voter, "name"],
+    ["Reports", (voter) => plain(voter.says), "short"],
+    [
+      "Last answer",
+      ({ answered_ago }) => (answered_ago === null ? "never" : `${span(answered_ago * 1000)} ago`),
+      "short quiet",
+    ],
+    ["Details", (voter) => voter.words, "long quiet"],
+  ]);

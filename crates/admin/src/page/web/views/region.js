@@ -1,0 +1,43 @@
+// One region: its health, its checks, and the services that send clients to it.
+
+import { actionPanel } from "../parts/actions.js";
+import { toList } from "../parts/address.js";
+import { columns, empty, facts, heading, more, pager, panel } from "../parts/layout.js";
+import { problemPanel } from "../parts/problems.js";
+import { ofRegion } from "../parts/states.js";
+import { checkTable, serviceTable } from "../parts/tables.js";
+import { lasting, number, plain, prose } from "../parts/text.js";
+import { timelineList } from "../parts/timeline.js";
+
+/** @param {RegionItem} item @param {Context} context */
+export function region(item, { address, now }) {
+  const { region, last_known, duty_why, together, problems, commands, checks, services, timeline } = item;
+  const filter = { region: region.name };
+  const main = [
+    panel(
+      "Checks",
+      null,
+      checks.total > 0 ? checkTable(checks.rows) : empty("It has no checks."),
+      pager(checks, address),
+    ),
+    panel(
+      "Services that send clients here",
+      more(services, toList("services", filter)),
+      services.total > 0 ? serviceTable(services.rows, false) : empty("No clients are sent here."),
+    ),
+  ];
+  const details = facts([
+    ["Health", [plain(region.health), " ", lasting(region.since, now)]],
+    ["Last known", last_known && plain(last_known)],
+    ["All sites", together && prose(together)],
+    ["Duty", region.duty],
+    ["Reason", duty_why && prose(duty_why)],
+  ]);
+  const side = [
+    panel("Details", null, details),
+    actionPanel(commands),
+    panel("Timeline", more(timeline, toList("timeline", filter)), timelineList(timeline.rows, now)),
+  ];
+  const line = `Services that send clients here: ${number(region.services)} of the ${number(region.configured)} that can use it.`;
+  return [heading("Regions", region.name, ofRegion(region), line), problemPanel(problems), columns(main, side)];
+}

@@ -1,0 +1,17 @@
+//! What counts as a problem. `pointsman status` and the status page both use these rules.
+//!
+//! The rules read only views, so that the command line can apply them to the status of any release.
+
+mod entry;
+mod problem;
+mod routing;
+mod rules;
+mod service_rules;
+
+pub use entry::{Entry, Severity};
+pub(crate) use entry::{check_severity, health_severity};
+pub use problem::{Problem, ProblemKind, Subject};
+pub(crate) use routing::Place;
+pub use routing::{Condition, Regions, Routing, Target};
+pub(crate) use rules::{cluster_of, describe_site};
+pub use rules::{decisions, problems};

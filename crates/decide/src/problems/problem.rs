@@ -1,0 +1,165 @@
+//! A problem, as operators see it.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::entry::Severity;
+use super::routing::Condition;
+
+/// Something that an operator should know.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Problem {
+    /// The rule that found it.
+    pub kind: ProblemKind,
+    /// How serious it is.
+    pub severity: Severity,
+    /// What has the problem.
+    pub about: Subject,
+    /// What is wrong, in a few words.
+    pub summary: String,
+    /// The reason; may be empty.
+    pub detail: String,
+    /// Commands that end it, the most likely one first.
+    pub commands: Vec<String>,
+    /// Pointsman waits for one of the commands.
+    pub needs_operator: bool,
+    /// Clients get no answer, or one that does not work.
+    pub affects_clients: bool,
+}
+
+/// The rule that found a problem.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemKind {
+    /// A region is not healthy.
+    RegionHealth,
+    /// A region is drained, forced, held or quarantined.
+    RegionDuty,
+    /// Services have a [`Condition`] that is a problem.
+    Services,
+    /// This site does not serve DNS, or is blind.
+    ThisSite,
+    /// Another site is lost or differs, or this site cannot reach the shared store.
+    Site,
+    /// The state directory or the shared store is new, behind or nearly full.
+    Store,
+    /// A configuration, zone, update or geo database is not in use.
+    NotLoaded,
+    /// No workflow can run.
+    Automation,
+    /// A database has an alert.
+    DatabaseAlert,
+    /// A database would not survive the loss of its writer's region.
+    Unprotected,
+    /// A failover should have started and has not.
+    Stall,
+    /// A workflow has failed its readiness test.
+    NotReady,
+    /// A trigger is blocked, or in its hold-down.
+    Trigger,
+    /// An execution waits for an operator.
+    Decision,
+    /// An obligation waits for an operator, or its region is no longer configured.
+    Obligation,
+    /// A cluster has lost voters or its quorum.
+    Cluster,
+    /// Checks do not pass.
+    Checks,
+    /// An alias target has no current addresses.
+    Alias,
+    /// Secondary servers cannot fetch a zone.
+    TransfersWithheld,
+    /// The keys of a zone cannot be maintained, or its parent has other DS records.
+    Dnssec,
+}
+
+/// What has a problem.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "type", content = "name", rename_all = "snake_case")]
+pub enum Subject {
+    /// This daemon as a whole.
+    Daemon,
+    /// A site.
+    Site(String),
+    /// A region.
+    Region(String),
+    /// A service.
+    Service(String),
+    /// Several services with the same problem.
+    Services {
+        /// Their problem.
+        condition: Condition,
+        /// The region that causes it.
+        region: Option<String>,
+    },
+    /// A cluster.
+    Cluster(String),
+    /// A workflow.
+    Workflow(String),
+    /// An execution.
+    Execution(String),
+    /// An alias target.
+    Alias(String),
+    /// A zone.
+    Zone(String),
+}
+
+impl Subject {
+    /// Its name, if it is one named thing.
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Daemon | Self::Services { .. } => None,
+            Self::Site(name)
+            | Self::Region(name)
+            | Self::Service(name)
+            | Self::Cluster(name)
+            | Self::Workflow(name)
+            | Self::Execution(name)
+            | Self::Alias(name)
+            | Self::Zone(name) => Some(name),
+        }
+    }
+}
+
+impl Problem {
+    pub(super) fn new(
+        kind: ProblemKind,
+        severity: Severity,
+        about: Subject,
+        summary: impl Into<String>,
+    ) -> Self {
+        Self {
+            kind,
+            severity,
+            about,
+            summary: summary.into(),
+            detail: String::new(),
+            commands: Vec::new(),
+            needs_operator: false,
+            affects_clients: false,
+        }
+    }
+
+    pub(super) fn because(self, detail: impl Into<String>) -> Self {
+        Self { detail: detail.into(), ..self }
+    }
+
+    /// Adds the commands that Pointsman waits for.
+    pub(super) fn waiting_for(self, commands: impl IntoIterator<Item = String>) -> Self {
+        Self { commands: commands.into_iter().collect(), needs_operator: true, ..self }
+    }
+
+    pub(super) fn affecting_clients(self, affects_clients: bool) -> Self {
+        Self { affects_clients, ..self }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.detail.is_empty() {
+            true => f.write_str(&self.summary),
+            false => write!(f, "{}: {}", self.summary, self.detail),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Copies what the status page shows out of the daemon. This runs in the control loop, so it explains no service and
+//! limits the number of executions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pointsman_base::{Health, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_config::{Config, Failback, SwitchedBy};
+use pointsman_region::{Choice, Duty, Override};
+use pointsman_workflow::{ExecutionView, ObligationView};
+
+use super::rows::ExecutionRow;
+use crate::command::suggested;
+use crate::problems::{Entry as _, Place, check_severity};
+use crate::view::{ServiceView, Status};
+use crate::{Daemon, OrderKind};
+
+/// Most open executions that are listed, in addition to those that wait for an operator.
+const OPEN_MAX: usize = 500;
+/// Most finished executions that are listed.
+const ENDED_MAX: usize = 1000;
+/// For each unfit region, the most services for which a way out is planned.
+const WAYS_OUT_MAX: usize = 3;
+
+/// A copy of the daemon's state, to make a [`Snapshot`](super::Snapshot) from.
+#[derive(Debug)]
+pub struct Capture {
+    pub(super) config: Arc<Config>,
+    /// Has no services.
+    pub(super) status: Status,
+    pub(super) services: Named<ServiceId, CapturedService>,
+    pub(super) overrides: Vec<(String, Override)>,
+    /// The region of each cluster's writer.
+    pub(super) writers: Vec<(String, String)>,
+    pub(super) waiting: Vec<ExecutionView>,
+    pub(super) executions: Vec<ExecutionRow>,
+    /// How many executions are open, including those that are not listed.
+    pub(super) open: usize,
+    pub(super) obligations: Vec<ObligationView>,
+    pub(super) ways_out: Vec<Exit>,
+    /// Regions that are healthy again, and that some service uses only after `region release`.
+    pub(super) awaiting_release: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct CapturedService {
+    pub choice: Option<Choice>,
+    pub places: Vec<Place>,
+    pub is_dialled: bool,
+    /// The regions that it was dialled away from, and when.
+    pub left: Vec<(String, Timestamp)>,
+}
+
+/// The command that moves a service out of an unfit region.
+#[derive(Debug)]
+pub(super) struct Exit {
+    pub service: String,
+    pub region: String,
+    pub command: String,
+}
+
+impl Daemon {
+    /// Copies the state that the status page shows.
+    pub fn capture(&self, serving: bool, now: Now) -> Capture {
+        let config = &self.setup.config;
+        let status = self.status_without_services(serving, now);
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let overrides =
+            config.regions.ids().filter_map(|id| Some((name(id), self.traffic.override_of(id)?.clone())));
+        let writers = config.clusters.ids().filter_map(|cluster| {
+            Some((config.clusters.name(cluster).to_string(), name(self.view().writer_of(cluster)?)))
+        });
+        let waiting = self.engine.waiting(now);
+        let listed: BTreeSet<_> = waiting.iter().map(|view| view.id.0.as_str()).collect();
+        let open =
+            self.engine.executions(now).take(OPEN_MAX).filter(|view| !listed.contains(view.id.0.as_str()));
+        let ended = self.engine.settled().rev().take(ENDED_MAX);
+        let executions = waiting.iter().chain(ended).map(ExecutionRow::of);
+        let executions = executions.chain(open.map(|view| ExecutionRow::of(&view))).collect();
+        let is_manual = |service| config.services[service].failback == Failback::Manual;
+        let held = config.regions.ids().zip(&status.regions).filter(|(id, view)| {
+            view.duty == Duty::Held
+                && self.traffic.override_of(*id).is_none()
+                && self.traffic.held_services(*id).any(is_manual)
+        });
+        Capture {
+            awaiting_release: held.map(|(id, _)| name(id)).collect(),
+            config: Arc::clone(config),
+            services: config.services.map(|id, _| self.capture_service(id, now)),
+            overrides: overrides.collect(),
+            writers: writers.collect(),
+            waiting,
+            executions,
+            open: self.engine.len(),
+            obligations: self.obligations(now),
+            ways_out: self.exits(&status, now),
+            status,
+        }
+    }
+
+    fn capture_service(&self, id: ServiceId, now: Now) -> CapturedService {
+        let config = &self.setup.config;
+        let places = config.services[id].layers.iter().filter_map(|(region, layers)| {
+            let state = self.senses.places.get(&(id, *region))?;
+            let failing = layers.values().flat_map(|layer| &layer.checks).filter(|check| {
+                let state = &self.senses.checks[**check];
+                check_severity(state.verdict(), state.window().unknown_for(now.mono).is_some()).is_some()
+            });
+            Some(Place {
+                region: config.regions.name(*region).to_string(),
+                health: state.health(),
+                last_known: state.known_health().filter(|_| state.health() == Health::Unknown),
+                failing_checks: failing.map(|check| config.checks.name(*check).to_string()).collect(),
+            })
+        });
+        CapturedService {
+            choice: self.traffic.choice(id).cloned(),
+            places: places.collect(),
+            is_dialled: self.traffic.dial(id).is_some(),
+            left: self.traffic.ordered(id).1.iter().map(|(region, at)| (region.clone(), *at)).collect(),
+        }
+    }
+
+    /// Ways out for the first services that stay in each unfit region.
+    fn exits(&self, status: &Status, now: Now) -> Vec<Exit> {
+        let config = &self.setup.config;
+        let regions = config.regions.ids().zip(&status.regions).filter(|(_, view)| view.has_problem());
+        let exits = regions.flat_map(|(region, view)| {
+            let staying = config.services.ids().filter(move |service| self.is_stranded(*service, region));
+            staying.take(WAYS_OUT_MAX).filter_map(move |service| {
+                let command = suggested(&self.exit(service, region, now)?, now.wall);
+                let (service, region) = (config.services.name(service).to_string(), view.name.clone());
+                Some(Exit { service, region, command })
+            })
+        });
+        exits.collect()
+    }
+
+    /// Whether a service has clients in an unfit region, and health will not move them.
+    fn is_stranded(&self, service: ServiceId, region: RegionId) -> bool {
+        self.setup.config.services[service].switched_by == SwitchedBy::Workflow
+            && self.traffic.place_of(service, region).is_some_and(|place| !place.fit())
+            && self.traffic.choice(service).is_some_and(|choice| choice.has(region))
+    }
+
+    /// The order that moves a stranded service. `None` if the guards refuse every order, or if a workflow for the
+    /// service is open, about to start or blocked: that workflow reports what it needs.
+    fn exit(&self, service: ServiceId, region: RegionId, now: Now) -> Option<OrderKind> {
+        let workflows = self.setup.workflows.iter().enumerate();
+        let moving: Vec<_> =
+            workflows.filter(|(_, workflow)| workflow.services().contains(&service)).collect();
+        let is_busy = moving.iter().any(|(position, workflow)| {
+            let (trigger, _) = self.describe_triggers(*position, now.mono);
+            self.engine.has_open(&workflow.name) || matches!(trigger.as_str(), "holding" | "blocked")
+        });
+        if is_busy {
+            return None;
+        }
+        let mut by_workflow =
+            moving.iter().filter_map(|(_, workflow)| self.view().way_by(workflow, region, now).ok());
+        let by_workflow = by_workflow.next().filter(|_| self.automation().enabled);
+        by_workflow.or_else(|| self.view().way_by_dial(service, region, now).ok())
+    }
+
+    /// One service by its own name, and the commands that move it out of unfit regions or end its dial.
+    pub fn service_with_commands(&self, name: &str, now: Now) -> Option<(ServiceView, Vec<String>)> {
+        let id = self.setup.config.services.id(name)?;
+        let service = &self.setup.config.services[id];
+        let stranded = service.regions.iter().filter(|region| self.is_stranded(id, **region));
+        let exits = stranded.filter_map(|region| self.exit(id, *region, now));
+        let has_dial = service.switched_by == SwitchedBy::Health && self.traffic.dial(id).is_some();
+        let release = has_dial.then(|| OrderKind::ReleaseDial { service: name.to_owned() });
+        let commands = exits.chain(release).map(|order| suggested(&order, now.wall)).collect();
+        Some((self.explain_service(id, None, now), commands))
+    }
+}

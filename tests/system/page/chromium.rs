@@ -1,0 +1,169 @@
+//! Drives a real Chromium through its DevTools protocol, over a pipe.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+
+use crate::common::daemon::Daemon;
+use crate::common::{Scratch, find, now};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+pub const DESKTOP: (u32, u32) = (1440, 900);
+pub const PHONE: (u32, u32) = (360, 740);
+
+/// A browser with one tab. An exception or a message in its console fails the test.
+pub struct Browser {
+    child: Child,
+    pipe: BufReader<UnixStream>,
+    session: Option<Value>,
+    calls: u64,
+    _profile: Scratch,
+}
+
+impl Browser {
+    /// `None`: Chromium is not installed.
+    pub fn start(name: &str) -> Option<Self> {
+        let program = find("chromium", "chromium", &[])?;
+        let profile = Scratch::new(&format!("{name}-browser"));
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        ours.set_read_timeout(Some(PATIENCE)).unwrap();
+        // Chromium expects the pipe as its descriptors 3 and 4.
+        let child = Command::new("sh")
+            .args(["-c", "exec \"$@\" 3<&0 4<&0 </dev/null >/dev/null 2>&1", "sh"])
+            .arg(program)
+            .args([
+                "--headless",
+                "--no-sandbox",
+                "--disable-gpu",
+                "--remote-debugging-pipe",
+                "--no-first-run",
+            ])
+            .args(["--disable-background-networking", "--disable-component-update", "--no-proxy-server"])
+            .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+            .arg(format!("--user-data-dir={}", profile.path().display()))
+            .env("TMPDIR", profile.path())
+            .stdin(std::os::fd::OwnedFd::from(theirs))
+            .process_group(0)
+            .spawn()
+            .unwrap();
+        let mut browser =
+            Self { child, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
+        let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}));
+        let attached =
+            browser.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
+        browser.session = Some(attached["sessionId"].clone());
+        for domain in ["Runtime", "Log", "Page"] {
+            browser.call(&format!("{domain}.enable"), json!({}));
+        }
+        browser.resize(DESKTOP);
+        Some(browser)
+    }
+
+    pub fn call(&mut self, method: &str, parameters: Value) -> Value {
+        self.calls += 1;
+        let mut request = json!({"id": self.calls, "method": method});
+        request["params"] = parameters;
+        if let Some(session) = &self.session {
+            request["sessionId"] = session.clone();
+        }
+        self.pipe.get_mut().write_all(format!("{request}\0").as_bytes()).unwrap();
+        loop {
+            let mut message = Vec::new();
+            self.pipe.read_until(0, &mut message).unwrap();
+            assert_eq!(message.pop(), Some(0), "Chromium has exited");
+            let message: Value = serde_json::from_slice(&message).unwrap();
+            match message["method"].as_str() {
+                Some(
+                    "Runtime.exceptionThrown" | "Runtime.consoleAPICalled" | "Page.javascriptDialogOpening",
+                ) => {
+                    panic!("{message}")
+                }
+                // Tests make requests fail on purpose.
+                Some("Log.entryAdded") => {
+                    assert_eq!(message["params"]["entry"]["source"], "network", "{message}")
+                }
+                None if message["id"] == self.calls => return message["result"].clone(),
+                _ => {}
+            }
+        }
+    }
+
+    pub fn resize(&mut self, (width, height): (u32, u32)) {
+        let metrics = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        self.call("Emulation.setDeviceMetricsOverride", metrics);
+    }
+
+    /// Loads a page from the start, as a shared link does, and waits for its heading.
+    pub fn open(&mut self, daemon: &Daemon, path: &str) {
+        for url in ["about:blank".to_owned(), format!("http://{}/{path}", daemon.http.unwrap())] {
+            self.call("Page.navigate", json!({"url": url}));
+        }
+        self.wait_until("document.querySelector('main h1') !== null");
+    }
+
+    /// The value of a JavaScript expression; null while a page is being replaced.
+    #[track_caller]
+    pub fn evaluate(&mut self, expression: &str) -> Value {
+        let answer = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true}));
+        assert!(answer["exceptionDetails"].is_null(), "{expression}: {answer}");
+        answer["result"]["value"].clone()
+    }
+
+    /// The visible text of each element that matches a selector.
+    pub fn texts(&mut self, selector: &str) -> Vec<String> {
+        serde_json::from_value(self.evaluate(&texts(selector))).unwrap()
+    }
+
+    /// Waits until an element that matches the selector shows this text.
+    #[track_caller]
+    pub fn wait_for(&mut self, selector: &str, text: &str) {
+        self.wait_until(&format!("{}.some((text) => text.includes({}))", texts(selector), json!(text)));
+    }
+
+    #[track_caller]
+    pub fn wait_until(&mut self, condition: &str) {
+        let began = now();
+        while self.evaluate(condition) != true {
+            assert!(now() - began < PATIENCE, "never true: {condition}\n{}", self.texts("body").concat());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Presses a key for each character; `\r` is Enter.
+    pub fn type_keys(&mut self, keys: &str) {
+        for char in keys.chars() {
+            let (key, code) = if char == '\r' { ("Enter".to_owned(), 13) } else { (char.to_string(), 0) };
+            for kind in ["keyDown", "keyUp"] {
+                let event = json!({"type": kind, "key": key, "text": char, "windowsVirtualKeyCode": code});
+                self.call("Input.dispatchKeyEvent", event);
+            }
+        }
+    }
+
+    /// Fails if the page must be scrolled sideways, or a panel cuts off its content.
+    #[track_caller]
+    pub fn assert_fits(&mut self) {
+        let too_wide = "[...document.querySelectorAll('html, .panel')]
+            .filter((element) => element.scrollWidth > element.clientWidth)
+            .map((element) => `${location.hash}: ${element.innerText.slice(0, 80)}`)";
+        assert_eq!(self.evaluate(too_wide), json!([]));
+    }
+}
+
+fn texts(selector: &str) -> String {
+    let visible = "(element) => element.checkVisibility()";
+    let elements = format!("[...document.querySelectorAll({})].filter({visible})", json!(selector));
+    format!("{elements}.map((element) => element.innerText ?? element.textContent)")
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        let _ = self.child.wait();
+    }
+}

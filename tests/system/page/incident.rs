@@ -1,0 +1,118 @@
+//! The first screen during an incident: it shows the problems, and its commands end them.
+
+use super::chromium::{Browser, PHONE};
+use super::world::{TWO, paste, report, service, start};
+use crate::common::etcd::Etcd;
+
+const REGIONS: [&str; 2] = ["eu-west", "us-east"];
+const FAILOVER: &str = "version: 1\nstages:\n  \
+    sure: {agent: approval, timeout: 10m, spec: {question: \"Give up ${deactivate}?\"}}\n  \
+    dial: {agent: dial, needs: [sure], spec: {service: cart}}\n";
+
+#[test]
+fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
+    let Some(mut browser) = Browser::start("page-dead") else { return };
+    let services =
+        service("www", REGIONS, ", failback: manual") + &service("cart", REGIONS, ", switched_by: workflow");
+    let daemon = start("page-dead", &TWO, &format!("services:\n{services}"), &[]);
+    browser.open(&daemon, "");
+    assert_eq!(browser.texts(".answer.good .state"), ["Yes, 2 of 2 services", "Nothing", "Nothing"]);
+
+    report(&daemon, "eu-west", "fail", "status 500");
+    browser.wait_for(".answer.critical", "No: 1 of 2 services affected");
+    let problem = "cart sends clients to the unhealthy region eu-west";
+    assert_eq!(browser.texts(".problems h3")[0], problem);
+    assert_eq!(browser.texts("tr:has(.state.critical) .name"), ["cart"]);
+    assert_eq!(browser.texts("tr:has(.state.good) .name"), ["www"]);
+    browser.wait_for(".timeline", "eu-west became unreachable");
+    let said = daemon.cli(&["status", "--problems"]);
+    assert!(said.out.contains(problem) && !said.out.contains("\nwww "), "the command line agrees: {said}");
+
+    paste(&daemon, &browser.texts(".waits code")[0]);
+    browser.wait_for(".answer.good", "Yes, 2 of 2 services");
+    browser.wait_for(".timeline", "cart was dialled away from eu-west");
+
+    report(&daemon, "eu-west", "pass", "fine");
+    browser.wait_for(".waits", "eu-west is held");
+    paste(&daemon, &browser.texts(".waits code")[0]);
+    browser.wait_until("document.querySelectorAll('.answer.good').length === 3");
+}
+
+#[test]
+fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
+    let Some(mut browser) = Browser::start("page-question") else { return };
+    let rest = format!(
+        "mode: act\nservices:\n{}workflows: [{{file: failover.yaml, when: {{region: eu-west, turns: [unreachable], for: 1s}}}}]\n",
+        service("cart", REGIONS, ", switched_by: workflow")
+    );
+    let daemon = start("page-question", &TWO, &rest, &[("failover.yaml", FAILOVER)]);
+    browser.resize(PHONE);
+    paste(&daemon, "pointsman automation off --expires 1h --reason test");
+    report(&daemon, "eu-west", "fail", "status 500");
+    browser.open(&daemon, "");
+    // The blocked trigger, or later its stall.
+    browser.wait_for(".problems li:has(.critical)", "automation is off");
+    paste(&daemon, "pointsman automation on --reason test");
+    browser.wait_for(".waits", "Give up eu-west?");
+    browser.assert_fits();
+    assert_eq!(
+        browser.evaluate("document.querySelector('.answers').getBoundingClientRect().bottom < innerHeight"),
+        true
+    );
+    let id = daemon.executions()[0].id.to_string();
+    let commands = browser.texts(".actions code");
+    assert_eq!(commands, daemon.executions()[0].decisions[0].commands, "no other command competes with them");
+    for page in ["#/services/cart", "#/regions/eu-west", &format!("#/executions/{id}")] {
+        browser.open(&daemon, page);
+        assert_eq!(browser.texts(".waits .actions code"), commands, "{page}");
+    }
+
+    paste(&daemon, commands.iter().find(|command| command.contains(" cancel ")).unwrap());
+    browser.wait_for("h1", "cancelled");
+    assert_eq!(browser.texts("td .state"), ["not answered", "not started"]);
+    assert!(browser.texts(".actions").is_empty());
+    browser.open(&daemon, &format!("v1/executions/{id}/report"));
+    browser.wait_for(".person", "Operator: cancel");
+    browser.assert_fits();
+}
+
+#[test]
+fn a_lost_site_and_a_lost_store_are_problems() {
+    let Some(mut browser) = Browser::start("page-sites") else { return };
+    let Some(mut etcd) = Etcd::start(1) else { return };
+    let [here, mut other] = ["fra1", "nyc1"].map(|site| {
+        let store =
+            format!("{{embedded: {{path: state}}, etcd: {{endpoints: [\"{}\"], lease: 2s}}}}", etcd.url(0));
+        let rest = format!("site: {{name: {site}}}\nsites: [fra1, nyc1]\nstore: {store}\n");
+        start(&format!("page-{site}"), &TWO, &rest, &[])
+    });
+    browser.open(&here, "");
+    browser.wait_for(".problems", "site nyc1 differs from this site");
+    other.kill();
+    browser.wait_for(".problems li:has(.critical)", "site nyc1 is lost");
+    etcd.kill(0);
+    browser.wait_for(".problems li:has(.critical)", "site fra1 cannot reach the shared store");
+}
+
+#[test]
+fn the_page_is_stale_while_the_daemon_does_not_answer() {
+    let Some(mut browser) = Browser::start("page-stale") else { return };
+    let mut daemon = start("page-stale", &TWO, "", &[]);
+    browser.open(&daemon, "");
+    assert!(browser.texts("#stale").is_empty());
+    // A frozen daemon refuses no connection.
+    daemon.pause();
+    browser.wait_for("#stale", "Its last answer was at");
+    let is_grey =
+        "document.title.startsWith('STALE') && getComputedStyle(document.querySelector('main')).filter";
+    assert_eq!(browser.evaluate(is_grey), "grayscale(1)");
+    assert_eq!(browser.texts(".tile b"), REGIONS, "the last state stays");
+    daemon.resume();
+    browser.wait_for("#site", "live");
+    assert!(browser.texts("#stale").is_empty());
+
+    daemon.kill();
+    browser.evaluate("location.hash = '#/regions'");
+    browser.wait_for("main", "cannot be loaded until the daemon answers");
+    browser.wait_for("#site", "stale");
+}
