@@ -77,7 +77,11 @@ impl Daemon {
         let ended = self.engine.settled().rev().take(ENDED_MAX);
         let executions = waiting.iter().chain(ended).map(ExecutionRow::of);
         let executions = executions.chain(open.map(|view| ExecutionRow::of(&view))).collect();
-        let is_manual = |service| config.services[service].failback == Failback::Manual;
+        // A release does not move a service that workflows switch.
+        let is_manual = |id: ServiceId| {
+            let service = &config.services[id];
+            service.failback == Failback::Manual && service.switched_by == SwitchedBy::Health
+        };
         let held = config.regions.ids().zip(&status.regions).filter(|(id, view)| {
             view.duty == Duty::Held
                 && self.traffic.override_of(*id).is_none()

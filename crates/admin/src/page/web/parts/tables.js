@@ -14,7 +14,7 @@ export const regionTable = (regions, now) =>
   table(regions, [
     ["Region", (row) => link("regions", row.name), "name"],
     ["State", (row) => state(ofRegion(row)), "short"],
-    ["Health unchanged", (row) => lasting(row.since, now), "short quiet"],
+    ["Health unchanged", (row) => lasting(row.since, now), "short quiet minor"],
     ["Used by", servicesOf, "short"],
     ["Reason", (row) => prose(row.why), "long quiet"],
   ]);
