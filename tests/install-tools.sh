@@ -61,6 +61,7 @@ iproute2:ip
 iptables:iptables
 systemd:systemd-analyze
 faketime:faketime
+tmux:tmux
 ca-certificates:update-ca-certificates"
 if [ "${1:-}" = --long ]; then
     # A local DynamoDB comes from npm.

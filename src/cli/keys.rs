@@ -10,7 +10,7 @@ use pointsman_wire::{Name, RecordType, ShowRdata};
 
 use super::args::{Common, KeyRole, KeysCommand, Output};
 use super::exit::{Done, Exit};
-use super::text::{Cell, Paint, ago, colour, complain, painted, print, print_json, print_message, table};
+use super::text::{Cell, Paint, Table, ago, colour, complain, painted, print, print_json, print_message};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
     let (config, warnings) = sys::load_config(&common.config).map_err(|diagnostics| {
@@ -209,7 +209,7 @@ impl KeyContext {
     fn show(&self, views: Vec<ZoneView>) -> Done {
         match self.output {
             Output::Json => print_json(&views),
-            Output::Text => print(&show_zones(&views, self.now, false)),
+            Output::Text => print(&show_zones(&views, self.now, false).to_string()),
         }
         Ok(())
     }
@@ -250,7 +250,7 @@ impl KeyContext {
 }
 
 /// The keys of zones as a table.
-pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) -> String {
+pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) -> Table {
     let row = |zone: &ZoneView, key: &KeyView| -> Vec<Cell> {
         let paint = match key.state {
             KeyState::Active => Paint::Good,
@@ -269,7 +269,7 @@ pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) 
     };
     let rows: Vec<_> =
         zones.iter().flat_map(|zone| zone.keys.iter().map(move |key| row(zone, key))).collect();
-    let mut out = table(&["ZONE", "KEY", "ROLE", "ALGORITHM", "STATE", "FOR", "WAITS FOR"], &rows);
+    let mut out = String::new();
     for zone in zones {
         if zone.keys.is_empty() {
             out.push_str(&format!("{} has no keys yet\n", zone.zone));
@@ -290,7 +290,7 @@ pub(super) fn show_zones(zones: &[ZoneView], now: Timestamp, with_parent: bool) 
             out.push_str(&format!("{}: {}\n", zone.zone, parent(&zone.parent, now)));
         }
     }
-    out
+    Table::new(&["ZONE", "KEY", "ROLE", "ALGORITHM", "STATE", "FOR", "WAITS FOR"], rows).with_notes(out)
 }
 
 fn parent(view: &ParentView, now: Timestamp) -> String {

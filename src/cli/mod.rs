@@ -31,6 +31,7 @@ mod status_problems;
 mod status_tables;
 mod store;
 mod text;
+mod top;
 mod upgrade;
 mod workflow;
 mod zone;
@@ -62,7 +63,7 @@ pub fn run() -> ExitCode {
         Command::Status { names, problems } => {
             status::run(&common, &status_filter::Filter { names, problems })
         }
-        Command::Top => status::top(&common),
+        Command::Top => top::run(&common),
         Command::Explain { name, client } => explain::run(&common, &name, client),
         Command::Region(region) => region::run(&common, region),
         Command::Dial { service, release: true, why, .. } => order::release_dial(&common, service, why),

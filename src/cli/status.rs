@@ -1,6 +1,4 @@
-//! `status` and `top`: show the daemon's state, problems first.
-
-use std::time::Duration;
+//! `status`: shows the daemon's state, problems first.
 
 use pointsman_decide::view::Status;
 use pointsman_workflow::{ExecutionView, ObligationView};
@@ -12,9 +10,6 @@ use super::status_filter::Filter;
 use super::status_tables::{shared_store, tables};
 use super::text::{Paint, paint, print, print_json};
 use super::{client, status_problems, text};
-
-/// The refresh interval of `top`.
-const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
@@ -40,36 +35,6 @@ fn unfinished(common: &Common, status: &Status) -> Result<String, Exit> {
         format!("{region} is no longer configured, but obligation {id} is open ({what}): pointsman workflow list\n")
     });
     Ok(super::workflow::under_way(&executions) + &removed.collect::<String>())
-}
-
-/// Shows the status on the whole terminal, and again every [`REFRESH_EVERY`], until the user ends it.
-pub(super) fn top(common: &Common) -> Done {
-    let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) else {
-        return Err(Exit::No("`top` needs a terminal; `status` prints the same once".to_owned()));
-    };
-    let mut rows = usize::from(size.ws_row);
-    loop {
-        let text = match client::get::<Status>(common, "/v1/status", &[]) {
-            Ok(status) => pasted(
-                common,
-                &show_status(&status, &unfinished(common, &status).unwrap_or_default(), &Filter::default()),
-            ),
-            Err(exit) => format!("{}\n", exit.message()),
-        };
-        let text = super::text::harmless(&text, super::text::colour(false));
-        let lines: Vec<&str> = text.lines().collect();
-        let fits = rows.saturating_sub(2).max(1);
-        let mut shown = lines.iter().take(fits).map(|line| format!("{line}\x1b[K\n")).collect::<String>();
-        if lines.len() > fits {
-            shown.push_str(&format!("… {} more lines: `pointsman status`\x1b[K", lines.len() - fits));
-        }
-        // From the upper left corner, with long lines cut off; what is left of an older and longer text is cleared.
-        super::text::print_raw(&format!("\x1b[?7l\x1b[H{shown}\x1b[J\x1b[?7h"));
-        std::thread::sleep(REFRESH_EVERY);
-        if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout()) {
-            rows = usize::from(size.ws_row);
-        }
-    }
 }
 
 fn show_status(status: &Status, under_way: &str, filter: &Filter) -> String {

@@ -11,28 +11,33 @@ use pointsman_region::Duty;
 
 use super::status_filter::{Entry, all_checks, problems_first};
 use super::text;
-use super::text::{Cell, Paint, ago, painted, table};
+use super::text::{Cell, Paint, Table, ago, painted};
 
 /// Most rows of a table that can be long, unless a filter is set. Rows with a problem are never left out.
 const ROWS_MAX: usize = 50;
 
 /// All tables that have rows, each after an empty line. `in_full`: leaves no row out.
 pub(super) fn tables(status: &Status, in_full: bool) -> String {
+    titled(status, in_full).iter().flat_map(|(_, table)| ["\n".to_owned(), table.to_string()]).collect()
+}
+
+/// All tables that have rows, each with its title.
+pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table)> {
     let tables = [
-        (!status.regions.is_empty()).then(|| regions(status)),
-        (!status.sites.is_empty()).then(|| sites(status)),
-        all_checks(status).next().map(|_| checks(status, in_full)),
-        (!status.groups.is_empty()).then(|| groups(status)),
-        (!status.protection.is_empty()).then(|| protection(status)),
-        (!status.services.is_empty()).then(|| services(status, in_full)),
-        (!status.aliases.is_empty()).then(|| aliases(&status.aliases, status.at, in_full)),
-        (!status.workflows.is_empty()).then(|| workflows(status)),
-        (!status.zones.is_empty()).then(|| zones(status)),
+        (!status.regions.is_empty()).then(|| ("Regions", regions(status))),
+        (!status.sites.is_empty()).then(|| ("Sites", sites(status))),
+        all_checks(status).next().map(|_| ("Checks", checks(status, in_full))),
+        (!status.groups.is_empty()).then(|| ("Clusters", groups(status))),
+        (!status.protection.is_empty()).then(|| ("Databases", protection(status))),
+        (!status.services.is_empty()).then(|| ("Services", services(status, in_full))),
+        (!status.aliases.is_empty()).then(|| ("Aliases", aliases(&status.aliases, status.at, in_full))),
+        (!status.workflows.is_empty()).then(|| ("Workflows", workflows(status))),
+        (!status.zones.is_empty()).then(|| ("Zones", zones(status))),
         (!status.signed_zones.is_empty())
-            .then(|| super::keys::show_zones(&status.signed_zones, status.at, true)),
-        status.geo.as_ref().map(|geo| databases(geo, status.at)),
+            .then(|| ("DNSSEC", super::keys::show_zones(&status.signed_zones, status.at, true))),
+        status.geo.as_ref().map(|geo| ("Geo", databases(geo, status.at))),
     ];
-    tables.into_iter().flatten().flat_map(|table| ["\n".to_owned(), table]).collect()
+    tables.into_iter().flatten().collect()
 }
 
 /// The entries to list, problems first, and a line about those that are left out.
@@ -47,7 +52,7 @@ fn shortened<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>, in_full: bo
 }
 
 /// The sites that share a store: which one leads, which are away, and how they differ from this site.
-fn sites(status: &Status) -> String {
+fn sites(status: &Status) -> Table {
     let rows: Vec<_> = problems_first(&status.sites)
         .iter()
         .map(|site| {
@@ -73,11 +78,15 @@ fn sites(status: &Status) -> String {
             ]
         })
         .collect();
-    table(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], &rows)
+    Table::new(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], rows)
 }
 
 /// The size of etcd, and the copies that an operator can choose from if it has lost shared state.
 pub(super) fn shared_store(status: &Status) -> String {
+    store_usage(status) + &store_copies(status).map(|copies| format!("\n{copies}")).unwrap_or_default()
+}
+
+pub(super) fn store_usage(status: &Status) -> String {
     let mut out = String::new();
     if let Some(usage) = status.store_usage {
         let (used, quota) = (usage.bytes as f64, usage.quota_or_default() as f64);
@@ -90,19 +99,18 @@ pub(super) fn shared_store(status: &Status) -> String {
             100.0 * used / quota
         );
     }
-    if let Some(store) = &status.store_behind {
-        let sites = status
-            .sites
-            .iter()
-            .map(|site| (site.name.as_str(), site.copy.as_deref().unwrap_or("not reported")));
-        let rows: Vec<_> =
-            sites.chain([("(etcd)", store.as_str())]).map(|(of, has)| vec![of.into(), has.into()]).collect();
-        out.push_str(&format!("\n{}", table(&["COPY", "CONTENT"], &rows)));
-    }
     out
 }
 
-fn databases(geo: &GeoView, now: Timestamp) -> String {
+pub(super) fn store_copies(status: &Status) -> Option<Table> {
+    let store = status.store_behind.as_deref()?;
+    let sites =
+        status.sites.iter().map(|site| (site.name.as_str(), site.copy.as_deref().unwrap_or("not reported")));
+    let rows = sites.chain([("(etcd)", store)]).map(|(of, has)| vec![of.into(), has.into()]).collect();
+    Some(Table::new(&["COPY", "CONTENT"], rows))
+}
+
+fn databases(geo: &GeoView, now: Timestamp) -> Table {
     let row = |database: &Database| {
         vec![
             database.file.as_str().into(),
@@ -113,10 +121,10 @@ fn databases(geo: &GeoView, now: Timestamp) -> String {
         ]
     };
     let rows: Vec<_> = geo.databases.iter().map(row).collect();
-    table(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], &rows)
+    Table::new(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], rows)
 }
 
-fn zones(status: &Status) -> String {
+fn zones(status: &Status) -> Table {
     let rows: Vec<Vec<_>> = problems_first(&status.zones)
         .iter()
         .map(|zone| {
@@ -130,17 +138,17 @@ fn zones(status: &Status) -> String {
                 .into()
         })
         .collect();
-    let mut out = table(&["ZONE", "SERIAL", "RECORDS", "TRANSFERS"], &rows);
+    let mut out = String::new();
     for zone in status.zones.iter().filter(|zone| zone.updated > 0) {
         let (name, sets) = (&zone.name, zone.updated);
         out.push_str(&format!(
             "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` shows them\n"
         ));
     }
-    out
+    Table::new(&["ZONE", "SERIAL", "RECORDS", "TRANSFERS"], rows).with_notes(out)
 }
 
-fn regions(status: &Status) -> String {
+fn regions(status: &Status) -> Table {
     let rows: Vec<_> = problems_first(&status.regions)
         .iter()
         .map(|region| {
@@ -171,10 +179,10 @@ fn regions(status: &Status) -> String {
             ]
         })
         .collect();
-    table(&["REGION", "HEALTH", "FOR", "DUTY", "WHY"], &rows)
+    Table::new(&["REGION", "HEALTH", "FOR", "DUTY", "WHY"], rows)
 }
 
-fn checks(status: &Status, in_full: bool) -> String {
+fn checks(status: &Status, in_full: bool) -> Table {
     let (checks, left_out) = shortened(all_checks(status), in_full);
     let rows: Vec<_> = checks
         .iter()
@@ -198,10 +206,10 @@ fn checks(status: &Status, in_full: bool) -> String {
             vec![check.name.as_str().into(), verdict, words.into()]
         })
         .collect();
-    table(&["CHECK", "VERDICT", "WHY"], &rows) + &left_out
+    Table::new(&["CHECK", "VERDICT", "WHY"], rows).with_notes(left_out)
 }
 
-fn groups(status: &Status) -> String {
+fn groups(status: &Status) -> Table {
     let mut rows = Vec::new();
     for group in problems_first(&status.groups) {
         let standing = match group.standing {
@@ -240,11 +248,11 @@ fn groups(status: &Status) -> String {
             part_of_group(region, painted(standing.as_str(), standing_paint(*standing)), reason.clone())
         }));
     }
-    table(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], &rows)
+    Table::new(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], rows)
 }
 
 /// Whether each database could survive the loss of its writer's region.
-fn protection(status: &Status) -> String {
+fn protection(status: &Status) -> Table {
     let rows: Vec<_> = problems_first(&status.protection)
         .iter()
         .map(|view| {
@@ -257,7 +265,7 @@ fn protection(status: &Status) -> String {
             vec![view.cluster.as_str().into(), protected, span.into(), view.why.as_str().into()]
         })
         .collect();
-    table(&["DATABASE", "PROTECTED", "FOR", "WHY"], &rows)
+    Table::new(&["DATABASE", "PROTECTED", "FOR", "WHY"], rows)
 }
 
 /// A row below that of a group, for one of its voters or regions.
@@ -295,7 +303,7 @@ fn parts(evidence: Option<&Evidence>) -> String {
     }
 }
 
-fn services(status: &Status, in_full: bool) -> String {
+fn services(status: &Status, in_full: bool) -> Table {
     let (services, left_out) = shortened(&status.services, in_full);
     let rows: Vec<_> = services
         .iter()
@@ -309,11 +317,11 @@ fn services(status: &Status, in_full: bool) -> String {
             ]
         })
         .collect();
-    table(&["SERVICE", "ANSWERS", "TTL", "SWITCHED BY", "WHY"], &rows) + &left_out
+    Table::new(&["SERVICE", "ANSWERS", "TTL", "SWITCHED BY", "WHY"], rows).with_notes(left_out)
 }
 
 /// Alias targets: those with a problem first.
-pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> String {
+pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Table {
     let (views, left_out) = shortened(views, in_full);
     let rows: Vec<_> = views
         .iter()
@@ -337,10 +345,10 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Str
             ]
         })
         .collect();
-    table(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], &rows) + &left_out
+    Table::new(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], rows).with_notes(left_out)
 }
 
-fn workflows(status: &Status) -> String {
+fn workflows(status: &Status) -> Table {
     let rows: Vec<_> = problems_first(&status.workflows)
         .iter()
         .map(|workflow| {
@@ -357,7 +365,7 @@ fn workflows(status: &Status) -> String {
             ]
         })
         .collect();
-    table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows)
+    Table::new(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], rows)
 }
 
 pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {

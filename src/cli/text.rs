@@ -1,5 +1,6 @@
 //! Output for people: tables, ages, and colour on terminals only.
 
+use std::fmt;
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ pub(super) fn print(text: &str) {
 }
 
 /// Prints a text whose control characters are our own.
-pub(super) fn print_raw(text: &str) {
+fn print_raw(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
@@ -58,8 +59,23 @@ pub(super) fn complain(message: &str) {
     }
 }
 
+thread_local! {
+    static IS_COLOUR_FORCED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// The text with its colours, even without a terminal or with `NO_COLOR`, for a caller that needs their meaning.
+pub(super) fn always_painted(text: impl FnOnce() -> String) -> String {
+    let before = IS_COLOUR_FORCED.replace(true);
+    let text = text();
+    IS_COLOUR_FORCED.set(before);
+    text
+}
+
 /// Whether standard output, or standard error, may be coloured.
 pub(super) fn colour(error: bool) -> bool {
+    if IS_COLOUR_FORCED.get() {
+        return true;
+    }
     let terminal = if error { std::io::stderr().is_terminal() } else { std::io::stdout().is_terminal() };
     terminal && std::env::var_os("NO_COLOR").is_none()
 }
@@ -78,8 +94,8 @@ pub(super) enum Paint {
 /// A cell of a table.
 #[derive(Clone, Debug)]
 pub(super) struct Cell {
-    text: String,
-    paint: Paint,
+    pub text: String,
+    pub paint: Paint,
 }
 
 impl<T: Into<String>> From<T> for Cell {
@@ -90,6 +106,30 @@ impl<T: Into<String>> From<T> for Cell {
 
 pub(super) fn painted(text: impl Into<String>, paint: Paint) -> Cell {
     Cell { text: text.into(), paint }
+}
+
+/// A table that is not formatted yet, so that `top` can fit it to the window.
+pub(super) struct Table {
+    pub headings: &'static [&'static str],
+    pub rows: Vec<Vec<Cell>>,
+    /// Lines below the rows.
+    pub notes: String,
+}
+
+impl Table {
+    pub(super) fn new(headings: &'static [&'static str], rows: Vec<Vec<Cell>>) -> Self {
+        Self { headings, rows, notes: String::new() }
+    }
+
+    pub(super) fn with_notes(self, notes: String) -> Self {
+        Self { notes, ..self }
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", table(self.headings, &self.rows), self.notes)
+    }
 }
 
 /// Formats rows as columns under headings. The last column is not padded.

@@ -64,6 +64,7 @@ mod sites;
 mod sockets;
 mod starts;
 mod streams;
+mod top;
 mod traces;
 mod transfer;
 mod update_cases;

@@ -157,7 +157,7 @@ pub enum Command {
         #[arg(long)]
         problems: bool,
     },
-    /// Shows the status full-screen and refreshes it every 2 s.
+    /// Shows the status full-screen, problems first, and refreshes it every 2 s. `/` filters, and `q` quits.
     Top,
     /// Shows which regions are in the answer for a name, and why the others are not.
     Explain {

@@ -1,0 +1,93 @@
+//! The problems at the top of the screen. Neither scrolling nor a filter hides them.
+
+use ratatui::style::Stylize as _;
+use ratatui::text::{Line, Span};
+
+use super::columns::style;
+use super::fit::{cut, pad, width, wrap};
+use super::snapshot::{Level, Problem};
+use crate::cli::text::count;
+
+/// The width of the level's label with its margins.
+const INDENT: usize = 12;
+
+/// How many problems each level has.
+pub(super) fn counts(problems: &[Problem], is_current: bool) -> Line<'static> {
+    let mut spans = vec![Span::raw(if is_current { " " } else { " Last known: " })];
+    if problems.is_empty() {
+        spans.push("No problems".green().bold());
+    }
+    for of_level in problems.chunk_by(|one, other| one.level == other.level) {
+        let (level, number) = (of_level[0].level, of_level.len());
+        let text = match level {
+            Level::Action if number == 1 => "1 needs you".to_owned(),
+            Level::Action => format!("{number} need you"),
+            Level::Critical => format!("{number} critical"),
+            Level::Warning => count(number, "warning"),
+        };
+        spans.extend((spans.len() > 1).then(|| " · ".dim()));
+        spans.push(Span::styled(text, style(level.paint()).bold()));
+    }
+    Line::from(spans)
+}
+
+/// At most `height` lines. Each problem gets one line; the most urgent ones get the lines that remain.
+pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Line<'static>> {
+    let has_hint = problems.len() > height && height > Level::ALL.len();
+    let shown = choose(problems, height - usize::from(has_hint));
+    let mut spare = height - shown.len() - usize::from(has_hint);
+    let room = room.saturating_sub(INDENT);
+    let texts = shown.iter().map(|problem| {
+        let text = text(problem, room, 1 + spare);
+        spare -= text.len() - 1;
+        text
+    });
+    let texts: Vec<_> = texts.collect();
+    let mut lines = Vec::new();
+    for (problem, text) in shown.iter().zip(texts) {
+        let is_complete = text.concat() == problem.text;
+        for (index, text) in text.into_iter().enumerate() {
+            let label = if index == 0 { problem.level.label() } else { "" };
+            let label = Span::styled(pad(&format!(" {label}"), INDENT), style(problem.level.paint()));
+            lines.push(Line::from(vec![label, Span::raw(text)]));
+        }
+        // Nobody should run half a command, or approve half a question.
+        let fits = problem.commands.len() <= spare && problem.commands.iter().all(|it| width(it) <= room);
+        let commands = match fits && is_complete {
+            true => problem.commands.iter().map(|command| command.clone().cyan()).collect(),
+            false if spare > 0 && !problem.commands.is_empty() => {
+                vec![cut("press p, then Enter, for the commands", room).dim()]
+            }
+            false => Vec::new(),
+        };
+        spare -= commands.len();
+        lines.extend(commands.into_iter().map(|command| Line::from(vec![pad("", INDENT).into(), command])));
+    }
+    if has_hint {
+        lines.push(Line::from(format!(" … {} more; p lists all problems", problems.len() - shown.len())));
+    }
+    lines
+}
+
+/// The levels take turns, so that a thousand questions do not hide a failed region.
+fn choose(problems: &[Problem], number: usize) -> Vec<&Problem> {
+    let levels = problems.chunk_by(|one, other| one.level == other.level);
+    let mut chosen: Vec<_> = levels.flat_map(|of_level| of_level.iter().take(number).enumerate()).collect();
+    chosen.sort_by_key(|(turn, _)| *turn);
+    chosen.truncate(number);
+    chosen.sort_by_key(|(_, problem)| problem.level);
+    chosen.into_iter().map(|(_, problem)| problem).collect()
+}
+
+/// The description in at least one line and at most `height` lines. A long one leaves lines for other problems.
+fn text(problem: &Problem, room: usize, height: usize) -> Vec<String> {
+    let (mut rest, mut lines) = (problem.text.as_str(), Vec::new());
+    for line in wrap(rest, room).into_iter().take(height.min(3) - 1) {
+        if line.len() < rest.len() {
+            lines.push(line.to_owned());
+            rest = &rest[line.len()..];
+        }
+    }
+    lines.push(cut(rest, room));
+    lines
+}
