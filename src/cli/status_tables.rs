@@ -167,9 +167,14 @@ fn regions(status: &Status) -> Table {
             if let Some(duty) = &region.duty_why {
                 why.push_str(&format!(" · {duty}"));
             }
+            // Green would suggest that a drained region takes clients.
+            let paint = match health_paint(region.health) {
+                Paint::Good if region.duty != Duty::Active => Paint::Plain,
+                paint => paint,
+            };
             vec![
                 region.name.as_str().into(),
-                painted(health, health_paint(region.health)),
+                painted(health, paint),
                 region.since.map_or("-".to_owned(), |since| ago(since, status.at)).into(),
                 painted(
                     region.duty.as_str(),

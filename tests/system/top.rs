@@ -124,8 +124,8 @@ fn incident() -> Daemon {
 mode: act
 defaults: {check: {interval: 1s, timeout: 900ms, fall: 1, rise: 1}}
 regions:
-  fra: {layers: {service: [{exec: {command: [/bin/sh, -c, 'exit 2']}}]}}
-  ams: {layers: {service: [{exec: {command: [/bin/true]}}]}}
+  fra: {layers: {service: [{tcp: {address: '127.0.0.1:9'}}]}}
+  ams: {layers: {service: [{exec: {argv: [/bin/true]}}]}}
 workflows: [{file: move.yaml}]
 services:
 ";

@@ -37,31 +37,34 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
     let shown = choose(problems, height - usize::from(has_hint));
     let mut spare = height - shown.len() - usize::from(has_hint);
     let room = room.saturating_sub(INDENT);
-    let texts = shown.iter().map(|problem| {
+    let descriptions = shown.iter().map(|problem| {
         let text = text(problem, room, 1 + spare);
         spare -= text.len() - 1;
-        text
+        // One line is kept for the next step. Further commands get only what no description needs.
+        let has_next_step = spare > 0 && !problem.commands.is_empty();
+        spare -= usize::from(has_next_step);
+        (text, has_next_step)
     });
-    let texts: Vec<_> = texts.collect();
+    let descriptions: Vec<_> = descriptions.collect();
     let mut lines = Vec::new();
-    for (problem, text) in shown.iter().zip(texts) {
+    for (problem, (text, has_next_step)) in shown.iter().zip(descriptions) {
         let is_complete = text.concat() == problem.text;
         for (index, text) in text.into_iter().enumerate() {
             let label = if index == 0 { problem.level.label() } else { "" };
             let label = Span::styled(pad(&format!(" {label}"), INDENT), style(problem.level.paint()));
             lines.push(Line::from(vec![label, Span::raw(text)]));
         }
+        if !has_next_step {
+            continue;
+        }
         // Nobody should run half a command, or approve half a question.
-        let fits = problem.commands.len() <= spare && problem.commands.iter().all(|it| width(it) <= room);
+        let fits = problem.commands.len() <= 1 + spare && problem.commands.iter().all(|it| width(it) <= room);
         let commands = match fits && is_complete {
-            true => problem.commands.iter().map(|command| command.clone().cyan()).collect(),
-            false if spare > 0 && !problem.commands.is_empty() => {
-                vec![cut("press p, then Enter, for the commands", room).dim()]
-            }
-            false => Vec::new(),
+            true => problem.commands.clone(),
+            false => vec![cut("For the commands, press p, select this problem, and press Enter.", room)],
         };
-        spare -= commands.len();
-        lines.extend(commands.into_iter().map(|command| Line::from(vec![pad("", INDENT).into(), command])));
+        spare -= commands.len() - 1;
+        lines.extend(commands.into_iter().map(|it| Line::from(vec![pad("", INDENT).into(), it.cyan()])));
     }
     if has_hint {
         lines.push(Line::from(format!(" … {} more; p lists all problems", problems.len() - shown.len())));

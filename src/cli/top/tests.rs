@@ -130,6 +130,15 @@ fn many_questions_hide_no_failed_region_and_approve_no_half_question() {
 }
 
 #[test]
+fn a_drained_region_is_not_green() {
+    let mut drained = region("us", "healthy", "every layer passes");
+    drained["duty"] = json!("drained");
+    let buffer = frame(&mut showing(&status(&[drained], 0..0), &work(0, "")), (80, 24), after(0), true);
+    assert_shows(&text_of(&buffer), &["WARNING    us is drained"]);
+    assert!(buffer.content[80..].iter().all(|cell| cell.fg != Color::Green));
+}
+
+#[test]
 fn executions_that_cannot_be_read_are_a_problem() {
     let mut app = App::default();
     app.update(Ok(snapshot(&status(&[], 0..0), Err("busy"))));
