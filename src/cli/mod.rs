@@ -34,6 +34,7 @@ mod status_tables;
 mod store;
 mod test;
 mod text;
+mod top;
 mod upgrade;
 mod what_if;
 mod workflow;
@@ -68,7 +69,7 @@ pub fn run() -> ExitCode {
         Command::Status { names, problems } => {
             status::run(&common, &status_filter::Filter { names, problems })
         }
-        Command::Top => status::top(&common),
+        Command::Top => top::run(&common),
         Command::Explain { name, client, at: None } => explain::run(&common, &name, client),
         Command::Explain { name, client, at: Some(at) } => explain_at::run(&common, &name, client, at),
         Command::History(arguments) => history::run(&common, arguments),

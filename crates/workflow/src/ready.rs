@@ -84,7 +84,7 @@ impl Readiness {
     pub fn describe_obstacles(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
         let description: Vec<String> =
-            stops.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect();
+            stops.map(|finding| match finding.stage.as_str() { "" => finding.what.clone(), stage => format!("{stage}: {}", finding.what) }).collect();
         description.join("; ")
     }
 }

@@ -1,0 +1,65 @@
+//! The problems that `top` lists. No other file of `top` knows where their rules are.
+
+use pointsman_decide::problems::{Regions, Routing, Severity, problems};
+use pointsman_decide::view::Status;
+use pointsman_workflow::{ExecutionView, ObligationView};
+
+use super::fit::one_line;
+use super::snapshot::{Level, Problem};
+use crate::cli::args::Common;
+use crate::cli::paste::pasted;
+
+/// Executions and obligations. Both outlive a reload that removes their workflow or region.
+pub(super) struct Work {
+    pub executions: Vec<ExecutionView>,
+    pub obligations: Vec<ObligationView>,
+}
+
+/// All problems, the most urgent first.
+pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) -> Vec<Problem> {
+    let mut problems = match work {
+        Ok(work) => of_status(status, &work.executions, &work.obligations),
+        Err(_) => of_status(status, &[], &[]),
+    };
+    match work {
+        Ok(work) => problems.extend(work.executions.iter().filter_map(of_execution)),
+        Err(why) => problems.push(problem(Level::Critical, format!("pending approvals are unknown: {why}"))),
+    }
+    for problem in &mut problems {
+        for text in std::iter::once(&mut problem.text).chain(&mut problem.commands) {
+            *text = one_line(&pasted(common, text));
+        }
+    }
+    problems.sort_by_key(|problem| problem.level);
+    problems
+}
+
+fn problem(level: Level, text: String) -> Problem {
+    Problem { level, text, commands: Vec::new() }
+}
+
+/// The problems that `status` prints.
+fn of_status(status: &Status, executions: &[ExecutionView], obligations: &[ObligationView]) -> Vec<Problem> {
+    let regions = Regions::new(&status.regions);
+    let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
+    let found = problems(status, &services, executions, obligations).into_iter().map(|found| {
+        let level = match found.severity {
+            _ if found.needs_operator => Level::Action,
+            Severity::Critical => Level::Critical,
+            Severity::Warning | Severity::Notice => Level::Warning,
+        };
+        Problem { level, text: found.to_string(), commands: found.commands }
+    });
+    found.collect()
+}
+
+/// What an execution that is not over means for clients.
+fn of_execution(view: &ExecutionView) -> Option<Problem> {
+    let text = match view.headline.as_str() {
+        _ if view.state.is_over() => return None,
+        "" if !view.decisions.is_empty() => return None,
+        "" => view.state.describe(),
+        headline => headline,
+    };
+    Some(problem(Level::Warning, format!("{}: {text}", view.id)))
+}
