@@ -1116,6 +1116,9 @@ channels:                       # recipients of `notify` stages and of all quest
       from: pointsman@example.com            # required
       to: [on-call@example.com] # required
 
+console_url: https://pointsman.example.net/     # where operators open the console; notifications of questions
+                                # link to it; default: no links
+
 traces:                         # exports each finished execution as an OpenTelemetry trace (OTLP over HTTP,
                                 # as JSON); stages receive their span in `traceparent` or TRACEPARENT;
                                 # default: none

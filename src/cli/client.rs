@@ -10,7 +10,7 @@ use hyper::client::conn::http1;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use pointsman_admin::OrderAnswer;
-use pointsman_decide::{Order, OrderKind};
+use pointsman_decide::OrderRequest;
 use pointsman_sys as sys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,15 +50,14 @@ pub(super) fn get<T: DeserializeOwned>(
 }
 
 /// Gives an order, and returns the daemon's answer.
-pub(super) fn order(
-    common: &Common,
-    owner: Option<String>,
-    reason: String,
-    what: OrderKind,
-) -> Result<String, Exit> {
-    let order = Order { owner: owner.unwrap_or_else(whoami), reason, what };
-    let answer: OrderAnswer = ask(common, Method::POST, "/v1/orders", &[], Some(&order))?;
+pub(super) fn order(common: &Common, request: &OrderRequest) -> Result<String, Exit> {
+    let answer: OrderAnswer = ask(common, Method::POST, "/v1/orders", &[], Some(request))?;
     Ok(answer.said)
+}
+
+/// Asks what an order would change.
+pub(super) fn preview(common: &Common, request: &OrderRequest) -> Result<pointsman_diff::Preview, Exit> {
+    ask(common, Method::POST, "/v1/orders/preview", &[], Some(request))
 }
 
 /// Asks the daemon to do something that may take as long as loading its configuration.

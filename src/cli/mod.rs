@@ -65,9 +65,14 @@ pub fn run() -> ExitCode {
         Command::Top => status::top(&common),
         Command::Explain { name, client } => explain::run(&common, &name, client),
         Command::Region(region) => region::run(&common, region),
-        Command::Dial { service, release: true, why, .. } => order::release_dial(&common, service, why),
-        Command::Dial { service, shares, expires, even_if, why, .. } => {
-            order::dial(&common, service, shares, expires, even_if, why)
+        Command::Dial { service, release: true, why, dry_run, .. } => order::give_or_preview(
+            &common,
+            why,
+            dry_run,
+            pointsman_decide::OrderKind::ReleaseDial { service },
+        ),
+        Command::Dial { service, shares, expires, even_if, why, dry_run, .. } => {
+            order::give_or_preview(&common, why, dry_run, order::dial(service, shares, expires, even_if))
         }
         Command::Automation(automation) => order::automation(&common, automation),
         Command::Guard(arguments) => guard::run(&common, arguments),

@@ -5,30 +5,25 @@ use std::path::Path;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::{EvenIf, OrderKind};
+use pointsman_decide::{EvenIf, Order, OrderKind, OrderRequest};
 use pointsman_io::Clock;
 use pointsman_workflow::quoted;
 
 use super::args::{
-    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, OWNER_VARIABLE, Why,
+    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, DryRun, OWNER_VARIABLE,
+    Output, Why,
 };
 use super::exit::{Done, Exit};
 use super::{client, text};
 
 pub(super) fn dial(
-    common: &Common,
     service: String,
     shares: Vec<(String, u32)>,
     expires: Option<Duration>,
     even_if: args::EvenIf,
-    why: Why,
-) -> Done {
+) -> OrderKind {
     let (shares, even_if) = (shares.into_iter().collect(), even_if.into());
-    give(common, why, OrderKind::Dial { service, shares, expires: expires.map(from_now), even_if })
-}
-
-pub(super) fn release_dial(common: &Common, service: String, why: Why) -> Done {
-    give(common, why, OrderKind::ReleaseDial { service })
+    OrderKind::Dial { service, shares, expires: expires.map(from_now), even_if }
 }
 
 pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done {
@@ -46,12 +41,58 @@ pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
     Ok(())
 }
 
+/// Gives an order, or with `--dry-run` prints what it would change.
+pub(super) fn give_or_preview(
+    common: &Common,
+    why: Why,
+    DryRun { dry_run }: DryRun,
+    what: OrderKind,
+) -> Done {
+    if !dry_run {
+        return give(common, why, what);
+    }
+    require_support(common, "--dry-run")?;
+    let preview = client::preview(common, &request(why, what))?;
+    let refused = |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
+    match (common.output, preview.refusal.as_ref().map(refused)) {
+        (Output::Json, Some(exit)) => return Err(exit.with_field("preview", serde_json::json!(preview))),
+        (Output::Json, None) => text::print_json(&preview),
+        (Output::Text, refused) => {
+            text::print(&preview.to_string());
+            refused.map_or(Ok(()), Err)?;
+            text::print("Nothing was changed, because this is a dry run.\n");
+        }
+    }
+    Ok(())
+}
+
+fn request(why: Why, what: OrderKind) -> OrderRequest {
+    let order = Order { owner: why.owner.unwrap_or_else(client::whoami), reason: why.reason, what };
+    OrderRequest { order, idempotency_key: why.idempotency_key }
+}
+
+/// An earlier release would carry out the order, and ignore the option.
+fn require_support(common: &Common, option: &str) -> Done {
+    match client::get::<serde_json::Value>(common, "/v1/orders/features", &[]) {
+        // Only a route that does not exist is refused without a reason.
+        Err(Exit::No(why)) if why.is_empty() => Err(Exit::Missing(format!(
+            "the daemon is too old for `{option}`, so nothing was done: `pointsman upgrade` replaces it"
+        ))),
+        other => other.map(drop),
+    }
+}
+
 /// Gives an order, and returns the daemon's answer.
 pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
     let options = options(common);
     let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
     let pasted = |said: &str| pasted(said, &options, owner.as_deref());
-    let said = client::order(common, why.owner, why.reason, what).map_err(|exit| match exit {
+    if matches!(what, OrderKind::Steer { question: Some(_), .. }) {
+        require_support(common, "--question")?;
+    } else if why.idempotency_key.is_some() {
+        require_support(common, "--idempotency-key")?;
+    }
+    let said = client::order(common, &request(why, what)).map_err(|exit| match exit {
         Exit::No(said) => Exit::No(pasted(&said)),
         other => other,
     })?;

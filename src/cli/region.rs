@@ -25,12 +25,15 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
         Region::Force(target) => (OverrideKind::Force, target),
         Region::Hold(target) => (OverrideKind::Hold, target),
-        Region::Release { region, why } => return order::give(common, why, OrderKind::Release { region }),
+        Region::Release { region, why, dry_run } => {
+            return order::give_or_preview(common, why, dry_run, OrderKind::Release { region });
+        }
     };
-    let RegionOverride { region, expires, even_if_empty, why } = target;
-    order::give(
+    let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
+    order::give_or_preview(
         common,
         why,
+        dry_run,
         OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty },
     )
 }

@@ -47,13 +47,17 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             next_steps::after_drill(common, &reply, (!whole).then_some(percent), &lasts);
             Ok(())
         }
-        WorkflowCommand::Approve(guarded) => steer_guarded(common, guarded, OrderVerb::Approve),
-        WorkflowCommand::Decline(steered) => steer(common, steered, OrderVerb::Decline),
+        WorkflowCommand::Approve { guarded, question } => {
+            steer_guarded(common, guarded, OrderVerb::Approve, question)
+        }
+        WorkflowCommand::Decline { steered, question } => {
+            steer_if(common, steered, OrderVerb::Decline, question, EvenIf::default())
+        }
         WorkflowCommand::Pause(steered) => steer(common, steered, OrderVerb::Pause),
         WorkflowCommand::Resume(steered) => steer(common, steered, OrderVerb::Resume),
         WorkflowCommand::Cancel(steered) => steer(common, steered, OrderVerb::Cancel),
         WorkflowCommand::Retry(steered) => steer(common, steered, OrderVerb::Retry),
-        WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, OrderVerb::Skip),
+        WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, OrderVerb::Skip, None),
         WorkflowCommand::Resolve { steered, resolution } => {
             let word = match resolution {
                 Resolution::Applied => OrderVerb::Applied,
@@ -369,18 +373,28 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     out
 }
 
-fn steer_guarded(common: &Common, guarded: Guarded, word: OrderVerb) -> Done {
+fn steer_guarded(common: &Common, guarded: Guarded, word: OrderVerb, question: Option<String>) -> Done {
     let even_if = EvenIf { contradictory: guarded.even_if_contradictory, ..guarded.even_if.into() };
-    steer_if(common, guarded.steered, word, even_if)
+    steer_if(common, guarded.steered, word, question, even_if)
 }
 
 fn steer(common: &Common, steered: Steered, word: OrderVerb) -> Done {
-    steer_if(common, steered, word, EvenIf::default())
+    steer_if(common, steered, word, None, EvenIf::default())
 }
 
-fn steer_if(common: &Common, steered: Steered, word: OrderVerb, even_if: EvenIf) -> Done {
+fn steer_if(
+    common: &Common,
+    steered: Steered,
+    word: OrderVerb,
+    question: Option<String>,
+    even_if: EvenIf,
+) -> Done {
     let Steered { execution, stage, why } = steered;
     let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
+        // A repetition would find another execution, or none.
+        (None, _) if why.idempotency_key.is_some() => {
+            return Err(Exit::No("with `--idempotency-key`, name the execution".to_owned()));
+        }
         (None, _) => Subject::Execution(only_candidate(common, word)?),
         (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
         (Some((execution, _)), stage) => {
@@ -389,7 +403,8 @@ fn steer_if(common: &Common, steered: Steered, word: OrderVerb, even_if: EvenIf)
             subject(view.id, stage)
         }
     };
-    order::give(common, why, OrderKind::Steer { of: of.clone(), word, even_if })?;
+    let question = question.map(pointsman_workflow::QuestionId);
+    order::give(common, why, OrderKind::Steer { of: of.clone(), word, question, even_if })?;
     next_steps::after_decision(common, &of, word);
     if let (Subject::Execution(id), OrderVerb::Cancel) = (of, word)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])

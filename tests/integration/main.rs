@@ -14,6 +14,7 @@ mod layers;
 mod manual;
 mod diagnostics;
 mod oracle;
+mod orders;
 mod oversight;
 mod policy;
 mod promotions;

@@ -13,6 +13,7 @@ mod limit;
 mod metrics;
 mod order;
 mod page;
+mod preview;
 mod problem;
 mod shared;
 mod reload;

@@ -25,7 +25,7 @@ use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::order::{OrderAnswer, Peer, carry_out};
 use super::problem::{Problem, problem, within};
-use super::reload;
+use super::{preview, reload};
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
@@ -84,6 +84,8 @@ pub fn serve(
     let listener = listener.map_err(|why| format!("control socket {}: {why}", path.display()))?;
     let orders = Router::new()
         .route("/v1/orders", post(order))
+        .route("/v1/orders/preview", post(preview_order))
+        .route("/v1/orders/features", get(preview::features))
         .route("/v1/upgrade", post(upgrade).get(upgrade_obstacle))
         .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
@@ -148,6 +150,15 @@ async fn order(
 ) -> Response {
     request.order.owner = peer.identify(&request.order.owner);
     carry_out(&handle, request).await
+}
+
+async fn preview_order(
+    State(handle): State<Handle>,
+    Extension(peer): Extension<Peer>,
+    Json(mut request): Json<OrderRequest>,
+) -> Result<impl IntoResponse, Problem> {
+    request.order.owner = peer.identify(&request.order.owner);
+    preview::preview(&handle, request).await
 }
 
 #[derive(Deserialize)]

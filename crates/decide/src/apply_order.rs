@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Expiry, Now, ServiceId, Timestamp, Token, legible_lines, listed, no_such, show_span};
+use pointsman_base::{Expiry, Now, ServiceId, Token, legible_lines, listed, no_such};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Dial, Override, OverrideKind};
 use pointsman_update::Sender;
@@ -13,10 +13,13 @@ use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 
 use super::admit::Initiator;
 use super::daemon::{Daemon, OrderResult};
+use super::idempotency::Claim;
 use super::keys::StateKey;
 use super::order::Off;
+use super::sites::Sites;
 use super::text::describe_shares;
-use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind, OrderRequest};
+use super::vet::expiry;
+use super::{Event, Order, OrderKind, OrderRequest};
 
 impl Daemon {
     /// Carries out an operator's order, or hands it to the workflow engine.
@@ -25,25 +28,41 @@ impl Daemon {
     /// Why the order is refused, and what would be accepted.
     pub fn order(&mut self, request: impl Into<OrderRequest>, now: Now) -> Result<OrderResult, String> {
         let OrderRequest { order, idempotency_key } = request.into();
-        if idempotency_key.is_some() && !order.what.takes_idempotency_key() {
-            return Err("this order takes no idempotency key: give it without one".to_owned());
-        }
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }
         // Both are shown in terminals, logs and notifications.
         let (owner, reason) = (legible_lines(&order.owner).into(), legible_lines(&order.reason).into());
         let order = Order { owner, reason, ..order };
-        match self.hand_over(&order, now)? {
+        let claim = idempotency_key.map(|key| self.claim(&key, &order, now)).transpose()?;
+        // Only a leader of this release knows every key that was used, and only this site knows its own.
+        let is_outdated = self.sites.as_ref().and_then(Sites::outdated_leader).is_some();
+        if let Some(claim) = claim.as_ref().filter(|claim| is_outdated || self.answers.has_local(claim))
+            && let Some(first) = self.repeated(claim, &order.what, now)?
+        {
+            return Ok(first);
+        }
+        match self.hand_over(&order, claim.as_ref(), now)? {
             Some(elsewhere) => Ok(elsewhere),
-            None => self.order_here(order, now),
+            None => self.order_here(&order, claim.as_ref(), now),
         }
     }
 
     /// Carries out an order that was given at this site.
-    pub(super) fn order_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+    pub(super) fn order_here(
+        &mut self,
+        order: &Order,
+        claim: Option<&Claim>,
+        now: Now,
+    ) -> Result<OrderResult, String> {
+        if let Some(claim) = claim {
+            if let Some(first) = self.repeated(claim, &order.what, now)? {
+                return Ok(first);
+            }
+            self.check_room_for_answer()?;
+        }
         let done = self.carry_out_here(order.clone(), now);
-        self.notify_refusal(&order, done.as_ref().err());
+        self.notify_refusal(order, done.as_ref().err());
         let mut done = done?;
         if let OrderResult::Done { message: words, ticket } = &mut done {
             let config = &self.setup.config;
@@ -51,34 +70,25 @@ impl Daemon {
                 let (site, sites) = (&config.site.name, config.sites.len());
                 format!("\nthe order applies only at {site}: the {sites} sites share no store")
             });
-            let alone = self.owe(order, *ticket, now).or(apart);
-            words.push_str(&alone.unwrap_or_default());
+            if let Some(alone) = self.owe(order, claim, *ticket, now).or(apart) {
+                words.push_str(&alone);
+                words.push_str(claim.map_or("", |_| "\nthe other sites do not know its idempotency key"));
+            }
+        }
+        if let Some(claim) = claim {
+            self.keep_result(claim, &order.what, &done, now);
         }
         Ok(done)
     }
 
     /// Carries out an order at this site, wherever it was given.
     pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+        let reason = self.vet(&order, now)?;
         let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { message: words, ticket };
         match order.what.clone() {
             OrderKind::Override { region, kind, expires, even_if_empty: _ } => {
                 let id = self.view().region(&region)?;
-                expiry(expires, now)?;
-                // A region has at most one override. If this one replaced the other, the other would not return when
-                // this one expires.
-                let other = self.traffic.override_of(id).filter(|other| other.kind != kind);
-                if let Some(other) = other {
-                    return Err(format!(
-                        "{region} already has an override: {other}; remove it first with `pointsman region release {region}`"
-                    ));
-                }
-                let reason = self.view().pass(
-                    &order.what,
-                    self.view().against(&order.what, now),
-                    &order.reason,
-                    now,
-                )?;
                 let word =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
                 self.outbox.put(StateKey::Override(&region), &word);
@@ -105,13 +115,6 @@ impl Daemon {
                 let held: Vec<_> = self.traffic.held_services(id).collect();
                 let word = self.traffic.release(id);
                 let was_left = self.end_cooldown(id, now.wall);
-                // Another site may hold it.
-                let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
-                if word.is_none() && held.is_empty() && !was_left && !elsewhere {
-                    return Err(format!(
-                        "nothing to release: {region} has no override and no cooldown, and no service is waiting to fail back to it"
-                    ));
-                }
                 self.outbox.remove(StateKey::Override(&region));
                 self.share_release(&region, now);
                 self.events.push(Event::Released {
@@ -145,21 +148,7 @@ impl Daemon {
             }
             OrderKind::Dial { service, shares, expires, even_if: _ } => {
                 let switched_by = self.switched_by(&service)?;
-                if let Some(expires) = expires {
-                    expiry(expires, now)?;
-                    if switched_by == SwitchedBy::Workflow {
-                        return Err(stays_dialled(&service));
-                    }
-                }
-                let reason = self.view().pass(
-                    &order.what,
-                    self.view().against(&order.what, now),
-                    &order.reason,
-                    now,
-                )?;
-                // This token is higher than those of all calls in the journal, and lower than those of all calls
-                // still to come.
-                let token = Token { epoch: self.epoch, index: self.head + 1 };
+                let token = self.order_token();
                 let dial = Dial {
                     shares: shares.clone(),
                     token,
@@ -185,16 +174,10 @@ impl Daemon {
                 Ok(done(format!("{service} is dialled: {words}{until}")))
             }
             OrderKind::ReleaseDial { service } => {
-                if self.switched_by(&service)? == SwitchedBy::Workflow {
-                    return Err(stays_dialled(&service));
-                }
-                let id =
-                    self.setup.config.services.id(&service).expect("`switched_by` has found the service");
-                let before = self.traffic.dial(id);
-                let before =
-                    before.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
+                let id = self.setup.config.services.id(&service).expect("`vet` has found the service");
+                let before = self.traffic.dial(id).expect("`vet` has found its dial");
                 let was = format!("{} by {}: {}", describe_shares(&before.shares), before.by, before.reason);
-                let token = Token { epoch: self.epoch, index: self.head + 1 };
+                let token = self.order_token();
                 let dial = Dial { token, ..before.released() };
                 let config = Arc::clone(&self.setup.config);
                 self.traffic
@@ -270,17 +253,21 @@ impl Daemon {
             OrderKind::Adopt | OrderKind::AdoptCopy { .. } => {
                 Err("give this order to a running daemon, at its own site".to_owned())
             }
-            OrderKind::Steer { of, word, even_if: _ } => {
-                let why = self.view().pass(
-                    &order.what,
-                    self.view().against(&order.what, now),
-                    &order.reason,
-                    now,
-                )?;
-                let by = By { who: order.owner, why };
-                self.engine.order(of, word, by).map(OrderResult::Later).map_err(|refusal| refusal.to_string())
+            OrderKind::Steer { of, word, question, even_if: _ } => {
+                let order =
+                    pointsman_workflow::Order { of, what: word, by: By { who: order.owner, why: reason } };
+                self.engine
+                    .order_on(question, order)
+                    .map(OrderResult::Later)
+                    .map_err(|refusal| refusal.to_string())
             }
         }
+    }
+
+    /// The token of an operator's dial: higher than those of all calls in the journal, and lower than those of all
+    /// calls still to come.
+    pub(super) fn order_token(&self) -> Token {
+        Token { epoch: self.epoch, index: self.head + 1 }
     }
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
@@ -305,7 +292,7 @@ impl Daemon {
         waiting.map(|watch| self.setup.workflows[watch.workflow].name.clone()).collect()
     }
 
-    fn switched_by(&self, service: &str) -> Result<SwitchedBy, String> {
+    pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, String> {
         let services = &self.setup.config.services;
         let found = services.get(service).ok_or_else(|| format!("there is no service `{service}`"))?;
         Ok(found.switched_by)
@@ -341,7 +328,7 @@ impl Daemon {
         // All are checked before the first one is changed.
         let services: Vec<ServiceId> = op
             .services()
-            .map(|service| self.may_dial(service, &op.shares, &dial))
+            .map(|service| self.may_dial(service, &op.shares, dial.token))
             .collect::<Result<_, _>>()?;
         for id in services {
             let set = self.traffic.set_dial(&config, id, dial.clone(), now.wall);
@@ -358,11 +345,11 @@ impl Daemon {
     }
 
     /// Whether a service can get these shares.
-    fn may_dial(
+    pub(super) fn may_dial(
         &self,
         service: &str,
         shares: &BTreeMap<String, u32>,
-        dial: &Dial,
+        token: Token,
     ) -> Result<ServiceId, DialRefused> {
         let (config, unfit) = (&self.setup.config, DialRefused::Unfit);
         let id = config.services.id(service);
@@ -382,7 +369,7 @@ impl Daemon {
                 "`{service}` would have no region: give at least one region a share above 0"
             )));
         }
-        match self.traffic.newer_dial(id, dial.token) {
+        match self.traffic.newer_dial(id, token) {
             Some(newer) => Err(DialRefused::overtaken(newer)),
             None => Ok(id),
         }
@@ -404,24 +391,4 @@ impl DialRefused {
     fn overtaken(newer: &Dial) -> Self {
         Self::Stale(format!("stale: dialled meanwhile by {} with token {}", newer.by, newer.token))
     }
-}
-
-fn stays_dialled(service: &str) -> String {
-    format!(
-        "`{service}` is switched by workflows, so its dial cannot expire or be released. To move its clients, dial it to another region"
-    )
-}
-
-fn expiry(expires: Timestamp, now: Now) -> Result<(), String> {
-    let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
-    if span.is_zero() {
-        return Err("`--expires` must be in the future".to_owned());
-    }
-    if span > OVERRIDE_SPAN_MAX {
-        return Err(format!(
-            "`--expires` can be at most {}, so that a forgotten order ends",
-            show_span(OVERRIDE_SPAN_MAX)
-        ));
-    }
-    Ok(())
 }

@@ -51,7 +51,7 @@ pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
                 span(*expires, now)
             )
         }
-        OrderKind::Steer { of, word, .. } => {
+        OrderKind::Steer { of, word, question, .. } => {
             let (word, outcome) = match word {
                 OrderVerb::Applied => ("resolve", " --as applied"),
                 OrderVerb::NotApplied => ("resolve", " --as not-applied"),
@@ -62,7 +62,8 @@ pub fn command(what: &OrderKind, reason: &str, now: Timestamp) -> String {
                 Subject::Stage { execution, stage } => format!("{} {}", q(&execution.0), q(stage)),
                 Subject::Obligation(id) => id.to_string(),
             };
-            format!("workflow {word} {of}{outcome}")
+            let question = question.as_ref().map_or(String::new(), |id| format!(" --question {}", q(&id.0)));
+            format!("workflow {word} {of}{outcome}{question}")
         }
     };
     let given = Guard::ALL.into_iter().filter(|guard| what.overrides(*guard));
@@ -118,8 +119,9 @@ mod tests {
         assert!(
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")
         );
-        let steer =
-            |of: Subject, word: OrderVerb| shown(&OrderKind::Steer { of, word, even_if: EvenIf::default() });
+        let steer = |of: Subject, word: OrderVerb| {
+            shown(&OrderKind::Steer { of, word, question: None, even_if: EvenIf::default() })
+        };
         let execution = ExecutionId("failover-7-abcd".into());
         let stage = Subject::Stage { execution, stage: "promote".into() };
         assert!(

@@ -204,10 +204,11 @@ impl Daemon {
         let mut again = false;
         for step in self.engine.advance(now, &gate, &mut self.rng) {
             match step {
-                EngineAction::Append(entries) => match &mut self.sites {
-                    Some(sites) => sites.outbox.engine(entries),
-                    None => self.outbox.engine(entries),
-                },
+                EngineAction::Append(entries) => {
+                    let answers = self.answers_in_batch(now);
+                    let outbox = self.sites.as_mut().map_or(&mut self.outbox, |sites| &mut sites.outbox);
+                    outbox.engine(entries, answers);
+                }
                 EngineAction::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
                 EngineAction::Perform(call) => match &call.op {
                     Op::Dial(op) => {

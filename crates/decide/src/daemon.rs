@@ -54,6 +54,7 @@ use super::aliases::{Aliases, Changed, Lookup};
 use super::arming::Arming;
 use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial};
+use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
 use super::notices::Notices;
@@ -178,6 +179,7 @@ pub struct Daemon {
     pub(super) moved: Moved,
     pub(super) events: Vec<Event>,
     pub(super) replies: Vec<(Receipt, Result<String, String>)>,
+    pub(super) answers: Answers,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
     /// Executions that have ended and were not returned by an aftermath yet.
@@ -220,6 +222,7 @@ impl Daemon {
         });
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
         let arming = Arming::new(&state, head);
+        let answers = Answers::restored(&state);
         let off = value(&state, StateKey::Automation);
         let positions = Positions::restored(&state);
         let writers = Writers::new(&setup, &state);
@@ -263,6 +266,7 @@ impl Daemon {
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
+            answers,
             was_failing: false,
             stopping: false,
             settled: Vec::new(),
@@ -378,10 +382,8 @@ impl Daemon {
         match self.engine.stored(first, now.mono) {
             Ok(done) => {
                 for done in done {
-                    // Scripts and callers of webhooks parse this reply.
-                    let reply = done.execution.map_or_else(|| "done".to_owned(), |id| id.to_string());
                     if !self.triggers.settle(done.receipt, Ok(())) {
-                        self.replies.push((done.receipt, Ok(reply)));
+                        self.reply_stored(done.receipt, done.execution.map(|id| id.to_string()), now);
                     }
                 }
             }
@@ -401,7 +403,7 @@ impl Daemon {
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
         if !self.triggers.settle(receipt, Err(refusal)) {
-            self.replies.push((receipt, Err(refusal.to_string())));
+            self.reply(receipt, &Err(refusal.to_string()));
         }
     }
 

@@ -46,7 +46,7 @@ impl Daemon {
             is_due(from, BACK_EVERY[0], after, now).then(|| {
                 let (of, word, even_if) =
                     (Subject::Execution(id.clone()), OrderVerb::Cancel, EvenIf::default());
-                order(&plan.workflow, why, OrderKind::Steer { of, word, even_if })
+                order(&plan.workflow, why, OrderKind::Steer { of, word, question: None, even_if })
             })
         });
         let mut due: Vec<_> = open.collect();

@@ -4,7 +4,7 @@
 //! traffic waits for them. If the store fails for too long, the oldest facts are dropped and counted. Values are
 //! never dropped, because a newer one replaces the older.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
@@ -25,7 +25,7 @@ fn is_bound(key: &str) -> bool {
 }
 
 /// State keys and their new values; `None` removes a key.
-type Values = Vec<(String, Option<Value>)>;
+pub(crate) type Values = Vec<(String, Option<Value>)>;
 
 /// One write: all or nothing.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -43,6 +43,10 @@ pub struct Outbox {
     state: BTreeMap<String, Option<Value>>,
     /// The engine's records that wait for the next write.
     engine: Option<Vec<Entry>>,
+    /// Values that are written with those records or not at all.
+    engine_values: Values,
+    /// Waiting keys that a limit must not split among writes.
+    ties: Vec<BTreeSet<String>>,
     under_way: Option<UnderWay>,
     failing: Option<(String, Mono)>,
     trouble: Option<String>,
@@ -153,9 +157,22 @@ impl Outbox {
         self.round += 1;
     }
 
-    /// Queues the engine's records for the next write.
-    pub fn engine(&mut self, entries: Vec<Entry>) {
-        (self.engine, self.engine_round) = (Some(entries), self.round);
+    /// Queues the engine's records for the next write, with values that must be stored only if the records are.
+    pub fn engine(&mut self, entries: Vec<Entry>, values: Values) {
+        (self.engine, self.engine_values, self.engine_round) = (Some(entries), values, self.round);
+    }
+
+    /// Keeps those of these keys that wait in one write, even if that exceeds the limit.
+    pub fn tie(&mut self, keys: impl Iterator<Item = String>) {
+        let mut tie: BTreeSet<String> = keys.filter(|key| self.rounds.contains_key(key)).collect();
+        let joined: Vec<_> = self.ties.extract_if(.., |other| !other.is_disjoint(&tie)).collect();
+        tie.extend(joined.into_iter().flatten());
+        self.ties.extend(Some(tie).filter(|tie| tie.len() > 1));
+    }
+
+    /// The most values that must be written together.
+    pub fn longest_tie(&self) -> usize {
+        self.ties.iter().map(BTreeSet::len).max().unwrap_or(0)
     }
 
     /// Takes the values of the next write, and the engine's records if they belong to it.
@@ -169,15 +186,29 @@ impl Outbox {
         let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
         due.sort_unstable();
         let (mut values, mut octets) = (Vec::new(), 0);
-        for (_, key) in due.iter().take(limit.values) {
-            octets += key.len() + self.state[key].as_ref().map_or(0, |value| value.to_string().len());
-            if octets > limit.octets && !values.is_empty() {
-                break;
+        for (_, key) in &due {
+            if !self.rounds.contains_key(key) {
+                continue;
             }
-            self.rounds.remove(key);
-            values.extend(self.state.remove_entry(key));
+            let tie = self.ties.iter().position(|tie| tie.contains(key));
+            let keys: Vec<String> =
+                tie.map_or_else(|| vec![key.clone()], |at| self.ties[at].iter().cloned().collect());
+            let size = |key: &String| {
+                key.len() + self.state[key].as_ref().map_or(0, |value| value.to_string().len())
+            };
+            octets += keys.iter().map(size).sum::<usize>();
+            if (octets > limit.octets || values.len() + keys.len() > limit.values) && !values.is_empty() {
+                return (values, None);
+            }
+            if let Some(at) = tie {
+                self.ties.swap_remove(at);
+            }
+            for key in keys {
+                self.rounds.remove(&key);
+                values.extend(self.state.remove_entry(&key));
+            }
         }
-        let has_room = values.len() == due.len() && octets <= limit.octets;
+        let has_room = values.len() <= limit.values && octets <= limit.octets;
         (values, self.engine.take_if(|_| has_room))
     }
 
@@ -196,7 +227,7 @@ impl Outbox {
         if nothing && !has_more && self.failing.is_none() {
             return None;
         }
-        let (state, engine) = self.take_batch();
+        let (mut state, engine) = self.take_batch();
         let facts: Vec<_> = self.facts.drain(..).collect();
         let mut entries = engine.clone().unwrap_or_default();
         let ended = entries.iter().filter(|entry| entry.kind == "workflow.settled");
@@ -221,6 +252,9 @@ impl Outbox {
             settled,
             until: waiting.min().unwrap_or(self.round),
         });
+        if engine.is_some() {
+            state.append(&mut self.engine_values);
+        }
         Some(Write { entries, state })
     }
 
@@ -391,7 +425,7 @@ mod tests {
     #[test]
     fn the_engines_records_wait_for_the_values_before_them() {
         let mut outbox = Outbox::limited(Limit { values: 1, octets: 100 });
-        outbox.engine(Vec::new());
+        outbox.engine(Vec::new(), Vec::new());
         ["dial/a", "dial/b"].into_iter().for_each(|key| outbox.put(key, &1));
         let with_engine =
             |outbox: &mut Outbox| outbox.next(NOW, false).and_then(|_| outbox.stored()).unwrap().engine;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Expiry, Timestamp};
 use pointsman_region::OverrideKind;
 use pointsman_sign::SharedKeys;
-use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, Subject};
+use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, QuestionId, Subject};
 use serde::{Deserialize, Serialize};
 
 /// An order, with the operator who gives it.
@@ -156,6 +156,9 @@ pub enum OrderKind {
         of: Subject,
         /// Approve, decline, skip and so on.
         word: OrderVerb,
+        /// The question that an approval or a decline answers. The order is refused if another one is asked by now.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        question: Option<QuestionId>,
         /// Guards that the order overrides.
         #[serde(flatten)]
         even_if: EvenIf,
@@ -212,8 +215,14 @@ impl OrderKind {
         Self::Steer {
             of: Subject::Obligation(obligation),
             word: OrderVerb::Applied,
+            question: None,
             even_if: EvenIf::default(),
         }
+    }
+
+    /// Whether the order approves or declines without naming the question, and so answers whatever is asked by then.
+    pub fn lacks_question(&self) -> bool {
+        matches!(self, Self::Steer { word, question: None, .. } if word.answers_a_question())
     }
 
     /// Whether the order overrides a guard.

@@ -16,7 +16,7 @@ use super::HealthTracker;
 use super::dial_book::names_of;
 
 /// Everything that decides what services answer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Traffic {
     services: Named<ServiceId, ServiceState>,
     overrides: BTreeMap<RegionId, Override>,
@@ -409,10 +409,10 @@ impl Traffic {
         self.services[service].left.get(region).copied()
     }
 
-    /// Forgets that services were dialled away from a region. Returns which services, and when that was.
-    pub(crate) fn end_cooldown(&mut self, region: &str) -> Vec<(ServiceId, Timestamp)> {
+    /// Forgets that services were dialled away from a region. Returns those services.
+    pub(crate) fn end_cooldown(&mut self, region: &str) -> Vec<ServiceId> {
         self.ordered = true;
-        self.services.iter_mut().filter_map(|(id, state)| Some((id, state.left.remove(region)?))).collect()
+        self.services.iter_mut().filter_map(|(id, state)| state.left.remove(region).map(|_| id)).collect()
     }
 
     /// The operator's order for a region; `None` if there is none.

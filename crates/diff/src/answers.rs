@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Index as _, ServiceId};
+use pointsman_config::{Config, Service};
 use pointsman_decide::{Conditions, Setup};
+use pointsman_region::Choice;
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
 use super::answer::Answer;
-use super::clients::{Clients, Groups};
+use super::clients::{ByClass, Clients, Groups};
 use super::routing::{Dials, Situation};
 
 /// Names for which some clients get another answer.
@@ -37,7 +39,7 @@ enum Source<'a> {
 }
 
 /// The answers of a name by class of clients.
-struct Answers {
+pub(crate) struct Answers {
     distinct: Vec<Answer>,
     /// Positions in `distinct`; empty if there is only one answer.
     classes: Vec<u16>,
@@ -50,12 +52,14 @@ impl Answers {
                 Self { distinct: vec![Answer::of_zone(&setup.image, name)], classes: Vec::new() }
             }
             Source::Service(id) => {
-                let (choice, service) = (situation.choice(id), &setup.config.services[id]);
-                let distinct =
-                    choice.outcomes.iter().map(|it| Answer::of_pick(&setup.config, service, &it.pick));
-                Self { distinct: distinct.collect(), classes: choice.classes }
+                Self::of_choice(&setup.config, &setup.config.services[id], situation.choice(id))
             }
         }
+    }
+
+    pub(crate) fn of_choice(config: &Config, service: &Service, choice: Choice) -> Self {
+        let distinct = choice.outcomes.iter().map(|it| Answer::of_pick(config, service, &it.pick));
+        Self { distinct: distinct.collect(), classes: choice.classes }
     }
 
     fn position(&self, class: u16) -> usize {
@@ -93,25 +97,19 @@ pub(crate) fn changes(
             |at: &[Situation<'_>; 2]| [0, 1].map(|side| Answers::of(setups[side], &at[side], sources[side]));
         let now = answers(&present);
         let mut report = |lost: Option<&str>, then: &[Answers; 2]| {
-            let mut found: BTreeMap<[usize; 2], Vec<&Clients>> = BTreeMap::new();
-            for (class, clients) in &*classes {
-                let answer = |side: usize| then[side].of_class(class[side]);
-                let as_now = |side: usize| answer(side).is_like(now[side].of_class(class[side]));
-                let is_repeated = lost.is_some() && as_now(0) && as_now(1);
-                if !answer(0).is_like(answer(1)) && !is_repeated {
-                    found
-                        .entry([0, 1].map(|side| then[side].position(class[side])))
-                        .or_default()
-                        .push(clients);
-                }
-            }
-            changes.extend(found.into_iter().map(|([before, after], clients)| AnswerChange {
+            let is_repeated = |class: [u16; 2]| {
+                let as_now =
+                    |side: usize| then[side].of_class(class[side]).is_like(now[side].of_class(class[side]));
+                lost.is_some() && as_now(0) && as_now(1)
+            };
+            let found = differences(&classes, then, is_repeated);
+            changes.extend(found.into_iter().map(|(clients, [before, after])| AnswerChange {
                 if_lost: lost.map(str::to_owned),
                 service: owner.config.services.name(id).to_string(),
                 names: names.iter().map(ToString::to_string).collect(),
-                clients: (clients.len() < classes.len()).then(|| merged(&clients)),
-                before: then[0].distinct[before].clone(),
-                after: then[1].distinct[after].clone(),
+                clients,
+                before,
+                after,
             }));
         };
         report(None, &now);
@@ -124,6 +122,25 @@ pub(crate) fn changes(
     }
     changes.sort_by(|a, b| a.if_lost.cmp(&b.if_lost));
     changes
+}
+
+/// Each pair of answers that differ, with the clients that get it; `None` stands for all clients.
+pub(crate) fn differences(
+    classes: &ByClass,
+    answers: &[Answers; 2],
+    is_ignored: impl Fn([u16; 2]) -> bool,
+) -> Vec<(Option<Clients>, [Answer; 2])> {
+    let mut found: BTreeMap<[usize; 2], Vec<&Clients>> = BTreeMap::new();
+    for (class, clients) in classes {
+        if !answers[0].of_class(class[0]).is_like(answers[1].of_class(class[1])) && !is_ignored(*class) {
+            found.entry([0, 1].map(|side| answers[side].position(class[side]))).or_default().push(clients);
+        }
+    }
+    let pairs = found.into_iter().map(|(positions, clients)| {
+        let pair = [0, 1].map(|side| answers[side].distinct[positions[side]].clone());
+        ((clients.len() < classes.len()).then(|| merged(&clients)), pair)
+    });
+    pairs.collect()
 }
 
 /// The names that a service has in either configuration, by what answers them in each.

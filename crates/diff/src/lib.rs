@@ -1,4 +1,5 @@
-//! Compares two configurations by their effect, and finds the changes that the reload guard stops.
+//! Compares two configurations by their effect, and finds the changes that the reload guard stops. A [`Preview`]
+//! compares the answers before and after an order in the same way.
 //!
 //! Answers come from the daemon's own [`pointsman_region::choose`], and both sides are evaluated under the same
 //! [`Conditions`]. Things are matched by name, so their order in the files does not matter. No result contains a secret.
@@ -9,6 +10,7 @@ mod clients;
 mod dials;
 mod hazard;
 mod irreversible;
+mod preview;
 mod records;
 mod report;
 mod routing;
@@ -23,6 +25,7 @@ pub use clients::Clients;
 pub use dials::{DialChange, dial_changes};
 pub use hazard::{Hazard, Removal, emptied_lists, service_hazards};
 pub use irreversible::irreversible;
+pub use preview::Preview;
 pub use records::RecordChange;
 pub use report::Diff;
 pub use routing::Routing;

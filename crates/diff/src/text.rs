@@ -82,7 +82,9 @@ fn indented(entries: impl ExactSizeIterator<Item = String>, entries_max: usize) 
     entries.map(|entry| format!("  {}\n", entry.replace('\n', "\n    "))).collect()
 }
 
-fn answer(AnswerChange { service, names, clients, before, after, if_lost: _ }: &AnswerChange) -> String {
+pub(crate) fn answer(
+    AnswerChange { service, names, clients, before, after, if_lost: _ }: &AnswerChange,
+) -> String {
     let clients = clients.as_ref().map_or(String::new(), |clients| format!(", for {clients}"));
     let rebound = if before.has_shares_of(after) { "; the same shares, but for other clients" } else { "" };
     format!("{} (service {service}){clients}\n- {before}\n+ {after}{rebound}", listed(names))

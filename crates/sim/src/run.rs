@@ -375,7 +375,7 @@ impl<'a> Run<'a> {
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
         let expires = |text: &str| Ok::<_, String>(self.now.after(span(text)?).wall);
-        let steer = |word: OrderVerb, of: Subject| OrderKind::Steer { of, word, even_if };
+        let steer = |word: OrderVerb, of: Subject| OrderKind::Steer { of, word, question: None, even_if };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));

@@ -36,6 +36,7 @@ mod plan;
 mod planner;
 mod progress;
 mod prompt;
+mod question;
 mod ready;
 mod reason;
 mod record;
@@ -76,6 +77,7 @@ pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD}
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::{Unplannable, databases};
 pub use prompt::{quoted, with_options};
+pub use question::QuestionId;
 pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,

@@ -4,7 +4,6 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::cause::{By, OrderVerb};
 use super::execution::{Ending, Execution, Hold};
-use super::prompt::command;
 use super::record::{Order, Subject};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Identity, Op, Owed};
@@ -91,14 +90,13 @@ impl Execution {
                     self.id
                 );
                 let commands = waiting.iter().flat_map(|stage| {
-                    let name = Some(stage.plan.name.as_str());
-                    stage.choices().iter().map(move |order| command(*order, &self.id.0, name))
+                    stage.choices().iter().map(move |order| self.command_naming(*order, stage, true))
                 });
                 Err(lines(&waits, commands))
             }
             (several, _) => {
                 let which = format!("more than one stage of `{}` accepts the order `{what}`", self.id);
-                let named = |stage: &&Stage| command(what, &self.id.0, Some(&stage.plan.name));
+                let named = |stage: &&Stage| self.command_naming(what, stage, true);
                 Err(lines(&which, several.iter().map(named)))
             }
         }
@@ -253,6 +251,7 @@ impl Stage {
             }
             (OrderVerb::Decline, _) => {
                 self.approved = false;
+                self.questions += 1;
                 self.description = format!("declined by {by}");
                 self.phase = Phase::Declined;
             }

@@ -2,20 +2,31 @@
 
 use std::borrow::Cow;
 
-use super::OrderVerb;
+use super::{OrderVerb, QuestionId};
 
 /// Placeholder for the reason; the command also works if it is left as it is.
 const REASON: &str = "--reason \"…\"";
 
 /// The command that gives this order to an execution, to one of its stages, or to an obligation.
 pub(super) fn command(order: OrderVerb, of: &str, stage: Option<&str>) -> String {
+    command_on(order, of, stage, None)
+}
+
+/// Like [`command`], for an order that answers a question.
+pub(super) fn command_on(
+    order: OrderVerb,
+    of: &str,
+    stage: Option<&str>,
+    question: Option<QuestionId>,
+) -> String {
     let (verb, resolution) = match order {
         OrderVerb::Applied => ("resolve", " --as applied"),
         OrderVerb::NotApplied => ("resolve", " --as not-applied"),
         order => (order.as_str(), ""),
     };
     let stage = stage.map_or_else(String::new, |stage| format!(" {}", quoted(stage)));
-    format!("pointsman workflow {verb} {}{stage}{resolution} {REASON}", quoted(of))
+    let question = question.map_or_else(String::new, |question| format!(" --question {question}"));
+    format!("pointsman workflow {verb} {}{stage}{resolution}{question} {REASON}", quoted(of))
 }
 
 /// The command that starts a workflow.

@@ -6,7 +6,7 @@ use super::cause::OrderVerb;
 use super::execution::{Ending, Execution, Hold};
 use super::headline::headline;
 use super::obligation::Obligation;
-use super::prompt::command;
+use super::prompt::{command, command_on};
 use super::seen::Seen;
 use super::stage::{Part, Phase, Stage};
 use super::view::{Decision, ExecutionView, ObligationView, StageView, State};
@@ -101,7 +101,14 @@ impl Execution {
         let whole = self.hold.as_ref().map(|hold| {
             let choices = vec![OrderVerb::Resume, OrderVerb::Cancel];
             let commands = choices.iter().map(|order| command(*order, &self.id.0, None)).collect();
-            Decision { stage: None, what: format!("paused ({hold})"), choices, commands, hazards: Vec::new() }
+            Decision {
+                stage: None,
+                what: format!("paused ({hold})"),
+                choices,
+                commands,
+                hazards: Vec::new(),
+                question: None,
+            }
         });
         let ending = self.ending.is_some() || self.main_is_over();
         // In a part that is no longer active, only a stage with an unknown outcome still needs an order.
@@ -127,6 +134,7 @@ impl Execution {
                 choices,
                 commands,
                 hazards: hazards.unwrap_or_default(),
+                question: self.question(stage),
             }
         });
         whole.into_iter().chain(stages).collect()
@@ -135,7 +143,13 @@ impl Execution {
     /// The command that gives this order to a stage. It names the stage only where that is necessary.
     pub fn command(&self, order: OrderVerb, stage: &Stage) -> String {
         let plain = order == OrderVerb::Cancel || self.meant(order).is_ok_and(|of| of == self.subject(stage));
-        command(order, &self.id.0, (!plain).then_some(&stage.plan.name))
+        self.command_naming(order, stage, !plain)
+    }
+
+    /// Like [`Self::command`], but the caller decides whether the stage is named.
+    pub fn command_naming(&self, order: OrderVerb, stage: &Stage, names_stage: bool) -> String {
+        let question = self.question(stage).filter(|_| order.answers_a_question());
+        command_on(order, &self.id.0, names_stage.then_some(&stage.plan.name), question)
     }
 
     fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {

@@ -103,6 +103,8 @@ pub(super) struct Stage {
     pub approvers: Vec<By>,
     /// The agent's last question.
     pub asked: String,
+    /// How often it has asked or was declined. Each time its question gets a new ID.
+    pub questions: u32,
     /// The hazards of that question; `None` if it has only its text.
     pub hazards: Option<Vec<Hazard>>,
     /// Whether the target has answered at least once.
@@ -146,6 +148,7 @@ impl Stage {
             approved: false,
             approvers: Vec::new(),
             asked: String::new(),
+            questions: 0,
             hazards: Some(Vec::new()),
             contacted: false,
             clock: None,
@@ -421,6 +424,8 @@ impl Stage {
             Then::Again { after } => self.phase = Phase::Backoff { until: now + *after },
             Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
             Then::Ask => {
+                self.questions += 1;
+                self.approvers.clear();
                 self.asked.clone_from(&self.description);
                 self.hazards = match &answer.outcome {
                     Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),

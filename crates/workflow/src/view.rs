@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::call::ObligationId;
 use super::cause::{Cause, OrderVerb};
 use super::moves::Move;
+use super::question::QuestionId;
 use super::seen::moment;
 use super::{CountedLoss, Drill, ExecutionId, Hazard};
 
@@ -122,6 +123,9 @@ pub struct Decision {
     /// The risks that an approval accepts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hazards: Vec<Hazard>,
+    /// Identifies the question, if the stage can be approved or declined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question: Option<QuestionId>,
 }
 
 /// The state of a stage.

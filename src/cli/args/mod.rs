@@ -15,7 +15,7 @@ pub use agent::AgentCommand;
 pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
-pub use order::{EvenIf, OWNER_VARIABLE, Why};
+pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use schema::{FileKind, SchemaArguments};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
@@ -186,6 +186,8 @@ pub enum Command {
         #[command(flatten)]
         even_if: EvenIf,
         #[command(flatten)]
+        dry_run: DryRun,
+        #[command(flatten)]
         why: Why,
     },
     /// Switches automation off and on. While it is off, no workflow starts or continues. Answers still follow health.
@@ -334,7 +336,7 @@ pub enum Region {
         #[command(flatten)]
         target: RegionOverride,
         /// First runs the workflows that move database writers and their services out of the region.
-        #[arg(long = "move")]
+        #[arg(long = "move", conflicts_with_all = ["dry_run", "idempotency_key"])]
         moves: bool,
     },
     /// Keeps traffic on the region, whatever its health.
@@ -345,6 +347,8 @@ pub enum Region {
     Release {
         /// The region.
         region: String,
+        #[command(flatten)]
+        dry_run: DryRun,
         #[command(flatten)]
         why: Why,
     },
@@ -360,6 +364,8 @@ pub struct RegionOverride {
     /// Proceeds even if a service is left without a fit region.
     #[arg(long)]
     pub even_if_empty: bool,
+    #[command(flatten)]
+    pub dry_run: DryRun,
     #[command(flatten)]
     pub why: Why,
 }

@@ -98,9 +98,21 @@ pub enum WorkflowCommand {
         why: Why,
     },
     /// Approves a stage that waits for approval.
-    Approve(Guarded),
+    Approve {
+        #[command(flatten)]
+        guarded: Guarded,
+        /// The ID of the question that you have read. The order is refused if the stage asks another one by now.
+        #[arg(long, value_name = "ID")]
+        question: Option<String>,
+    },
     /// Declines a stage that waits for approval. The execution stays paused.
-    Decline(Steered),
+    Decline {
+        #[command(flatten)]
+        steered: Steered,
+        /// The ID of the question that you have read. The order is refused if the stage asks another one by now.
+        #[arg(long, value_name = "ID")]
+        question: Option<String>,
+    },
     /// Pauses an execution: it starts no further stage until it is resumed.
     Pause(Steered),
     /// Resumes a paused execution.

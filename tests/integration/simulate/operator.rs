@@ -21,6 +21,7 @@ pub fn wise_order(
         Some(OrderKind::Steer {
             of,
             word,
+            question: None,
             even_if: EvenIf { unfit: true, standby: true, contradictory: true },
         })
     };

@@ -172,14 +172,17 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
     assert!(refused(&mut run, all.clone(), OrderVerb::Approve).contains("waits for an operator's decision"));
     perform(&mut run, "promote", Fate::Asks);
     let id = view(&run).id;
+    let question = view(&run).decisions[0].question.clone().unwrap();
     assert_eq!(
         view(&run).decisions[0].commands[0],
-        format!("pointsman workflow approve {id} --reason \"…\"")
+        format!("pointsman workflow approve {id} --question {question} --reason \"…\"")
     );
     // Another answer is needed, and the refusal names the possible ones.
     let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);
     assert!(
-        refusal.contains(&format!("\n  pointsman workflow decline {id} promote --reason \"…\"")),
+        refusal.contains(&format!(
+            "\n  pointsman workflow decline {id} promote --question {question} --reason \"…\""
+        )),
         "{refusal}"
     );
     say(&mut run, all.clone(), OrderVerb::Approve);

@@ -9,6 +9,7 @@ mod mixed;
 mod orders;
 mod owner;
 mod parted;
+mod repeats;
 mod single;
 mod stalls;
 mod store;

@@ -278,6 +278,7 @@ impl<'a> Binder<'a> {
         let aliases = self.aliases(file.aliases);
         let channels = self.channels(file.channels);
         let traces = file.traces.as_ref().and_then(|traces| self.hook(traces));
+        let console_url = file.console_url.as_ref().and_then(|url| self.console_url(url));
         Config {
             // A file without a mode does not load; see `new`.
             mode: file.mode.unwrap_or(Mode::Observe),
@@ -307,6 +308,7 @@ impl<'a> Binder<'a> {
             aliases,
             channels,
             traces,
+            console_url,
             secrets: self.secrets.take(),
             store,
             digest: self.digest,

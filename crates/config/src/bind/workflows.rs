@@ -241,6 +241,19 @@ impl Binder<'_> {
             .collect();
         Some(Hook { url, headers })
     }
+
+    pub(super) fn console_url(&mut self, text: &Placed<String>) -> Option<String> {
+        let url = self.url(text)?;
+        let has_login = !url.username().is_empty() || url.password().is_some();
+        if has_login || url.query().is_some() || url.fragment().is_some() {
+            self.diagnostics.error(
+                &text.place,
+                "`console_url` is sent to all channels, and cannot have a login, `?` or `#`",
+            );
+            return None;
+        }
+        Some(format!("{}/", url.as_str().trim_end_matches('/')))
+    }
 }
 
 #[cfg(test)]

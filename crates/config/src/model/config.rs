@@ -72,6 +72,8 @@ pub struct Config {
     pub channels: BTreeMap<String, Channel>,
     /// Where executions go as traces when they are over.
     pub traces: Option<Hook>,
+    /// Where operators open the console, for links in notifications. It ends with a slash.
+    pub console_url: Option<String>,
     /// All references to secrets in the configuration.
     pub secrets: Vec<SecretRef>,
     /// Where state is kept.

@@ -61,6 +61,7 @@ pub struct File {
     #[serde(default)]
     pub channels: Entries<Channel>,
     pub traces: Option<Webhook>,
+    pub console_url: Option<Placed<String>>,
     pub store: Option<Store>,
 }
 

@@ -167,9 +167,10 @@ impl Daemon {
         let leads = self.decides();
         let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
         self.add_headlines(&mut waiting);
+        let console = self.setup.config.console_url.as_deref();
         for view in &waiting {
             let ask = |decision: &Decision| {
-                (view.id.0.clone(), subject(decision), (question(view, decision), false))
+                (view.id.0.clone(), subject(decision), (question(view, decision, console), false))
             };
             wanted.extend(view.decisions.iter().map(ask));
         }
@@ -255,18 +256,32 @@ fn numberless(text: &str) -> String {
     numberless.collect::<Vec<_>>().join(" ")
 }
 
-fn question(view: &ExecutionView, decision: &Decision) -> String {
+fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) -> String {
     let about = decision.stage.as_deref().unwrap_or("the execution");
     let mut text = format!(
         "{} (from {} to {}) waits for an operator: {about} is {}",
         view.id, view.deactivate, view.activate, decision.what
     );
+    let link = console.map(|console| link(console, &view.id, decision));
     // Each command has a line of its own, so that it can be copied.
-    for line in std::iter::once(&view.headline).chain(&decision.commands).filter(|line| !line.is_empty()) {
+    for line in
+        std::iter::once(&view.headline).chain(&link).chain(&decision.commands).filter(|line| !line.is_empty())
+    {
         text.push('\n');
         text.push_str(line);
     }
     text
+}
+
+/// The page of an execution. All of it is after `#`, so a chat program that fetches the link requests only the page.
+fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    let execution: String = execution.0.bytes().map(encoded).collect();
+    let question = decision.question.as_ref().map_or_else(String::new, |id| format!("?question={id}"));
+    format!("{console}#/executions/{execution}{question}")
 }
 
 fn end(view: &ExecutionView) -> String {
@@ -307,6 +322,7 @@ mod tests {
                 choices: Vec::new(),
                 commands: Vec::new(),
                 hazards: Vec::new(),
+                question: None,
             })
         };
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
@@ -320,7 +336,14 @@ mod tests {
         use pointsman_workflow::Hazard;
         let about = |what: &str, hazards: &[Hazard]| {
             let (what, hazards) = (what.to_owned(), hazards.to_vec());
-            subject(&Decision { stage: None, what, choices: Vec::new(), commands: Vec::new(), hazards })
+            subject(&Decision {
+                stage: None,
+                what,
+                choices: Vec::new(),
+                commands: Vec::new(),
+                hazards,
+                question: None,
+            })
         };
         let loss = |amount| Hazard::Loss { at_least: Some(amount) };
         assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(1)]));

@@ -195,7 +195,12 @@ impl Daemon {
         if let Some(holder) = self.engine.holder(cluster) {
             if holder.is_for_return && holder.may_be_cancelled {
                 let of = Subject::Execution(holder.id.clone());
-                let cancel = OrderKind::Steer { of, word: OrderVerb::Cancel, even_if: EvenIf::default() };
+                let cancel = OrderKind::Steer {
+                    of,
+                    word: OrderVerb::Cancel,
+                    question: None,
+                    even_if: EvenIf::default(),
+                };
                 let advice = format!("{} is open and holds the database. First cancel it:", holder.id);
                 return Err(Remedy::order(advice, cancel));
             }
@@ -273,7 +278,8 @@ impl Daemon {
                 format!("{id} waits for an operator. Read `pointsman workflow show {id}`, then continue it:")
             }
         };
-        let steer = OrderKind::Steer { of, word, even_if: EvenIf::default() };
+        let question = decision.question.clone().filter(|_| word.answers_a_question());
+        let steer = OrderKind::Steer { of, word, question, even_if: EvenIf::default() };
         let objections = self.view().against(&steer, now);
         Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve))
     }

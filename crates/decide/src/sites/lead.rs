@@ -101,6 +101,7 @@ impl Daemon {
         for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
             self.refused(receipt, &refusal);
         }
+        self.answers.waiting.clear();
         self.triggers.abandon_starts();
         let Some(sites) = &mut self.sites else { return };
         let outbox = std::mem::take(&mut sites.outbox);

@@ -25,6 +25,7 @@
 //! disk. A site that cannot reach the store continues to answer, changes no role, and applies orders on traffic locally
 //! until it can hand them to the leader. It does the same while the store is behind its copy (`recovery`).
 
+mod answered;
 mod clocks;
 mod content;
 mod copy_report;

@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Timestamp};
-use pointsman_workflow::Receipt;
+use pointsman_workflow::{Identity, OrderVerb, Receipt};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
 use super::clocks::shifted;
+use super::content::{read, text};
 use super::late::{Revision, subject};
+use crate::idempotency::Claim;
 use crate::journal::Outbox;
 use crate::keys::StateKey;
 use crate::{Order, OrderKind};
@@ -33,6 +35,13 @@ pub struct Ticket {
     pub(super) commits: Option<u64>,
 }
 
+impl Ticket {
+    /// The ticket of an order that repeats another one, and so leaves nothing for the next leader.
+    pub(crate) fn of_repetition(self) -> Self {
+        Self { is_owed: false, ..self }
+    }
+}
+
 /// An order on its way to the leader.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Handed {
@@ -43,6 +52,43 @@ pub(super) struct Handed {
     /// What that site knew of the order's subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base: Option<Revision>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    claim: Option<Claim>,
+}
+
+/// Wraps an order so that earlier releases cannot read it. They would ignore the fields that restrict it.
+#[derive(Serialize, Deserialize)]
+struct Strict {
+    strict: Handed,
+}
+
+impl Handed {
+    fn text(&self) -> String {
+        // A late order is in force at its site already, so every leader must be able to read it.
+        match self.alone_since.is_none() && restriction(&self.order, self.claim.as_ref()).is_some() {
+            true => text(&Strict { strict: self.clone() }),
+            false => text(self),
+        }
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        read(text).or_else(|| read(text).map(|Strict { strict }| strict))
+    }
+}
+
+/// What a leader of an earlier release would ignore in an order, and what the operator can do instead.
+fn restriction(order: &Order, claim: Option<&Claim>) -> Option<(&'static str, &'static str)> {
+    match &order.what {
+        OrderKind::Steer { word: OrderVerb::Approve, .. }
+            if Identity::parse(&order.owner).has_credential() =>
+        {
+            Some(("the credentials of approvers", "approve on a control socket"))
+        }
+        OrderKind::Steer { question: Some(_), .. } => {
+            Some(("which question is answered", "give the order on a control socket without `--question`"))
+        }
+        _ => claim.map(|_| ("idempotency keys", "give the order without a key")),
+    }
 }
 
 /// Orders that are not answered or not written yet.
@@ -79,6 +125,10 @@ impl Orders {
     /// Whether an owed order concerns this key.
     pub(super) fn owes(&self, key: StateKey<'_>) -> bool {
         self.owed.iter().any(|owed| subject(&owed.order.what) == Some(key))
+    }
+
+    pub(super) fn owed_claims(&self) -> impl Iterator<Item = &Claim> {
+        self.owed.iter().filter_map(|owed| owed.claim.as_ref())
     }
 
     /// Keeps an order for the next leader, in place of an older one with the same subject.

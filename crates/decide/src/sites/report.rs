@@ -57,6 +57,7 @@ impl Daemon {
             triggers: if leads { self.trigger_report() } else { BTreeMap::new() },
             held: if leads { self.automation().because } else { Vec::new() },
             reads_set_keys: true,
+            reads_strict_orders: true,
             eligible: self.is_eligible(),
             due: self.contested_triggers(),
             stalled: self.stalled_triggers().take(LISTED_MAX).collect(),

@@ -75,21 +75,28 @@ impl Daemon {
 
     /// Ends the cooldown of a region; returns whether there was one.
     pub(crate) fn end_cooldown(&mut self, region: RegionId, now: Timestamp) -> bool {
+        let had_cooldown = self.has_cooldown(region, now);
         let name = self.setup.config.regions.name(region).clone();
-        let triggers = self.setup.config.workflows.iter().flat_map(|use_| &use_.when);
-        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
-        let mut left: Vec<Timestamp> = Vec::new();
-        for (service, at) in self.traffic.end_cooldown(&name) {
+        for service in self.traffic.end_cooldown(&name) {
             self.keep_service(service);
-            left.push(at);
         }
         for (cluster, writer) in &mut self.writers.known {
-            if let Some(at) = writer.left.remove(&*name) {
+            if writer.left.remove(&*name).is_some() {
                 self.outbox.put(StateKey::Writer(cluster), writer);
-                left.push(at);
             }
         }
-        left.into_iter().any(|left| is_within(left, cooldown, now))
+        had_cooldown
+    }
+
+    /// Whether a service or a writer has left a region so recently that a trigger may not move it back.
+    pub(crate) fn has_cooldown(&self, region: RegionId, now: Timestamp) -> bool {
+        let config = &self.setup.config;
+        let name = &**config.regions.name(region);
+        let triggers = config.workflows.iter().flat_map(|use_| &use_.when);
+        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
+        let services = config.services.ids().filter_map(|service| self.traffic.left(service, name));
+        let writers = self.writers.known.values().filter_map(|writer| writer.left.get(name).copied());
+        services.chain(writers).any(|left| is_within(left, cooldown, now))
     }
 }
 

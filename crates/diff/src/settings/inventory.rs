@@ -140,6 +140,7 @@ impl<'a> Inventory<'a> {
             aliases,
             channels,
             traces,
+            console_url,
             store,
             // These have sections of their own, or follow from other settings.
             zones: _,
@@ -186,6 +187,7 @@ impl<'a> Inventory<'a> {
                 ],
             ),
             ("aliases", vec![hidden("targets", aliases.collect::<Vec<_>>())]),
+            ("console_url", vec![hidden("url", console_url)]),
             ("traces", vec![hidden("endpoint", traces)]),
             ("store", vec![hidden("options", store)]),
         ];

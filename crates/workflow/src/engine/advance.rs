@@ -194,6 +194,7 @@ impl Engine {
             }
         }
         receipts.extend(self.asked.drain(..).map(|(receipt, _)| receipt));
+        self.questions.clear();
         self.claims.retain(|_, claim| matches!(claim, Claim::Execution(_)));
         self.starting = 0;
         self.touch_all();
@@ -275,8 +276,10 @@ impl Engine {
                 later.push_back((receipt, record));
                 continue;
             }
+            let question = self.questions.remove(&receipt);
             if let Record::Order(order) = &record
-                && let Err(refusal) = self.fits(order)
+                && let Err(refusal) =
+                    self.asking(&order.of, order.what, question.as_ref()).and_then(|_| self.fits(order))
             {
                 steps.push(EngineAction::Refuse(receipt, refusal));
                 continue;

@@ -19,6 +19,7 @@ mod databases;
 mod disarm;
 mod fold;
 mod observe;
+mod orders;
 mod queries;
 mod returns;
 mod terms;
@@ -30,13 +31,13 @@ use pointsman_base::{Mono, Timestamp};
 use terms::clipped;
 
 use super::call::ObligationId;
-use super::cause::{By, Cause, OrderVerb};
+use super::cause::{Cause, OrderVerb};
 use super::execution::Execution;
 use super::obligation::Obligation;
 use super::record::{Order, Owes, Record, Replayed, Started, Subject};
 use super::seen::Seen;
 use super::view::ExecutionView;
-use super::{Call, ExecutionId, Outcome, Plan, Promotion, Return, Token};
+use super::{Call, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token};
 
 pub use databases::Holder;
 pub use terms::{
@@ -75,6 +76,8 @@ pub struct Engine {
     late: Vec<Owes>,
     /// Starts and orders that have not been sent to the store yet, in order of arrival.
     asked: VecDeque<(Receipt, Record)>,
+    /// The questions that those orders answer.
+    questions: BTreeMap<Receipt, QuestionId>,
     receipts: u64,
     /// Number of accepted executions that are not durable yet.
     starting: usize,
@@ -124,6 +127,7 @@ impl Engine {
             ran: BTreeMap::new(),
             late: Vec::new(),
             asked: VecDeque::new(),
+            questions: BTreeMap::new(),
             receipts: 0,
             starting: 0,
             batch: None,
@@ -253,20 +257,6 @@ impl Engine {
             Some(why) => Err(Refusal::Closed(why)),
             None => self.free(plan),
         }
-    }
-
-    /// Accepts an operator's order. The order takes effect once its record is durable.
-    ///
-    /// # Errors
-    /// The reason why the order is refused.
-    pub fn order(&mut self, of: Subject, what: OrderVerb, by: By) -> Result<Receipt, Refusal> {
-        if let Some(fault) = &self.fault {
-            return Err(Refusal::Closed(fault.to_string()));
-        }
-        let of = self.meant(of, what)?;
-        let order = Order { of, what, by };
-        self.fits(&order)?;
-        Ok(self.ask(Record::Order(order)))
     }
 
     /// Accepts the outcome of a call. The outcome takes effect once it is durable.

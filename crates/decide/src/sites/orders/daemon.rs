@@ -5,9 +5,10 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Now, Timestamp, listed, stable_hash};
 
-use super::{Handed, Ticket, expiry, take_where};
+use super::{Handed, Ticket, expiry, restriction, take_where};
+use crate::idempotency::Claim;
 use crate::keys::StateKey;
-use crate::sites::content::{Key, read, text};
+use crate::sites::content::{Key, read};
 use crate::sites::late::{Defeat, Precedence, Revision, Stamp, precedence, subject};
 use crate::sites::{OWED, Sites};
 use crate::{Daemon, Event, Order, OrderKind, OrderResult, command};
@@ -23,13 +24,29 @@ impl Daemon {
     ///
     /// # Errors
     /// The order needs a store that cannot be used.
-    pub(crate) fn hand_over(&mut self, order: &Order, now: Now) -> Result<Option<OrderResult>, String> {
+    pub(crate) fn hand_over(
+        &mut self,
+        order: &Order,
+        claim: Option<&Claim>,
+        now: Now,
+    ) -> Result<Option<OrderResult>, String> {
         if let OrderKind::AdoptCopy { site } = &order.what {
             return self.choose_copy(site, order, now).map(Some);
         }
-        let Some(sites) = self.sites.as_mut().filter(|sites| !sites.leads()) else { return Ok(None) };
+        let needs_leader = self.needs_leader(order, claim)?;
+        let Some(sites) = self.sites.as_mut().filter(|_| needs_leader) else { return Ok(None) };
+        let handed = Handed { order: order.clone(), alone_since: None, base: None, claim: claim.cloned() };
+        Ok(Some(OrderResult::Asked(sites.ask(handed, now.mono))))
+    }
+
+    /// Whether another site must carry out an order.
+    ///
+    /// # Errors
+    /// No site can.
+    pub(crate) fn needs_leader(&self, order: &Order, claim: Option<&Claim>) -> Result<bool, String> {
+        let Some(sites) = self.sites.as_ref().filter(|sites| !sites.leads()) else { return Ok(false) };
         match (sites.cut_off(), sites.alone()) {
-            (Some(_), _) if may_be_owed(&order.what) => Ok(None),
+            (Some(_), _) if may_be_owed(&order.what) => Ok(false),
             (_, Some(why)) => {
                 Err(format!("this order needs the shared store, which cannot be reached: {why}"))
             }
@@ -38,18 +55,27 @@ impl Daemon {
                 let leader = sites.leader().unwrap_or_else(|| "the leader site".to_owned());
                 Err(format!("only {leader} reads the fencing tokens of the databases: give this order there"))
             }
-            (None, None) => {
-                let handed = Handed { order: order.clone(), alone_since: None, base: None };
-                Ok(Some(OrderResult::Asked(sites.ask(handed, now.mono))))
-            }
+            (None, None) => match sites.outdated_leader().zip(restriction(order, claim)) {
+                Some((leader, (ignored, instead))) => Err(format!(
+                    "the leader site {leader} runs a release that is too old to check {ignored}, so nothing was done: upgrade {leader}, or {instead}"
+                )),
+                None => Ok(true),
+            },
         }
     }
 
     /// Keeps an order that was carried out here until the store has it. Returns what the operator must know.
-    pub(crate) fn owe(&mut self, order: Order, ticket: Ticket, now: Now) -> Option<String> {
+    pub(crate) fn owe(
+        &mut self,
+        order: &Order,
+        claim: Option<&Claim>,
+        ticket: Ticket,
+        now: Now,
+    ) -> Option<String> {
         let sites = self.sites.as_mut()?;
         let base = Some(Revision::of(&sites.copy, subject(&order.what)?));
-        let handed = Handed { order, alone_since: Some(now.wall), base };
+        let handed =
+            Handed { order: order.clone(), alone_since: Some(now.wall), base, claim: claim.cloned() };
         if sites.leads() {
             let site = sites.name.clone();
             self.stamp(&handed.order, &site, now.wall);
@@ -104,7 +130,7 @@ impl Daemon {
             withdrawn.into_iter().filter(|(_, (handed, _))| handed.alone_since.is_none())
         {
             let result = match may_be_owed(&handed.order.what) {
-                true => self.order_here(handed.order, now).map(|done| match done {
+                true => self.order_here(&handed.order, handed.claim.as_ref(), now).map(|done| match done {
                     OrderResult::Done { message: words, .. } => words,
                     OrderResult::Later(_) | OrderResult::Asked(_) => String::new(),
                 }),
@@ -241,7 +267,7 @@ impl Daemon {
         // It is removed together with what it changes, so that no other leader carries it out again.
         sites.outbox.remove(&key);
         let differs = sites.peers.reports.get(site).is_some_and(|report| report.config != sites.digest);
-        let result = match read::<Handed>(text) {
+        let result = match Handed::read(text) {
             Some(handed) => self.carry_out_handed(&handed, site, now),
             None => Err("the leader site runs a different version, and cannot read this order".to_owned()),
         };
@@ -265,6 +291,16 @@ impl Daemon {
 
     /// Carries out an order that was given at `site`. The times in it are by that site's clock.
     fn carry_out_handed(&mut self, handed: &Handed, site: &str, now: Now) -> Result<OrderResult, String> {
+        let what = &handed.order.what;
+        let mut claim = handed.claim.as_ref();
+        match claim.map_or(Ok(None), |claim| self.repeated_at_any_site(claim, what, now)) {
+            Ok(Some(first)) => return Ok(first),
+            Ok(None) if claim.is_some() && handed.alone_since.is_none() => self.check_room_for_answer()?,
+            Ok(None) => {}
+            // The operator was told that the order is in force, by a site that could not know the other use of the key.
+            Err(_) if handed.alone_since.is_some() => claim = None,
+            Err(why) => return Err(why),
+        }
         let there = self.sites.as_ref().map_or(now, |sites| sites.now_at(site, now));
         let done = match handed.alone_since {
             Some(at) => self.admit_late(handed, site, at, there),
@@ -275,6 +311,15 @@ impl Daemon {
         };
         // The next order may be compared with this one.
         self.share_state(now);
+        match (claim, &done) {
+            (Some(claim), Ok(result)) => self.keep_result(claim, what, result, now),
+            // A repetition must not revive an order that has lost against a later one.
+            (Some(claim), Err(why)) if handed.alone_since.is_some() => {
+                let message = format!("the order was applied at {site}, and is no longer in force: {why}");
+                self.keep_result(claim, what, &OrderResult::Done { message, ticket: self.ticket(what) }, now);
+            }
+            _ => {}
+        }
         done
     }
 
@@ -392,7 +437,7 @@ impl Sites {
         self.orders.asked += 1;
         // The leader takes waiting orders in the order of their keys.
         let key = format!("orders/{}/{}-{:012}", self.name, self.embedded.epoch, self.orders.asked);
-        self.own.push((key.clone(), Some(text(&handed))));
+        self.own.push((key.clone(), Some(handed.text())));
         self.orders.asking.insert(key.clone(), (handed, now));
         key
     }

@@ -1,0 +1,28 @@
+//! What a client can ask before it gives an order. Nothing here changes anything.
+
+use axum::Json;
+use pointsman_control::Handle;
+use pointsman_decide::OrderRequest;
+use pointsman_diff::Preview;
+use serde_json::{Value, json};
+
+use super::problem::{Problem, within};
+
+/// What an order would change. Its owner must be identified as for the order itself. The reason may still be empty.
+pub(super) async fn preview(handle: &Handle, mut request: OrderRequest) -> Result<Json<Preview>, Problem> {
+    if request.order.reason.trim().is_empty() {
+        "…".clone_into(&mut request.order.reason);
+    }
+    let forecast =
+        within(handle.query(move |daemon, running| daemon.forecast_order(&request, running.now))).await?;
+    let forecast = forecast.ok_or_else(|| {
+        Problem::Bad("only drain, force, hold, release, dial, approve and decline have a preview".to_owned())
+    })?;
+    // With many services the comparison would delay the control loop.
+    tokio::task::spawn_blocking(|| Json(forecast.into())).await.map_err(|_| Problem::Stuck)
+}
+
+/// Earlier releases ignore fields of an order that they do not know, and do not have this route.
+pub(super) async fn features() -> Json<Value> {
+    Json(json!({"features": ["idempotency_key", "question", "preview"]}))
+}

@@ -1,0 +1,188 @@
+//! Works out what an order would do, by carrying it out on a copy of the traffic state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::{Now, ServiceId, listed};
+use pointsman_region::{Choice, Dial, Override, OverrideKind};
+use pointsman_workflow::{By, Moved, Op, OrderVerb, Subject};
+use serde::{Deserialize, Serialize};
+
+use super::daemon::Daemon;
+use super::objection::Obstacle;
+use super::{Guard, Order, OrderKind, OrderRequest, Setup, Traffic};
+
+/// What an order would do now.
+#[derive(Debug)]
+pub struct Forecast {
+    /// The setup that the IDs belong to.
+    pub setup: Arc<Setup>,
+    /// Why the order would be refused; `None` if it would be accepted.
+    pub refusal: Option<String>,
+    /// The guards that object to the order.
+    pub guards: Vec<GuardObjection>,
+    /// Effects other than answers, for operators.
+    pub notes: Vec<String>,
+    /// The services that would choose differently, before and after. If only guards refuse the order, this is what it
+    /// would do with their flags.
+    pub choices: Vec<(ServiceId, [Choice; 2])>,
+}
+
+/// Why a guard objects to an order.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GuardObjection {
+    /// The command-line flag that overrides the guard.
+    pub flag: String,
+    /// What the guard has found.
+    pub why: String,
+    /// The order has the flag.
+    pub overridden: bool,
+}
+
+impl Daemon {
+    /// What an order would do at this site now; `None` for the kinds of orders that have no preview.
+    pub fn forecast_order(&self, request: &OrderRequest, now: Now) -> Option<Forecast> {
+        let order = &request.order;
+        match order.what {
+            OrderKind::Override { .. } | OrderKind::Release { .. } => {}
+            OrderKind::Dial { .. } | OrderKind::ReleaseDial { .. } => {}
+            OrderKind::Steer { word, .. } if word.answers_a_question() => {}
+            _ => return None,
+        }
+        let mut forecast = Forecast {
+            setup: Arc::clone(&self.setup),
+            refusal: None,
+            guards: Vec::new(),
+            notes: Vec::new(),
+            choices: Vec::new(),
+        };
+        match self.would_repeat(request, now) {
+            Ok(false) => self.forecast_effects(order, &mut forecast, now),
+            Ok(true) => {
+                forecast.notes.push("the order was given before with this key, so it does nothing".to_owned())
+            }
+            Err(why) => forecast.refusal = Some(why),
+        }
+        Some(forecast)
+    }
+
+    /// # Errors
+    /// The order would be refused before the guards see it.
+    fn would_repeat(
+        &self,
+        OrderRequest { order, idempotency_key }: &OrderRequest,
+        now: Now,
+    ) -> Result<bool, String> {
+        let claim = idempotency_key.as_ref().map(|key| self.claim(key, order, now)).transpose()?;
+        if let Some(claim) = &claim
+            && self.is_repeated(claim, now)?
+        {
+            return Ok(true);
+        }
+        self.needs_leader(order, claim.as_ref()).map(|_| false)
+    }
+
+    fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) {
+        forecast.refusal = self.vet(order, now).err();
+        let what = Guard::ALL.into_iter().fold(order.what.clone(), OrderKind::overriding);
+        if let Err(why) = self.vet(&Order { what, ..order.clone() }, now) {
+            // No flag helps, so none is suggested.
+            forecast.refusal = Some(why);
+            return;
+        }
+        for objection in self.view().against(&order.what, now) {
+            if let Obstacle::Guard(guard) = objection.kind {
+                let (flag, overridden) = (guard.flag().to_owned(), order.what.overrides(guard));
+                forecast.guards.push(GuardObjection { flag, why: objection.why, overridden });
+            }
+        }
+        let mut traffic = self.traffic.clone();
+        forecast.notes = self.apply_to(&mut traffic, order, now).unwrap_or_default();
+        let moved = traffic.step(&self.setup.config, &self.setup.audiences, &self.senses, &self.outside, now);
+        let choices = |id| Some((id, [self.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
+        forecast.choices = moved.picks.iter().filter_map(choices).collect();
+    }
+
+    /// Applies an order that `vet` has accepted. Returns the notes on it.
+    fn apply_to(&self, traffic: &mut Traffic, order: &Order, now: Now) -> Option<Vec<String>> {
+        let regions = &self.setup.config.regions;
+        let mut notes = Vec::new();
+        match &order.what {
+            OrderKind::Override { region, kind, expires, .. } => {
+                let (owner, reason, expires) = (order.owner.clone(), order.reason.clone(), (*expires).into());
+                traffic.set_override(
+                    regions.id(region)?,
+                    Override { kind: *kind, owner, reason, since: now.wall, expires },
+                );
+                match kind {
+                    OverrideKind::Drain => {
+                        let stays: Vec<_> =
+                            self.ways_out(region, now).ok()?.into_iter().flat_map(|way| way.what).collect();
+                        notes.extend(
+                            (!stays.is_empty()).then(|| format!("a drain does not move {}", listed(&stays))),
+                        );
+                    }
+                    OverrideKind::Force => notes.push(format!("{region} keeps its clients even if it fails")),
+                    OverrideKind::Hold => {
+                        notes.push(format!("once {region} is out of a service, it does not return"))
+                    }
+                }
+            }
+            OrderKind::Release { region } => {
+                let id = regions.id(region)?;
+                notes.extend(traffic.release(id).map(|before| format!("ends the override: {before}")));
+                if self.has_cooldown(id, now.wall) {
+                    notes.push(format!(
+                        "ends the cooldown, so workflows may move back to {region} automatically"
+                    ));
+                }
+            }
+            OrderKind::Dial { service, shares, .. } => self.dial_copy(traffic, service, shares, now),
+            OrderKind::ReleaseDial { service } => self.dial_copy(traffic, service, &BTreeMap::new(), now),
+            OrderKind::Steer { of, word: OrderVerb::Approve, question, .. } => {
+                let by = By { who: order.owner.clone(), why: String::new() };
+                let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
+                return self.finish_on(
+                    traffic,
+                    &self.engine.check_order(question.as_ref(), approval).ok()?.of,
+                    now,
+                );
+            }
+            _ => notes.push("the execution stays paused".to_owned()),
+        }
+        Some(notes)
+    }
+
+    /// Applies the dials of the stages that remain after an approval. Returns the notes on it.
+    fn finish_on(&self, traffic: &mut Traffic, approved: &Subject, now: Now) -> Option<Vec<String>> {
+        let Subject::Stage { execution, .. } = approved else { return None };
+        let (plan, view) = (self.engine.plan(execution)?, self.engine.execution(&execution.0, now)?);
+        let remaining = view.stages.iter().filter(|stage| stage.ended.is_none());
+        let remaining: Vec<&str> = remaining.map(|stage| stage.name.as_str()).collect();
+        for stage in plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str())) {
+            if let Op::Dial(dial) = &stage.op {
+                dial.services().for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
+            }
+        }
+        let others = self.engine.missing_approvals(approved).saturating_sub(1);
+        let mut notes =
+            Vec::from_iter((others > 0).then(|| format!("nothing changes yet: {others} more must approve")));
+        notes.extend(view.moves.iter().filter(|it| it.done.is_none()).filter_map(|it| match &it.what {
+            Moved::Database(cluster) => {
+                Some(format!("the writer of `{cluster}` moves to {}", listed(&it.to)))
+            }
+            Moved::Service(_) => None,
+        }));
+        notes.push(format!("the answers assume that these stages run and succeed: {}", listed(&remaining)));
+        Some(notes)
+    }
+
+    fn dial_copy(&self, traffic: &mut Traffic, service: &str, shares: &BTreeMap<String, u32>, now: Now) {
+        let config = &self.setup.config;
+        if let Some(id) = config.services.id(service) {
+            let dial = Dial { shares: shares.clone(), token: self.order_token(), ..Dial::default() };
+            // An error means that a newer dial stays, as it would after the order.
+            let _ = traffic.set_dial(config, id, dial, now.wall);
+        }
+    }
+}

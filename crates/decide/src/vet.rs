@@ -1,0 +1,98 @@
+//! Decides whether an order on traffic or to an execution is accepted. Orders and their previews both ask here.
+
+use std::time::Duration;
+
+use pointsman_base::{Now, Timestamp, show_span};
+use pointsman_config::SwitchedBy;
+use pointsman_workflow::By;
+
+use super::daemon::Daemon;
+use super::{OVERRIDE_SPAN_MAX, Order, OrderKind};
+
+impl Daemon {
+    /// Returns the order's reason, extended by the guards that it overrides. Changes nothing. Starts of workflows are
+    /// checked by `admit` instead.
+    ///
+    /// # Errors
+    /// Why the order is refused, and what would be accepted.
+    pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, String> {
+        let view = self.view();
+        let pass = || view.pass(&order.what, view.against(&order.what, now), &order.reason, now);
+        match &order.what {
+            OrderKind::Override { region, kind, expires, .. } => {
+                let id = view.region(region)?;
+                expiry(*expires, now)?;
+                // A region has at most one override. If this one replaced the other, the other would not return when
+                // this one expires.
+                if let Some(other) = self.traffic.override_of(id).filter(|other| other.kind != *kind) {
+                    return Err(format!(
+                        "{region} already has an override: {other}; remove it first with `pointsman region release {region}`"
+                    ));
+                }
+                pass()
+            }
+            OrderKind::Release { region } => {
+                let id = view.region(region)?;
+                let is_out =
+                    self.traffic.override_of(id).is_some() || self.traffic.held_services(id).next().is_some();
+                // Another site may hold it.
+                let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
+                if !is_out && !elsewhere && !self.has_cooldown(id, now.wall) {
+                    return Err(format!(
+                        "nothing to release: {region} has no override and no cooldown, and no service is waiting to fail back to it"
+                    ));
+                }
+                pass()
+            }
+            OrderKind::Dial { service, shares, expires, .. } => {
+                let switched_by = self.switched_by(service)?;
+                if let Some(expires) = expires {
+                    expiry(*expires, now)?;
+                    if switched_by == SwitchedBy::Workflow {
+                        return Err(stays_dialled(service));
+                    }
+                }
+                let reason = pass()?;
+                self.may_dial(service, shares, self.order_token()).map_err(|why| why.to_string())?;
+                Ok(reason)
+            }
+            OrderKind::ReleaseDial { service } => {
+                if self.switched_by(service)? == SwitchedBy::Workflow {
+                    return Err(stays_dialled(service));
+                }
+                let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
+                dial.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
+                pass()
+            }
+            OrderKind::Steer { of, word, question, .. } => {
+                // This comes first, so that no flag is suggested for a question that the operator has not read.
+                let of = self.engine.asking(of, *word, question.as_ref()).map_err(|why| why.to_string())?;
+                let by = By { who: order.owner.clone(), why: pass()? };
+                let checked =
+                    self.engine.check_order(None, pointsman_workflow::Order { of, what: *word, by });
+                checked.map(|order| order.by.why).map_err(|why| why.to_string())
+            }
+            _ => Ok(order.reason.clone()),
+        }
+    }
+}
+
+fn stays_dialled(service: &str) -> String {
+    format!(
+        "`{service}` is switched by workflows, so its dial cannot expire or be released. To move its clients, dial it to another region"
+    )
+}
+
+pub(super) fn expiry(expires: Timestamp, now: Now) -> Result<(), String> {
+    let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
+    if span.is_zero() {
+        return Err("`--expires` must be in the future".to_owned());
+    }
+    if span > OVERRIDE_SPAN_MAX {
+        return Err(format!(
+            "`--expires` can be at most {}, so that a forgotten order ends",
+            show_span(OVERRIDE_SPAN_MAX)
+        ));
+    }
+    Ok(())
+}

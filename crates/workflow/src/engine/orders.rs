@@ -1,0 +1,94 @@
+//! Checks and accepts operators' orders that may name a question.
+
+use super::{Engine, Receipt, Refusal};
+use crate::cause::{By, OrderVerb};
+use crate::execution::Execution;
+use crate::question::QuestionId;
+use crate::record::{Order, Record, Subject};
+use crate::{ExecutionId, Op};
+
+impl Engine {
+    /// Accepts an operator's order. The order takes effect once its record is durable.
+    ///
+    /// # Errors
+    /// The reason why the order is refused.
+    pub fn order(&mut self, of: Subject, what: OrderVerb, by: By) -> Result<Receipt, Refusal> {
+        self.order_on(None, Order { of, what, by })
+    }
+
+    /// Like [`Engine::order`], but only if `question` is still open when the order is journaled.
+    ///
+    /// # Errors
+    /// The reason why the order is refused.
+    pub fn order_on(&mut self, question: Option<QuestionId>, order: Order) -> Result<Receipt, Refusal> {
+        let order = self.check_order(question.as_ref(), order)?;
+        let receipt = self.ask(Record::Order(order));
+        self.questions.extend(question.map(|question| (receipt, question)));
+        Ok(receipt)
+    }
+
+    /// The order as it would be journaled now. Changes nothing.
+    ///
+    /// # Errors
+    /// The reason why the order would be refused.
+    pub fn check_order(&self, question: Option<&QuestionId>, order: Order) -> Result<Order, Refusal> {
+        if let Some(fault) = &self.fault {
+            return Err(Refusal::Closed(fault.to_string()));
+        }
+        let of = self.asking(&order.of, order.what, question)?;
+        let order = Order { of: self.meant(of, order.what)?, ..order };
+        self.fits(&order)?;
+        Ok(order)
+    }
+
+    /// Narrows the subject of an order to the stage that asks `question`.
+    ///
+    /// # Errors
+    /// The question is not open, or the order cannot answer one.
+    pub fn asking(
+        &self,
+        of: &Subject,
+        what: OrderVerb,
+        question: Option<&QuestionId>,
+    ) -> Result<Subject, Refusal> {
+        let Some(question) = question else { return Ok(of.clone()) };
+        match of {
+            Subject::Execution(id) | Subject::Stage { execution: id, .. } if what.answers_a_question() => {
+                // `fits` refuses orders to other executions, and says how they have ended.
+                let Some(execution) = self.open_execution(id) else { return Ok(of.clone()) };
+                execution.asking(of, what, question).map_err(Refusal::Unfit)
+            }
+            _ => {
+                Err(Refusal::Unfit("only `approve` and `decline` of a stage can name a question".to_owned()))
+            }
+        }
+    }
+
+    /// How many persons must still approve a stage.
+    pub fn missing_approvals(&self, of: &Subject) -> usize {
+        let Subject::Stage { execution, stage } = of else { return 1 };
+        let stage = self.open_execution(execution).and_then(|it| Some(&it.stages[it.position(stage)?]));
+        match stage.map(|stage| (&stage.plan.op, stage.approvers.len())) {
+            Some((Op::Approval(approval), given)) => (approval.persons as usize).saturating_sub(given),
+            _ => 1,
+        }
+    }
+
+    /// The starts and orders in the batch that the store is about to write.
+    pub fn receipts_in_batch(&self) -> impl Iterator<Item = (Receipt, &Record)> {
+        self.batch.iter().flatten().filter_map(|(receipt, _, record)| Some(((*receipt)?, record)))
+    }
+
+    /// The first execution after the journal index `after` that has this workflow and tag.
+    pub fn started_after(&self, after: u64, workflow: &str, tag: &str) -> Option<ExecutionId> {
+        let open = self.executions.range(after..).map(|(number, execution)| (*number, &execution.id));
+        let settled = self.settled.range(after..).map(|(number, view)| (*number, &view.id));
+        let found =
+            open.chain(settled).filter(|(number, id)| **id == ExecutionId::new(workflow, *number, tag));
+        found.min_by_key(|(number, _)| *number).map(|(_, id)| id.clone())
+    }
+
+    fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
+        self.executions.get(&id.number()?).filter(|execution| execution.id == *id)
+    }
+}

@@ -1,0 +1,7 @@
+//! Orders on virtual time, with one site or with two that share a store.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod keys;
+mod previews;
+mod questions;
+mod sites;

@@ -1,0 +1,96 @@
+//! Who counts as a person, and which question an approval answers.
+
+use pointsman_workflow::State;
+
+use super::sites::{ALICE, BOB, Sites, request, run};
+
+fn asking(mut sites: Sites) -> Sites {
+    sites.give(0, BOB, None, &run()).unwrap();
+    sites
+}
+
+fn state(sites: &Sites) -> State {
+    sites.daemons[0].execution("move", sites.now).unwrap().state
+}
+
+#[test]
+fn two_persons_are_two_humans() {
+    let mut sites = asking(Sites::single("", 0));
+    let approve = sites.answering("approve", Some(&sites.question(0)));
+    sites.give(0, ALICE, None, &approve).unwrap();
+    for (owner, why) in [
+        ("alice (credential laptop)", "has approved `ask` already"),
+        ("alice (uid 1000)", "has approved `ask` already"),
+        ("deploy (program, credential ci)", "is not a person"),
+    ] {
+        assert!(sites.give(0, owner, None, &approve).unwrap_err().contains(why), "{owner}");
+    }
+    sites.restart_after(usize::MAX);
+    assert_eq!(state(&sites), State::Paused);
+    sites.give(0, BOB, None, &approve).expect("a restart and a first approval keep the ID");
+    assert_eq!(state(&sites), State::Succeeded);
+}
+
+#[test]
+fn an_answer_to_an_earlier_question_does_not_count() {
+    let mut sites = asking(Sites::pair(0));
+    let first = sites.question(0);
+    assert_eq!(sites.question(1), first);
+    sites.give(1, ALICE, None, &sites.answering("approve", Some(&first))).unwrap();
+    sites.give(0, BOB, None, &sites.answering("retry", None)).unwrap();
+    let second = sites.question(1);
+    assert_ne!(second, first, "the same text was asked again");
+    for (site, word) in [(0, "approve"), (1, "approve"), (1, "decline")] {
+        let refusal = sites.give(site, BOB, None, &sites.answering(word, Some(&first))).unwrap_err();
+        assert!(refusal.contains("now asks: Move the shop?"), "{refusal}");
+        assert!(refusal.contains(&format!(" --question {second} ")), "{refusal}");
+    }
+    sites.give(1, BOB, None, &sites.answering("approve", Some(&second))).unwrap();
+    assert_eq!(state(&sites), State::Paused, "the approval of the first question is forgotten");
+    assert!(sites.give(0, BOB, None, &sites.answering("cancel", Some(&second))).is_err());
+    sites.give(0, ALICE, None, &sites.answering("approve", None)).unwrap();
+    assert_eq!(state(&sites), State::Succeeded);
+}
+
+#[test]
+fn an_approval_does_not_override_a_decline_that_was_just_before_it() {
+    let mut sites = asking(Sites::single("", 0));
+    let question = sites.question(0);
+    sites.submit(0, request(ALICE, None, &sites.answering("decline", Some(&question))));
+    sites.submit(0, request(BOB, None, &sites.answering("approve", Some(&question))));
+    let answers = sites.answers();
+    assert!(answers[0].is_ok(), "{answers:?}");
+    assert!(answers[1].as_ref().is_err_and(|why| why.contains("was declined by alice")), "{answers:?}");
+}
+
+#[test]
+fn an_old_leader_gets_no_order_that_it_would_check_too_little() {
+    let mut sites = Sites::pair(0);
+    sites.reports_are_old = true;
+    let mut sites = asking(sites);
+    sites.pass(5);
+    let question = sites.question(1);
+    for (owner, question) in [(BOB, Some(&*question)), (ALICE, None)] {
+        let refusal = sites.give(1, owner, None, &sites.answering("approve", question)).unwrap_err();
+        assert!(refusal.contains("a runs a release that is too old"), "{refusal}");
+    }
+    sites.give(1, BOB, None, &sites.answering("approve", None)).unwrap();
+}
+
+#[test]
+fn a_notification_links_to_its_question_and_its_commands_name_it() {
+    let sites = asking(Sites::single("", 0));
+    let (id, question) = (sites.daemons[0].execution("move", sites.now).unwrap().id, sites.question(0));
+    let lines: Vec<&str> = sites.messages[0].lines().collect();
+    for line in [
+        format!("https://gtm.example.net/console/#/executions/{id}?question={question}"),
+        format!("pointsman workflow approve {id} --question {question} --reason \"…\""),
+        format!("pointsman workflow decline {id} --question {question} --reason \"…\""),
+    ] {
+        assert!(lines.contains(&&*line), "{line} is not in {lines:#?}");
+    }
+    let lacks =
+        |word, question| request(BOB, None, &sites.answering(word, question)).order.what.lacks_question();
+    assert!(lacks("approve", None) && lacks("decline", None));
+    assert!(!lacks("approve", Some("x")) && !lacks("cancel", None));
+}

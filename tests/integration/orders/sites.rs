@@ -1,0 +1,323 @@
+//! Daemons whose stores are in memory, and record each write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_decide::{
+    Changes, Daemon, OrderRequest, OrderResult, Restored, Setup, SharedEvent, Ticket, Write,
+};
+use pointsman_sim::World;
+use pointsman_workflow::{Decision, Engine, Op, Receipt, Record, Replayed, Stamp, Token};
+use serde_json::{Value, json};
+
+pub const ALICE: &str = "alice (credential phone)";
+pub const BOB: &str = "bob (uid 1001)";
+const NAMES: [&str; 2] = ["a", "b"];
+const WORKFLOW: &str = "\
+version: 1
+name: move
+stages:
+  ask: {agent: approval, timeout: 10m, spec: {question: \"Move the shop?\", persons: 2}}
+  dial: {agent: dial, spec: {service: shop}}
+";
+
+pub type Said = Result<String, String>;
+
+pub struct Sites {
+    pub setups: Vec<Arc<Setup>>,
+    pub daemons: Vec<Daemon>,
+    pub world: World,
+    pub now: Now,
+    /// The writes to the first site's own store.
+    pub writes: Vec<Write>,
+    /// The leaders' writes to the shared store.
+    pub shared_writes: Vec<Changes>,
+    pub messages: Vec<String>,
+    /// The next write to the first site's own store that has records of the workflow engine fails.
+    pub fails_once: bool,
+    /// The sites' reports are those of an earlier release.
+    pub reports_are_old: bool,
+    /// The orders that were handed to a leader.
+    pub handed: Vec<String>,
+    away: Option<usize>,
+    store: BTreeMap<String, String>,
+    given: Vec<(usize, Result<OrderResult, String>)>,
+    replies: BTreeMap<(usize, Receipt), Said>,
+    answers: BTreeMap<String, Said>,
+}
+
+/// `www` follows health and returns to a region only by an order; `shop` follows the workflow.
+fn setup(site: &str, top: &str, more_services: usize) -> Arc<Setup> {
+    let service = |name: &str, options: &str| {
+        format!(
+            "  {name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu, us]}}, {options}, \
+             answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n"
+        )
+    };
+    let more: String =
+        (0..more_services).map(|nth| service(&format!("s{nth}"), "failback: manual")).collect();
+    let text = format!(
+        "version: 1\nmode: act\nsite: {{name: {site}}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{top}\
+         console_url: https://gtm.example.net/console\n\
+         zones: [{{name: gtm.example.com, file: {}/zones/gtm.example.com.zone}}]\n\
+         defaults: {{check: {{interval: 1s, timeout: 500ms, fall: 2, rise: 2}}}}\n\
+         regions:\n  eu: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.1:80\"}}}}]}}}}\n  \
+         us: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.2:80\"}}}}]}}}}\n\
+         workflows: [{{file: move.yaml}}]\n\
+         channels: {{chat: {{webhook: {{url: \"https://chat.example.com/hook\"}}}}}}\n\
+         services:\n{}{}{more}",
+        env!("CARGO_MANIFEST_DIR"),
+        service("www", "failback: manual"),
+        service("shop", "switched_by: workflow"),
+    );
+    let name = format!("pointsman-orders-{}-{:?}", std::process::id(), std::thread::current().id());
+    let directory = std::env::temp_dir().join(name);
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(directory.join("pointsman.yaml"), text).unwrap();
+    std::fs::write(directory.join("move.yaml"), WORKFLOW).unwrap();
+    let loaded = pointsman_sys::load(&directory.join("pointsman.yaml"));
+    std::fs::remove_dir_all(&directory).unwrap();
+    loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
+}
+
+pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {
+    serde_json::from_value(json!({"owner": owner, "reason": "test", "idempotency_key": key, "what": what}))
+        .unwrap()
+}
+
+pub fn run() -> Value {
+    json!({"run": {"workflow": "move", "deactivate": "eu", "activate": "us"}})
+}
+
+pub fn dial(service: &str, region: &str) -> Value {
+    json!({"dial": {"service": service, "shares": {region: 1}}})
+}
+
+pub fn release(region: &str) -> Value {
+    json!({"release": {"region": region}})
+}
+
+impl Sites {
+    /// One site with its own store. `top`: more lines of the configuration.
+    pub fn single(top: &str, more_services: usize) -> Self {
+        let mut sites = Self::of(vec![setup("a", top, more_services)]);
+        sites.pass(5);
+        sites
+    }
+
+    /// Two sites that share a store. The first one leads.
+    pub fn pair(more_services: usize) -> Self {
+        let top = "sites: [a, b]\nstore: {etcd: {endpoints: [\"http://127.0.0.1:2379\"]}}\n";
+        let mut sites = Self::of(NAMES.map(|name| setup(name, top, more_services)).into());
+        sites.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
+        sites.lead(0, 1);
+        sites.pass(5);
+        sites
+    }
+
+    fn of(setups: Vec<Arc<Setup>>) -> Self {
+        let start = |setup: &Arc<Setup>| {
+            let restored = Restored { epoch: 1, engine: Engine::new(1), ..Restored::nothing() };
+            Daemon::new(Arc::clone(setup), restored, None, fastrand::Rng::with_seed(1))
+        };
+        Self {
+            daemons: setups.iter().map(start).collect(),
+            setups,
+            world: World::default(),
+            now: Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH },
+            writes: Vec::new(),
+            shared_writes: Vec::new(),
+            messages: Vec::new(),
+            fails_once: false,
+            reports_are_old: false,
+            handed: Vec::new(),
+            away: None,
+            store: BTreeMap::new(),
+            given: Vec::new(),
+            replies: BTreeMap::new(),
+            answers: BTreeMap::new(),
+        }
+    }
+
+    pub fn lead(&mut self, site: usize, epoch: u64) {
+        let now = self.now;
+        self.daemons
+            .iter_mut()
+            .for_each(|it| it.shared(SharedEvent::Deposed("its lease has ended".to_owned()), now));
+        self.change(&vec![(
+            "leader".to_owned(),
+            Some(json!({"site": NAMES[site], "instance": "1"}).to_string()),
+        )]);
+        self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, now);
+        self.settle();
+        self.daemons[site].fences_read(&[], now);
+    }
+
+    pub fn cut_off(&mut self, site: usize) {
+        self.away = Some(site);
+        self.daemons[site].shared(SharedEvent::Away("no route".to_owned()), self.now);
+    }
+
+    pub fn reconnect(&mut self) {
+        let site = self.away.take().unwrap();
+        self.daemons[site].shared(SharedEvent::Joined(self.store.clone()), self.now);
+        self.pass(1);
+    }
+
+    /// Replaces a single site by a process that finds only the first `writes` in the store.
+    pub fn restart_after(&mut self, writes: usize) {
+        self.writes.truncate(writes);
+        let mut state = BTreeMap::new();
+        for (key, value) in self.writes.iter().flat_map(|write| write.state.clone()) {
+            match value {
+                Some(value) => state.insert(key, value),
+                None => state.remove(&key),
+            };
+        }
+        let entries = self.writes.iter().flat_map(|write| &write.entries);
+        let records = (1..).zip(entries.clone()).filter_map(|(index, entry)| {
+            let stamp = Stamp { token: Token { epoch: 1, index }, at: entry.at };
+            Some(Replayed { stamp, record: Record::read(entry.kind, &entry.body)?.unwrap(), open: true })
+        });
+        let engine = Engine::restore(2, [], records, self.now.mono).unwrap();
+        let restored =
+            Restored { epoch: 2, head: entries.count() as u64, state, engine, replayed: Vec::new() };
+        self.daemons[0] =
+            Daemon::new(Arc::clone(&self.setups[0]), restored, None, fastrand::Rng::with_seed(2));
+        self.pass(3);
+    }
+
+    pub fn set_health(&mut self, region: &str, finds: &str) {
+        let checks = self.setups[0].config.checks.names().filter(|name| name.starts_with(region));
+        checks.for_each(|name| self.world.check(name, finds));
+        self.pass(5);
+    }
+
+    pub fn pass(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            self.now = self.now.after(Duration::from_secs(1));
+            for (daemon, Setup { config, .. }) in
+                self.daemons.iter_mut().zip(self.setups.iter().map(|it| &**it))
+            {
+                config
+                    .checks
+                    .ids()
+                    .for_each(|check| daemon.sample(&self.world.sample(config, check), self.now));
+            }
+            self.settle();
+        }
+    }
+
+    fn settle(&mut self) {
+        (0..20).for_each(|turn| self.conclude(turn % self.daemons.len()));
+    }
+
+    fn conclude(&mut self, site: usize) {
+        let (daemon, now) = (&mut self.daemons[site], self.now);
+        for call in daemon.conclude(now).calls {
+            daemon.outcome(&call, self.world.call(&call).unwrap().1);
+        }
+        let aftermath = daemon.aftermath(now);
+        for notice in aftermath.notices {
+            let Op::Notify(op) = &notice.op else { continue };
+            self.messages.push(op.message.clone());
+            daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
+        }
+        self.replies.extend(aftermath.replies.into_iter().map(|(receipt, said)| ((site, receipt), said)));
+        if let Some(write) = aftermath.write {
+            if write.entries.iter().any(|it| it.kind.starts_with("workflow."))
+                && std::mem::take(&mut self.fails_once)
+            {
+                daemon.store_failed("disk full", now);
+            } else {
+                daemon.stored(1 + self.writes.iter().map(|it| it.entries.len() as u64).sum::<u64>(), now);
+                self.writes.extend((site == 0).then_some(write));
+            }
+        }
+        let Some(mut work) = aftermath.shared else { return };
+        self.answers.extend(work.answers);
+        if self.away == Some(site) {
+            return;
+        }
+        for (key, text) in &mut work.own {
+            self.handed.extend(text.clone().filter(|_| key.starts_with("orders/")));
+            if let Some(text) = text.as_mut().filter(|_| self.reports_are_old) {
+                *text = text.replace("reads_strict_orders", "unknown");
+            }
+        }
+        self.change(&work.own);
+        if let Some(write) = work.write {
+            self.change(&write.changes);
+            self.shared_writes.push(write.changes);
+        }
+    }
+
+    fn change(&mut self, changes: &Changes) {
+        for (key, text) in changes {
+            match text {
+                Some(text) => drop(self.store.insert(key.clone(), text.clone())),
+                None => self.store.retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
+            }
+        }
+        for (_, daemon) in self.daemons.iter_mut().enumerate().filter(|(site, _)| self.away != Some(*site)) {
+            daemon.shared(SharedEvent::Changed(changes.clone()), self.now);
+        }
+    }
+
+    /// Gives an order, and does not let the daemon conclude.
+    pub fn submit(&mut self, site: usize, request: OrderRequest) {
+        self.given.push((site, self.daemons[site].order(request, self.now)));
+    }
+
+    /// The answers to the orders that were submitted.
+    pub fn answers(&mut self) -> Vec<Said> {
+        self.settle();
+        let given = std::mem::take(&mut self.given).into_iter();
+        given
+            .map(|(site, result)| match result? {
+                OrderResult::Done { message, ticket } => self.written(site, &message, ticket),
+                OrderResult::Later(receipt) => self.replies.remove(&(site, receipt)).unwrap(),
+                OrderResult::Asked(key) => self.answers.remove(&key).unwrap(),
+            })
+            .collect()
+    }
+
+    fn written(&mut self, site: usize, message: &str, ticket: Ticket) -> Said {
+        self.daemons[site].answer(message, ticket, self.now.mono).unwrap()
+    }
+
+    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> Said {
+        self.submit(site, request(owner, key, what));
+        self.answers().remove(0)
+    }
+
+    /// The order that drains, forces or holds a region for some hours.
+    pub fn overriding(&self, kind: &str, region: &str, hours: u64) -> Value {
+        let expires = self.now.after(Duration::from_secs(hours * 3600)).wall;
+        json!({"override": {"region": region, "kind": kind, "expires": expires}})
+    }
+
+    /// The order that answers the question of the newest execution.
+    pub fn answering(&self, word: &str, question: Option<&str>) -> Value {
+        let execution = self.daemons[0].execution("move", self.now).unwrap().id;
+        json!({"steer": {"of": {"execution": execution}, "word": word, "question": question}})
+    }
+
+    pub fn decision(&self, site: usize) -> Decision {
+        self.daemons[site].execution("move", self.now).unwrap().decisions.remove(0)
+    }
+
+    pub fn question(&self, site: usize) -> String {
+        self.decision(site).question.unwrap().0
+    }
+
+    /// The regions that a site answers for each service.
+    pub fn regions(&self, site: usize) -> BTreeMap<String, String> {
+        let services = self.daemons[site].status(true, self.now).services.into_iter();
+        let regions =
+            |answers: Vec<(String, _)>| answers.into_iter().map(|it| it.0).collect::<Vec<_>>().join("+");
+        services.map(|service| (service.name, regions(service.answers))).collect()
+    }
+}

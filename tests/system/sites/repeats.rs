@@ -1,0 +1,117 @@
+//! Idempotency keys, questions and dry runs on the command line, at sites that share a real etcd.
+
+use super::trio::{EU, Trio, US, first_release};
+use super::world::PATIENCE;
+use crate::common::daemon::{Daemon, Said, command_of};
+use crate::common::until;
+
+const RUN: &str = "workflow run move --from eu --to us";
+const ASKS: &str = "\
+stages:
+  ask: {agent: approval, spec: {question: \"Move the shop?\"}}
+  dial: {agent: dial, spec: {service: shop}}
+";
+
+fn try_order(site: &Daemon, command: &str) -> Said {
+    site.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn assert_fails(said: &Said, code: i32, why: &str) {
+    assert!(said.code == Some(code) && said.err.contains(why), "{said}");
+}
+
+/// Waits until a site shows a question other than `old`.
+fn next_question(site: &Daemon, old: &str) -> String {
+    let question = || Some(site.executions().pop()?.decisions.pop()?.question?.0).filter(|id| id != old);
+    until("a question", PATIENCE, || question().is_some());
+    question().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
+    let Some(mut trio) = Trio::running() else { return };
+    let run = format!("{RUN} --idempotency-key change-17");
+    let said: Vec<String> = std::thread::scope(|scope| {
+        let run = &run;
+        let each =
+            trio.sites.iter().cycle().take(6).map(|site| scope.spawn(move || try_order(site, run).out));
+        each.collect::<Vec<_>>().into_iter().map(|it| it.join().unwrap()).collect()
+    });
+    assert!(said[0].starts_with("move-") && said.iter().all(|it| *it == said[0]), "{said:?}");
+    trio.until_succeeded(1);
+    let drain = "region drain eu --expires 1h --idempotency-key change-18";
+    trio.order(1, drain);
+    trio.order(2, "region release eu");
+    trio.sites.iter_mut().for_each(Daemon::kill);
+    trio.sites.iter_mut().for_each(Daemon::start);
+    trio.until_connected();
+    for site in 0..3 {
+        assert_eq!(trio.order(site, &run).out, said[0]);
+    }
+    trio.order(0, drain);
+    trio.until_answer("www", EU);
+    assert_eq!(trio.program_runs(), 1);
+    assert_fails(&try_order(&trio.sites[1], &drain.replace("eu", "us")), 1, "used for a different order");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    trio.sites.iter().for_each(|site| site.write("move.yaml", ASKS));
+    trio.start_all();
+    let shown = trio.order(1, "region drain eu --expires 1h --dry-run").out;
+    assert!(shown.contains(&format!("- eu (A {EU})\n    + us (A {US})")), "{shown}");
+    trio.assert_answers(&[("www", EU)]);
+    trio.order(1, "region drain us --expires 1h");
+    assert_fails(&try_order(&trio.sites[1], "dial shop us=1 --dry-run"), 1, "--even-if-unfit");
+    let json = try_order(&trio.sites[1], "dial shop us=1 --dry-run -o json");
+    assert!(json.code == Some(1) && json.out.contains("\"flag\": \"--even-if-unfit\""), "{json}");
+    trio.order(1, "region release us");
+
+    trio.order(1, RUN);
+    let first = next_question(&trio.sites[1], "");
+    for command in [&["status"][..], &["workflow", "show", "move"]] {
+        let said = trio.sites[1].cli(command);
+        assert!(said.out.contains(&format!("--question {first}")), "{said}");
+    }
+    trio.order(2, "workflow retry move");
+    let second = next_question(&trio.sites[1], &first);
+    let stale = try_order(&trio.sites[1], &format!("workflow approve move --question {first}"));
+    assert_fails(&stale, 1, &format!("--question {second}"));
+    trio.order(1, &format!("workflow approve move --question {second}"));
+    trio.until_answer("shop", US);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
+async fn a_released_daemon_never_ignores_a_key_or_a_question() {
+    let Some(old) = first_release() else { return };
+    let Some(mut trio) = Trio::prepare() else { return };
+    trio.sites.iter().for_each(|site| site.write("move.yaml", ASKS));
+    trio.start_all_by(|| command_of(&old));
+    trio.sites[1].stop();
+    trio.sites[1].start();
+    trio.until_connected();
+    trio.order(1, RUN);
+    let approve = format!("workflow approve move --question {}", next_question(&trio.sites[1], ""));
+    let dial = "dial www us=1 --idempotency-key k";
+    for command in [dial, &approve] {
+        assert_fails(&try_order(&trio.sites[0], command), 3, "the daemon is too old");
+        assert_fails(&try_order(&trio.sites[1], command), 1, "ams1 runs a release that is too old");
+    }
+    assert_fails(&try_order(&trio.sites[0], "dial www us=1 --dry-run"), 3, "the daemon is too old");
+    trio.assert_answers(&[("www", EU), ("shop", EU)]);
+
+    // Released sites follow a leader that stores keys, and can lead after it.
+    [2, 0].into_iter().for_each(|site| trio.sites[site].stop());
+    until("the new release to lead", PATIENCE, || trio.leader() == Some(1));
+    trio.sites[0].start_by(command_of(&old));
+    trio.until_connected();
+    trio.order(1, dial);
+    trio.until_answer("www", US);
+    trio.sites[1].stop();
+    until("the released site to lead", PATIENCE, || trio.leader() == Some(0));
+    trio.order(0, "workflow approve move");
+    trio.until_answer("shop", US);
+}
