@@ -16,7 +16,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use pointsman_control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide as decide;
-use pointsman_decide::Order;
+use pointsman_decide::OrderRequest;
 use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 
@@ -25,7 +25,7 @@ use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::order::{OrderAnswer, Peer, carry_out};
 use super::problem::{Problem, problem, within};
-use super::reload;
+use super::{preview, reload};
 
 /// Most concurrent connections on the control socket.
 const CONNECTIONS_MAX: usize = 64;
@@ -84,6 +84,8 @@ pub fn serve(
     let listener = listener.map_err(|why| format!("control socket {}: {why}", path.display()))?;
     let orders = Router::new()
         .route("/v1/orders", post(order))
+        .route("/v1/orders/preview", post(preview_order))
+        .route("/v1/orders/features", get(preview::features))
         .route("/v1/upgrade", post(upgrade).get(upgrade_obstacle))
         .route("/v1/readiness", post(test_readiness))
         .route("/v1/zone", get(zone))
@@ -149,10 +151,19 @@ async fn test_readiness(
 async fn order(
     State(handle): State<Handle>,
     Extension(peer): Extension<Peer>,
-    Json(mut order): Json<Order>,
+    Json(mut request): Json<OrderRequest>,
 ) -> Response {
-    order.owner = peer.identify(&order.owner);
-    carry_out(&handle, order).await
+    request.order.owner = peer.identify(&request.order.owner);
+    carry_out(&handle, request).await
+}
+
+async fn preview_order(
+    State(handle): State<Handle>,
+    Extension(peer): Extension<Peer>,
+    Json(mut request): Json<OrderRequest>,
+) -> Result<impl IntoResponse, Problem> {
+    request.order.owner = peer.identify(&request.order.owner);
+    preview::preview(&handle, request).await
 }
 
 #[derive(Deserialize)]

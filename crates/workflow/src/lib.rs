@@ -21,6 +21,7 @@ mod file;
 mod give_way;
 mod hazard;
 mod headline;
+mod identity;
 mod in_flight;
 mod judge;
 mod loss;
@@ -35,6 +36,7 @@ mod plan;
 mod planner;
 mod progress;
 mod prompt;
+mod question;
 mod ready;
 mod reason;
 mod record;
@@ -58,6 +60,7 @@ pub use fence::{Fence, Memory};
 pub use file::{parse, schema};
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::headline;
+pub use identity::Identity;
 pub use judge::{Recovery, recovery};
 pub use loss::CountedLoss;
 pub use model::{
@@ -74,6 +77,7 @@ pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD}
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::{Unplannable, databases};
 pub use prompt::{quoted, with_options};
+pub use question::QuestionId;
 pub use ready::{Finding, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
