@@ -22,6 +22,7 @@ fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
     };
     check("`listen`", old.listen == new.listen);
     check("`tls` from or to none", old.tls.is_some() == new.tls.is_some());
+    check("`api.http.tls`", old.api.http_has_tls == new.api.http_has_tls);
     check("`dns`", old.dns == new.dns);
     check("`site`", old.site.name == new.site.name);
     check("`store`", (&old.store.path, &old.store.etcd) == (&new.store.path, &new.store.etcd));

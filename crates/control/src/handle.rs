@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Diagnostics, Now, Timestamp};
+use pointsman_config::Config;
 use pointsman_decide::view::Unconfirmed;
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
 use pointsman_dns::Counts;
@@ -152,6 +153,7 @@ pub struct Handle {
     pub(super) inbox: Inbox,
     pub(super) serving: watch::Receiver<bool>,
     pub(super) tests: mpsc::Sender<TestRequest>,
+    pub(super) config: watch::Sender<Arc<Config>>,
 }
 
 impl Handle {
@@ -164,6 +166,11 @@ impl Handle {
         let look = move |daemon: &Daemon, running: &Running| drop(reply.send(look(daemon, running)));
         self.messages.send(ControlMessage::Query(Box::new(look))).await.map_err(|_| DaemonStopped)?;
         seen.await.map_err(|_| DaemonStopped)
+    }
+
+    /// The configuration in force. It is read without a message, so that failed logins cannot keep the loop busy.
+    pub fn config(&self) -> Arc<Config> {
+        Arc::clone(&self.config.borrow())
     }
 
     /// Inbox for the reports that targets push.
@@ -186,11 +193,16 @@ impl Handle {
         words: String,
     ) -> Result<Result<Vec<String>, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
+        let config = Arc::clone(&setup.config);
         self.messages
             .send(ControlMessage::Reconfigure(setup, compiled, words, reply))
             .await
             .map_err(|_| DaemonStopped)?;
-        said.await.map_err(|_| DaemonStopped)
+        let said = said.await.map_err(|_| DaemonStopped)?;
+        if said.is_ok() {
+            self.config.send_replace(config);
+        }
+        Ok(said)
     }
 
     /// Shows the reload that is rolled back unless it is confirmed.
@@ -286,17 +298,19 @@ pub(super) struct WeakHandle {
     inbox: Inbox,
     serving: watch::Receiver<bool>,
     tests: mpsc::Sender<TestRequest>,
+    config: watch::Sender<Arc<Config>>,
 }
 
 impl WeakHandle {
     /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
     pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving, tests } = handle;
-        Self { messages: messages.downgrade(), inbox, serving, tests }
+        let Handle { messages, inbox, serving, tests, config } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests, config }
     }
 
     pub(super) fn upgrade(&self) -> Option<Handle> {
         let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
-        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests: self.tests.clone() })
+        let (tests, config) = (self.tests.clone(), self.config.clone());
+        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests, config })
     }
 }

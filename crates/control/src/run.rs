@@ -95,7 +95,8 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     let (serving, is_serving) = watch::channel(false);
     let inbox = Inbox::default();
     let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
-    let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving, tests };
+    let config = watch::Sender::new(Arc::clone(&options.setup.config));
+    let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving, tests, config };
     tokio::spawn(aliases::run(handle.clone()));
     tokio::spawn(keys::run(handle.clone()));
     tokio::spawn(ready::run(handle.clone(), test_requests));

@@ -162,6 +162,15 @@ pub(super) fn describe() {
         "pointsman_tls_certificate_expiry_timestamp_seconds",
         "Expiry of the TLS certificate that is presented to clients, in seconds since the epoch."
     );
+    describe_gauge!(
+        "pointsman_api_certificate_expiry_timestamp_seconds",
+        "Expiry of the API's TLS certificate, in seconds since the epoch."
+    );
+    describe_gauge!(
+        "pointsman_api_credential_expiry_timestamp_seconds",
+        "Configured expiry of an API credential, in seconds since the epoch."
+    );
+    describe_counter!("pointsman_api_denied_total", "Requests that were denied, by reason.");
     describe_gauge!("pointsman_geo_reload_success", "0 if newer geo databases could not be loaded, else 1.");
     describe_gauge!(
         "pointsman_geo_database_built_seconds",

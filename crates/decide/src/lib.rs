@@ -13,6 +13,7 @@
 //! documentation of `daemon` gives the order in which its methods are called. A submodule named `daemon` holds the
 //! methods of [`Daemon`] that use its parent's state.
 
+mod access;
 mod admit;
 mod alias_state;
 mod aliases;
@@ -61,6 +62,7 @@ mod watch;
 mod writer;
 mod zones;
 
+pub use access::Reach;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{LiteralSecret, literal_secrets};
-use pointsman_config::{Config, SerialPolicy};
+use pointsman_config::{Api, ApiRole, Config, SerialPolicy};
 use pointsman_decide::Setup;
 
 /// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those whose records differ.
@@ -12,6 +12,8 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
     let kept = credentials(new);
     let revoked = credentials(old).into_iter().filter(|(identity, _)| !kept.contains_key(identity));
     reasons.extend(revoked.map(|(_, what)| format!("a rollback would restore {what}")));
+    let revoked = revoked_access(&old.config.api, &new.config.api);
+    reasons.extend(revoked.iter().map(|what| format!("a rollback would restore {what}")));
     let (before, after) = (signing(&old.config), signing(&new.config));
     let resigned: BTreeSet<_> = before.symmetric_difference(&after).map(|(zone, _)| zone).collect();
     reasons.extend(
@@ -66,6 +68,12 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
     if let Some(tls) = &config.tls {
         add(format!("tls {:?}", tls.key), "the previous TLS key".to_owned());
     }
+    if let Some(tls) = &config.api.tls {
+        add(format!("api tls {:?}", tls.key), "the previous TLS key of the API".to_owned());
+    }
+    if let Some((ca, _)) = &config.api.client_ca {
+        add(format!("client ca {ca:?}"), "the previous client CA of the API".to_owned());
+    }
     for source in setup.sources.texts.values() {
         let secrets = literal_secrets(source.text()).into_iter().filter(|secret| !secret.is_in_comment);
         for LiteralSecret { range: secret, .. } in secrets {
@@ -75,6 +83,37 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
         }
     }
     all
+}
+
+/// The access to the API that `old` grants and `new` does not.
+fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
+    let mut revoked = Vec::new();
+    if new.http_requires_login && !old.http_requires_login {
+        revoked.push("reading from `listen.http` without a login".to_owned());
+    }
+    for (name, before) in &old.credentials {
+        let after = new.credentials.get(name).filter(|after| {
+            (&after.proof, &after.holder, after.is_program) == (&before.proof, &before.holder, before.is_program)
+        });
+        let Some(after) = after else {
+            revoked.push(format!("the API credential {name}"));
+            continue;
+        };
+        if after.expires.is_some_and(|after| before.expires.is_none_or(|before| before > after)) {
+            revoked.push(format!("the later expiry of the API credential {name}"));
+        }
+        for role in old.roles_of(before) {
+            let covers = |other: &&ApiRole| {
+                other.services.covers(&role.services)
+                    && other.regions.covers(&role.regions)
+                    && other.workflows.covers(&role.workflows)
+            };
+            let is_kept = |action| new.roles_of(after).filter(covers).any(|other| other.has(action));
+            let lost = role.allow.iter().filter(|action| !is_kept(**action));
+            revoked.extend(lost.map(|action| format!("the permission `{}` of {name}", action.as_str())));
+        }
+    }
+    revoked
 }
 
 fn signing(config: &Config) -> BTreeSet<(String, String)> {

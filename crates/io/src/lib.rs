@@ -10,6 +10,7 @@ pub mod amqp;
 pub mod bson;
 mod causes;
 mod certificate;
+mod client_ca;
 mod clock;
 mod contact;
 pub mod cql;
@@ -44,6 +45,7 @@ pub mod wire;
 
 pub use certificate::{Certificate, Identity, PemFiles, Unusable, is_open_to_everybody};
 pub use cleanups::Cleanups;
+pub use client_ca::{ClientCa, https_config};
 pub use clock::{Clock, Deadline, Late, show};
 pub use contact::{Addresses, Close, Contact, Note, Phases};
 pub use failure::{Class, Failure};

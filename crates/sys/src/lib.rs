@@ -7,6 +7,7 @@
 
 mod aliases;
 mod analysis;
+mod api;
 mod cuts;
 mod descriptors;
 mod file_stamps;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use pointsman_base::{Diagnostics, SourceText};
 use pointsman_config::yaml::{self, Value};
-use pointsman_config::{self as config, Bus, Config, DatabaseHost, Environment, ZoneFile};
+use pointsman_config::{CertificateFiles, self as config, Bus, Config, DatabaseHost, Environment, ZoneFile};
 use pointsman_decide::{Conditions, Setup};
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_rules, late_domains};
@@ -168,7 +168,10 @@ pub(super) fn load_with(
     let (config, mut diagnostics) = parse_config(files, purpose)?;
     let (older, is_used) = (guard.older(), purpose == Purpose::Use);
     if is_used {
-        check_certificate(&config, &mut diagnostics);
+        for files in config.tls.iter().chain(&config.api.tls) {
+            check_certificate(files, &mut diagnostics);
+        }
+        super::api::check_client_ca(&config.api, &mut diagnostics);
         check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
     }
     let cookie_secrets = secrets(&config, &mut diagnostics);
@@ -363,8 +366,7 @@ fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
 }
 
 /// Checks that the configured certificate can be shown to clients.
-fn check_certificate(config: &Config, diagnostics: &mut Diagnostics) {
-    let Some(files) = &config.tls else { return };
+fn check_certificate(files: &CertificateFiles, diagnostics: &mut Diagnostics) {
     match Identity::read(&PemFiles::from(files)) {
         Ok(identity) if identity.ends() <= Clock.now().wall => {
             diagnostics
@@ -399,6 +401,10 @@ fn load_workflows(config: &Config, files: &Files<'_>, diagnostics: &mut Diagnost
             }
             Err(more) => diagnostics.extend(more),
         }
+    }
+    // A workflow whose file has errors has no name yet.
+    if workflows.len() == config.workflows.len() {
+        super::api::check_roles(&config.api, &workflows, diagnostics);
     }
     workflows
 }

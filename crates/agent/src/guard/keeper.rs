@@ -1,11 +1,12 @@
 //! The guard process on a server's host: keeps the lease, and exits when the server must be stopped.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use pointsman_config::EtcdStore;
 use pointsman_io::etcd::messages::{Operation, Result as StepResult};
 use pointsman_io::etcd::{Client, below as beginning_with};
-use pointsman_io::web::{Request, send};
+use pointsman_io::web::{Request, send_trusting};
 use pointsman_io::{Clock, Net};
 use reqwest::{Method, Url};
 use tokio::signal::unix::{SignalKind, signal};
@@ -48,6 +49,8 @@ pub struct Guard {
     pub stops_within: Duration,
     /// The HTTP APIs of all sites.
     pub sites: Vec<Url>,
+    /// The CA certificates for `https` URLs in `sites`; `None`: those of the system.
+    pub sites_ca: Option<PathBuf>,
 }
 
 /// What the guard has been granted.
@@ -265,9 +268,10 @@ impl Guard {
         for site in &self.sites {
             let mut url = site.clone();
             url.set_path("/v1/alone");
+            let ca = self.sites_ca.clone();
             asking.spawn(async move {
                 let request = Request { method: Method::GET, url, headers: Default::default(), body: None };
-                let answer = send(&Net::new(), request, Clock.deadline(ASK_MAX)).await;
+                let answer = send_trusting(&Net::new(), request, ca.as_deref(), Clock.deadline(ASK_MAX)).await;
                 answer.is_ok_and(|answer| answer.status.is_success())
             });
         }

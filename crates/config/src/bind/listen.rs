@@ -38,8 +38,10 @@ impl Binder<'_> {
             }
         }
         let http = listen.http.as_ref().and_then(|text| self.socket_address(text));
+        tcp.extend(http);
+        let api = self.claimed(listen.api.as_slice(), &mut [&mut tcp]).pop();
         let control = self.environment.control(listen.control.as_deref());
-        Listen { dns, tls, https, quic, proxy, http, control }
+        Listen { dns, tls, https, quic, proxy, http, api, control }
     }
 
     pub(super) fn certificate(&mut self, tls: Placed<spec::Certificate>) -> CertificateFiles {

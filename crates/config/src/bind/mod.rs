@@ -4,6 +4,7 @@
 //! it is used.
 
 mod agents;
+mod api;
 mod checks;
 mod clusters;
 mod database_host;
@@ -212,6 +213,8 @@ impl<'a> Binder<'a> {
                 declared.insert((section, key.text.clone()));
             }
         }
+        let roles = tree.get("api").and_then(|api| api.get("roles"));
+        declared.extend(roles.into_iter().flat_map(Node::keys).map(|key| ("api.roles", key.text.clone())));
         Self {
             environment,
             diagnostics,
@@ -244,7 +247,7 @@ impl<'a> Binder<'a> {
         let (site, sites) = file.site.map_or_else(Default::default, |site| self.site(site, sites));
         self.site.clone_from(&site.name);
         let tls = file.tls.map(|tls| self.certificate(tls));
-        let listen = file.listen.map_or_else(Default::default, |listen| self.listen(&listen, tls.as_ref()));
+        let listen = file.listen.as_ref().map_or_else(Default::default, |listen| self.listen(listen, tls.as_ref()));
         let dns = self.dns(&file.dns);
         let dns_options = self.dns_options(&file.dns);
         let resolvers = self.resolvers(&file.dns);
@@ -274,6 +277,7 @@ impl<'a> Binder<'a> {
             self.warn_of_probe_overload(&place, site.probes_max);
         }
         let workflows = self.workflows(file.workflows);
+        let api = self.api(file.api, file.listen.as_ref());
         let agents = self.agents(file.agents, &store);
         let aliases = self.aliases(file.aliases);
         let channels = self.channels(file.channels);
@@ -287,6 +291,7 @@ impl<'a> Binder<'a> {
             evidence,
             listen,
             tls,
+            api,
             dns,
             dns_options,
             resolvers,

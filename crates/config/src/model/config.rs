@@ -7,7 +7,7 @@ use pointsman_base::{CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, Se
 use pointsman_wire::Name;
 
 use super::{
-    Alertmanager, Alias, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group, Hook,
+    Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group, Hook,
     LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey,
     WorkflowUse, ZoneFile,
 };
@@ -30,6 +30,8 @@ pub struct Config {
     pub listen: Listen,
     /// The certificate for DNS over TLS, HTTPS and QUIC.
     pub tls: Option<CertificateFiles>,
+    /// Who may use the API, and for what.
+    pub api: Api,
     /// Limits of the DNS server.
     pub dns: DnsLimits,
     /// DNS options that concern clients.

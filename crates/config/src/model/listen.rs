@@ -21,6 +21,8 @@ pub struct Listen {
     pub proxy: Vec<Balanced>,
     /// HTTP: status, metrics and health for everybody, and reports from targets and Alertmanagers with a token.
     pub http: Option<SocketAddr>,
+    /// HTTPS: everything that the control socket offers, for callers with a credential.
+    pub api: Option<SocketAddr>,
     /// The Unix socket that takes an operator's commands.
     pub control: PathBuf,
 }

@@ -1,6 +1,7 @@
 //! The validated configuration: names are resolved to IDs, texts are parsed, and limits are checked.
 
 mod agents;
+mod api;
 mod channels;
 mod checks;
 mod clusters;
@@ -20,6 +21,7 @@ mod workflows;
 mod zones;
 
 pub use agents::*;
+pub use api::*;
 pub use channels::*;
 pub use checks::*;
 pub use clusters::*;

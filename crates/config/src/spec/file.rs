@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::values::not_empty;
 use super::{
-    Alertmanager, Alias, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, ReloadGuard,
+    Alertmanager, Alias, Api, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, ReloadGuard,
     RemoteAgent, Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook, WorkflowUse, Zone,
 };
 use crate::model::Mode;
@@ -27,6 +27,8 @@ pub struct File {
     pub evidence: Option<Evidence>,
     pub listen: Option<Listen>,
     pub tls: Option<Placed<Certificate>>,
+    #[serde(default)]
+    pub api: Api,
     #[serde(default)]
     pub dns: Dns,
     #[serde(default)]

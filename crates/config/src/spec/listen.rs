@@ -24,6 +24,7 @@ pub struct Listen {
     #[serde(default)]
     pub proxy: Vec<Balanced>,
     pub http: Option<Placed<String>>,
+    pub api: Option<Placed<String>>,
     pub control: Option<PathBuf>,
 }
 

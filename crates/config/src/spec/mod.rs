@@ -1,6 +1,7 @@
 //! The configuration file as types, one field for each key. [`super::bind`] turns them into [`super::Config`].
 
 mod agents;
+mod api;
 mod channels;
 mod checks;
 mod clusters;
@@ -17,6 +18,7 @@ mod workflows;
 mod zones;
 
 pub use agents::*;
+pub use api::*;
 pub use channels::*;
 pub use checks::*;
 pub use clusters::*;

@@ -41,6 +41,12 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     if let Some(ends) = running.certificate_ends {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
     }
+    for (name, credential) in &config.api.credentials {
+        if let Some(expires) = credential.expires {
+            gauge!("pointsman_api_credential_expiry_timestamp_seconds", "credential" => name.clone())
+                .set(expires.as_second() as f64);
+        }
+    }
     counter!("pointsman_journal_facts_lost_total").absolute(daemon.facts_given_up());
     sites(daemon);
     regions(daemon, config);

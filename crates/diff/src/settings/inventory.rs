@@ -7,7 +7,7 @@ use std::fmt::{Debug, Display};
 
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{
-    AllDown, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck, HostPort, HttpCheck, Layers,
+    AllDown, Api, ApiCredential, ApiRole, Scope, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck, HostPort, HttpCheck, Layers,
     Policy, Region, ReturnTrigger, Schedule, Scheduled, Service, SwitchedBy, TcpCheck, TlsCheck, Trigger,
     WorkflowUse, ZoneFile,
 };
@@ -128,6 +128,7 @@ impl<'a> Inventory<'a> {
             evidence,
             listen,
             tls,
+            api,
             dns,
             dns_options,
             resolvers,
@@ -193,6 +194,40 @@ impl<'a> Inventory<'a> {
         self.entries("alertmanagers", alertmanagers);
         self.entries("agents", agents);
         self.entries("channels", channels);
+        self.api(api);
+    }
+
+    fn api(&mut self, api: &Api) {
+        let Api { tls, client_ca, http_has_tls, http_requires_login, roles, credentials, named_workflows: _ } = api;
+        let fields = vec![
+            hidden("tls", tls.as_ref().map(|tls| (&tls.certificate, &tls.key))),
+            hidden("client_ca", client_ca.as_ref().map(|(path, _)| path)),
+            shown("http.tls", http_has_tls),
+            shown("http.require_login", http_requires_login),
+        ];
+        self.add(Section::Setting, "api", fields);
+        let names = |scope: &Scope| match scope {
+            Scope::All => "all".to_owned(),
+            Scope::Only(names) => format!("[{}]", Vec::from_iter(names.iter().cloned()).join(", ")),
+        };
+        for (name, ApiRole { allow, services, regions, workflows }) in roles {
+            let fields = vec![
+                shown("allow", allow.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" ")),
+                shown("services", names(services)),
+                shown("regions", names(regions)),
+                shown("workflows", names(workflows)),
+            ];
+            self.add(Section::Setting, &format!("api.roles.{name}"), fields);
+        }
+        for (name, ApiCredential { holder, is_program, proof, expires, roles }) in credentials {
+            let fields = vec![
+                shown("holder", format!("{} {holder}", if *is_program { "program" } else { "person" })),
+                hidden("token or certificate name", proof),
+                optional("expires", *expires),
+                shown("roles", Vec::from_iter(roles.iter().cloned()).join(" ")),
+            ];
+            self.add(Section::Setting, &format!("api.credentials.{name}"), fields);
+        }
     }
 
     fn entries(&mut self, key: &str, entries: &BTreeMap<String, impl Debug>) {

@@ -1,0 +1,56 @@
+//! `api`: who may use the API, and for what.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Deserializer};
+
+use super::Certificate;
+use crate::model::Action;
+use crate::read::{Entries, Placed};
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct Api {
+    pub tls: Option<Placed<Certificate>>,
+    pub client_ca: Option<Placed<PathBuf>>,
+    pub http: ApiHttp,
+    pub roles: Entries<ApiRole>,
+    pub credentials: Entries<ApiCredential>,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct ApiHttp {
+    pub tls: Placed<bool>,
+    pub require_login: Placed<bool>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ApiRole {
+    pub allow: Vec<Placed<Action>>,
+    #[serde(default, deserialize_with = "limit")]
+    pub services: Option<Names>,
+    #[serde(default, deserialize_with = "limit")]
+    pub regions: Option<Names>,
+    #[serde(default, deserialize_with = "limit")]
+    pub workflows: Option<Names>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ApiCredential {
+    pub person: Option<Placed<String>>,
+    pub program: Option<Placed<String>>,
+    pub token_sha256: Option<Placed<String>>,
+    pub certificate_name: Option<Placed<String>>,
+    pub expires: Option<Placed<String>>,
+    pub roles: Vec<Placed<String>>,
+}
+
+pub type Names = Placed<Vec<Placed<String>>>;
+
+/// A key without a value must not count as left out, because that would remove the limit.
+fn limit<'de, D: Deserializer<'de>>(names: D) -> Result<Option<Names>, D::Error> {
+    Names::deserialize(names).map(Some)
+}

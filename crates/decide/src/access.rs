@@ -1,0 +1,189 @@
+//! Decides whether roles allow an order.
+//!
+//! An order needs some [actions](Action), and has a [`Reach`]. For each action, one single role must allow it and cover
+//! the whole reach: limits of different roles are never combined. Everything else is denied.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use pointsman_base::{Now, listed};
+use pointsman_config::{Action, ApiRole, Scope};
+use pointsman_region::OverrideKind;
+use pointsman_workflow::{ExecutionId, Moved, Op, OrderVerb, Subject};
+
+use super::daemon::Daemon;
+use super::order::{Guard, OrderKind};
+
+/// The things that a request can affect.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Reach {
+    services: Scope,
+    regions: Scope,
+    workflows: Scope,
+}
+
+impl Reach {
+    /// Only a role without limits covers this.
+    pub const EVERYTHING: Self = Self { services: Scope::All, regions: Scope::All, workflows: Scope::All };
+    const NOTHING: Self = Self { services: Scope::NONE, regions: Scope::NONE, workflows: Scope::NONE };
+
+    /// A workflow, without a move between regions.
+    pub fn of_workflow(name: &str) -> Self {
+        let mut reach = Self::NOTHING;
+        reach.workflows.add(name);
+        reach
+    }
+
+    /// Whether one of the roles allows the action for all of this reach.
+    pub fn is_allowed(&self, action: Action, roles: &[ApiRole]) -> bool {
+        roles.iter().any(|role| {
+            role.has(action)
+                && role.services.covers(&self.services)
+                && role.regions.covers(&self.regions)
+                && role.workflows.covers(&self.workflows)
+        })
+    }
+}
+
+impl fmt::Display for Reach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kinds = [("workflow", &self.workflows), ("service", &self.services), ("region", &self.regions)];
+        let parts = kinds.into_iter().filter_map(|(kind, scope)| match scope {
+            Scope::All => Some(format!("all {kind}s")),
+            Scope::Only(names) if names.is_empty() => None,
+            Scope::Only(names) => {
+                let plural = if names.len() == 1 { "" } else { "s" };
+                Some(format!("{kind}{plural} {}", listed(&Vec::from_iter(names))))
+            }
+        });
+        f.write_str(&parts.collect::<Vec<_>>().join("; "))
+    }
+}
+
+impl OrderKind {
+    /// The actions that the order needs, all of them. `None`: only the daemon gives this order, so no role allows it.
+    pub fn actions(&self) -> Option<Vec<Action>> {
+        let mut actions = match self {
+            Self::Override { kind: OverrideKind::Drain | OverrideKind::Hold, .. } => vec![Action::Drain],
+            Self::Override { kind: OverrideKind::Force, .. } => vec![Action::Force],
+            Self::Release { .. } => vec![Action::Release],
+            Self::Dial { .. } | Self::ReleaseDial { .. } => vec![Action::Dial],
+            Self::AutomationOff { .. } | Self::AutomationOn => vec![Action::Automation],
+            Self::Run { .. } => vec![Action::Run],
+            Self::Drill { whole: false, .. } => vec![Action::Drill],
+            // A whole drill runs the workflow itself.
+            Self::Drill { whole: true, .. } => vec![Action::Drill, Action::Run],
+            Self::Adopt | Self::AdoptCopy { .. } => vec![Action::Adopt],
+            Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
+            Self::Steer { word, .. } => vec![match word {
+                OrderVerb::Approve | OrderVerb::Decline => Action::Approve,
+                OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel | OrderVerb::Retry => Action::Steer,
+                OrderVerb::Skip | OrderVerb::Applied | OrderVerb::NotApplied => Action::Resolve,
+            }],
+            Self::EndDrill { .. } | Self::Update { .. } | Self::ShareKeys { .. } => return None,
+        };
+        if Guard::ALL.into_iter().any(|guard| self.overrides(guard)) {
+            actions.push(Action::OverrideGuards);
+        }
+        Some(actions)
+    }
+}
+
+impl Daemon {
+    /// The things that an order can affect.
+    ///
+    /// # Errors
+    /// The order names something that does not exist, or its workflow cannot be planned.
+    pub fn reach_of(&self, what: &OrderKind, now: Now) -> Result<Reach, String> {
+        match what {
+            OrderKind::Override { region, .. } | OrderKind::Release { region } => {
+                let mut reach = Reach { services: Scope::All, ..Reach::NOTHING };
+                reach.regions.add(region);
+                Ok(reach)
+            }
+            OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
+                let mut reach = Reach::NOTHING;
+                self.add_service_to(&mut reach, service);
+                Ok(reach)
+            }
+            OrderKind::Run { workflow, activate, deactivate, parameters, .. } => {
+                self.reach_of_run(workflow, activate.as_deref(), deactivate, parameters)
+            }
+            OrderKind::Drill { workflow, activate, deactivate, .. } => {
+                self.reach_of_run(workflow, activate.as_deref(), deactivate, &BTreeMap::new())
+            }
+            OrderKind::Steer { of: Subject::Execution(id) | Subject::Stage { execution: id, .. }, .. } => {
+                self.reach_of_execution(id, now)
+            }
+            OrderKind::Steer { of: Subject::Obligation(id), .. } => {
+                let obligation = self.obligations(now).into_iter().find(|obligation| obligation.id == *id);
+                let obligation = obligation.ok_or_else(|| format!("there is no open obligation {id}"))?;
+                let mut reach = self.reach_of_execution(&obligation.execution, now)?;
+                reach.regions.add(obligation.within.as_ref().unwrap_or(&obligation.region));
+                Ok(reach)
+            }
+            OrderKind::AutomationOff { .. }
+            | OrderKind::AutomationOn
+            | OrderKind::Adopt
+            | OrderKind::AdoptCopy { .. }
+            | OrderKind::ResetUpdates { .. }
+            | OrderKind::EndDrill { .. }
+            | OrderKind::Update { .. }
+            | OrderKind::ShareKeys { .. } => Ok(Reach::EVERYTHING),
+        }
+    }
+
+    /// A dial also takes clients from the regions that it does not name, so it reaches all regions of its service.
+    fn add_service_to(&self, reach: &mut Reach, name: &str) {
+        reach.services.add(name);
+        let config = &self.setup.config;
+        match config.services.get(name) {
+            Some(service) => service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id))),
+            None => reach.regions = Scope::All,
+        }
+    }
+
+    fn reach_of_run(
+        &self,
+        workflow: &str,
+        activate: Option<&str>,
+        deactivate: &str,
+        parameters: &BTreeMap<String, String>,
+    ) -> Result<Reach, String> {
+        let plan = self.plan(workflow, activate, deactivate, parameters)?;
+        let mut reach = Reach::of_workflow(&plan.workflow);
+        // The choice of the target depends on health, which may change before the order is carried out.
+        if activate.is_none() {
+            reach.regions = Scope::All;
+        }
+        for region in plan.uses().chain([plan.activate.as_str(), plan.deactivate.as_str()]) {
+            reach.regions.add(region);
+        }
+        for stage in plan.all_stages() {
+            if let Op::Dial(dial) = stage.op.inner() {
+                dial.services().for_each(|service| self.add_service_to(&mut reach, service));
+            }
+            if let Some(database) = stage.op.database() {
+                reach.regions.add(&database.region);
+            }
+        }
+        Ok(reach)
+    }
+
+    fn reach_of_execution(&self, id: &ExecutionId, now: Now) -> Result<Reach, String> {
+        // A workflow's name also finds an execution, but may mean another one when the order is carried out.
+        let view = self.engine.execution(&id.0, now).filter(|view| view.id == *id);
+        let view = view.ok_or_else(|| format!("there is no execution `{id}`"))?;
+        let mut reach = Reach::of_workflow(&view.workflow);
+        reach.regions.add(&view.activate);
+        reach.regions.add(&view.deactivate);
+        for each in &view.moves {
+            each.to.iter().for_each(|region| reach.regions.add(region));
+            match &each.what {
+                Moved::Service(service) => self.add_service_to(&mut reach, service),
+                Moved::Database(_) => {}
+            }
+        }
+        Ok(reach)
+    }
+}
