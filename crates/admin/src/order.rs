@@ -6,7 +6,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use pointsman_control::Handle;
-use pointsman_decide::Order;
+use pointsman_decide::OrderRequest;
+use pointsman_workflow::Identity;
 use serde::{Deserialize, Serialize};
 
 use super::problem::problem;
@@ -24,7 +25,11 @@ pub(super) struct Peer {
 impl Peer {
     /// The owner for the journal: the name that the client has given, and the user that the kernel reports.
     pub(super) fn identify(self, claimed: &str) -> String {
-        self.uid.map_or_else(|| claimed.to_owned(), |uid| format!("{claimed} (uid {uid})"))
+        let name = claimed.to_owned();
+        match self.uid {
+            Some(uid) => Identity::Local { name, uid }.to_string(),
+            None => name,
+        }
     }
 }
 
@@ -36,7 +41,7 @@ pub struct OrderAnswer {
 }
 
 /// Gives an order, and waits until it is written.
-pub(super) async fn carry_out(handle: &Handle, order: Order) -> Response {
+pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -> Response {
     match tokio::time::timeout(ORDER_WAIT, handle.order(order)).await {
         Ok(Ok(Ok(said))) => Json(OrderAnswer { said }).into_response(),
         Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),

@@ -16,7 +16,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use pointsman_control::{Handle, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide as decide;
-use pointsman_decide::Order;
+use pointsman_decide::OrderRequest;
 use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 
@@ -144,10 +144,10 @@ async fn test_readiness(
 async fn order(
     State(handle): State<Handle>,
     Extension(peer): Extension<Peer>,
-    Json(mut order): Json<Order>,
+    Json(mut request): Json<OrderRequest>,
 ) -> Response {
-    order.owner = peer.identify(&order.owner);
-    carry_out(&handle, order).await
+    request.order.owner = peer.identify(&request.order.owner);
+    carry_out(&handle, request).await
 }
 
 #[derive(Deserialize)]

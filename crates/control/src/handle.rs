@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_decide::view::Unconfirmed;
-use pointsman_decide::{Compiled, Daemon, Event, Lookup, Order, Setup};
+use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Setup};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
 use pointsman_probe::Inbox;
@@ -29,7 +29,7 @@ pub(super) enum ControlMessage {
     /// Runs a closure on the state, which copies what its caller needs.
     Query(StateQuery),
     /// An operator's order.
-    Order(Order, oneshot::Sender<Result<String, String>>),
+    Order(OrderRequest, oneshot::Sender<Result<String, String>>),
     /// Swaps the geo databases. The first setup is the one that the second was made from: if another one runs
     /// by now, the message is ignored and answered `false`.
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
@@ -179,9 +179,12 @@ impl Handle {
     }
 
     /// Gives an operator's order. Returns its result once the order is written to the store.
-    pub async fn order(&self, order: Order) -> Result<Result<String, String>, DaemonStopped> {
+    pub async fn order(
+        &self,
+        order: impl Into<OrderRequest>,
+    ) -> Result<Result<String, String>, DaemonStopped> {
         let (reply, said) = oneshot::channel();
-        self.messages.send(ControlMessage::Order(order, reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)
     }
 

@@ -238,7 +238,7 @@ type OrderResult = oneshot::Receiver<Result<String, String>>;
 
 async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStopped> {
     let (reply, result) = oneshot::channel();
-    handle.messages.send(ControlMessage::Order(order, reply)).await.map_err(|_| DaemonStopped)?;
+    handle.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
     Ok(result)
 }
 

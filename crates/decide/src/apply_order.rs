@@ -16,14 +16,18 @@ use super::daemon::{Daemon, OrderResult};
 use super::keys::StateKey;
 use super::order::Off;
 use super::text::describe_shares;
-use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
+use super::{Event, OVERRIDE_SPAN_MAX, Order, OrderKind, OrderRequest};
 
 impl Daemon {
     /// Carries out an operator's order, or hands it to the workflow engine.
     ///
     /// # Errors
     /// Why the order is refused, and what would be accepted.
-    pub fn order(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+    pub fn order(&mut self, request: impl Into<OrderRequest>, now: Now) -> Result<OrderResult, String> {
+        let OrderRequest { order, idempotency_key } = request.into();
+        if idempotency_key.is_some() && !order.what.takes_idempotency_key() {
+            return Err("this order takes no idempotency key: give it without one".to_owned());
+        }
         if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }

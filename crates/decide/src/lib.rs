@@ -42,6 +42,7 @@ mod positions;
 mod publisher;
 mod ready;
 mod report;
+mod request;
 mod schedule;
 mod seen;
 mod sense;
@@ -76,6 +77,7 @@ use order::OVERRIDE_SPAN_MAX;
 pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
+pub use request::{IdempotencyKey, OrderRequest};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Setup, Sources, Unguarded, Warned, in_place_of_refused};
 pub use sites::{

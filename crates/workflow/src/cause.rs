@@ -5,6 +5,8 @@ use std::fmt;
 use pointsman_base::Health;
 use serde::{Deserialize, Serialize};
 
+use super::identity::Identity;
+
 /// Why an execution was started.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,13 +41,9 @@ impl By {
         Self { who: "pointsman".to_owned(), why: why.to_owned() }
     }
 
-    /// Identifies the person. Users can claim any name, so the uid from the operating system counts. Root is trusted to
-    /// give orders on behalf of others, as with sudo.
-    pub fn person(&self) -> &str {
-        match self.who.rfind(" (uid ") {
-            Some(number) if !self.who.ends_with(" (uid 0)") => &self.who[number..],
-            _ => &self.who,
-        }
+    /// Who gave the order.
+    pub fn identity(&self) -> Identity {
+        Identity::parse(&self.who)
     }
 }
 
@@ -116,22 +114,5 @@ impl OrderVerb {
 impl fmt::Display for OrderVerb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_user_with_two_names_is_one_person() {
-        let same = |one: &str, other: &str| {
-            let [one, other] = [one, other].map(|who| By { who: who.to_owned(), why: String::new() });
-            one.person() == other.person()
-        };
-        assert!(same("alice (uid 1000)", "bob (uid 1000)"));
-        assert!(!same("alice (uid 1000)", "alice (uid 1001)"));
-        assert!(!same("alice (uid 0)", "bob (uid 0)"), "both by sudo");
-        assert!(same("alice (uid 0)", "alice (uid 0)"));
     }
 }

@@ -21,6 +21,7 @@ mod file;
 mod give_way;
 mod hazard;
 mod headline;
+mod identity;
 mod in_flight;
 mod judge;
 mod loss;
@@ -58,6 +59,7 @@ pub use fence::{Fence, Memory};
 pub use file::{parse, schema};
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::headline;
+pub use identity::Identity;
 pub use judge::{Recovery, recovery};
 pub use loss::CountedLoss;
 pub use model::{

@@ -7,7 +7,7 @@ use super::execution::{Ending, Execution, Hold};
 use super::prompt::command;
 use super::record::{Order, Subject};
 use super::stage::{Illegal, Phase, Settled, Stage};
-use super::{DatabaseOp, DatabaseRole, Op, Owed};
+use super::{DatabaseOp, DatabaseRole, Identity, Op, Owed};
 
 impl Execution {
     /// Whether an operator may give this order now, and if not, why not.
@@ -186,14 +186,23 @@ impl Stage {
     pub fn check_enough_approvers(&self, what: OrderVerb, by: &By) -> Result<(), String> {
         let name = &self.plan.name;
         match what {
-            OrderVerb::Approve if self.approvers.iter().any(|approver| approver.person() == by.person()) => {
+            OrderVerb::Approve if self.has_approved(by) => {
                 Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
+            }
+            OrderVerb::Approve
+                if self.needs_several_approvers() && matches!(by.identity(), Identity::Program { .. }) =>
+            {
+                Err(format!("`{name}` needs the approval of several persons, and {} is not a person", by.who))
             }
             OrderVerb::Skip if self.needs_several_approvers() => {
                 Err(format!("`{name}` needs the approval of several persons, so one person cannot skip it"))
             }
             _ => Ok(()),
         }
+    }
+
+    fn has_approved(&self, by: &By) -> bool {
+        self.approvers.iter().any(|approver| approver.identity().is_same_person(&by.identity()))
     }
 
     /// Whether the stage is an approval that needs more than one person.
@@ -204,7 +213,7 @@ impl Stage {
     /// Notes an approval, and returns whether more persons have to approve.
     fn needs_more(&mut self, by: &By) -> bool {
         let Op::Approval(approval) = &self.plan.op else { return false };
-        if !self.approvers.iter().any(|approver| approver.person() == by.person()) {
+        if !self.has_approved(by) {
             self.approvers.push(by.clone());
         }
         let missing = (approval.persons as usize).saturating_sub(self.approvers.len());

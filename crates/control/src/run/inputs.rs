@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pointsman_base::Now;
 use pointsman_cluster::NodeView;
-use pointsman_decide::{Compiled, Order, OrderKind, OrderResult, Setup, SharedEvent};
+use pointsman_decide::{Compiled, OrderKind, OrderRequest, OrderResult, Setup, SharedEvent};
 use pointsman_io::{Clock, PemFiles};
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
@@ -156,11 +156,14 @@ impl Control {
         }
     }
 
-    fn order(&mut self, order: Order, reply: oneshot::Sender<Result<String, String>>) {
-        if order.what == OrderKind::Adopt && self.daemon.decides() {
-            return self.fences.start_round(&self.daemon, Some((order, reply)));
+    fn order(&mut self, request: OrderRequest, reply: oneshot::Sender<Result<String, String>>) {
+        if request.order.what == OrderKind::Adopt
+            && request.idempotency_key.is_none()
+            && self.daemon.decides()
+        {
+            return self.fences.start_round(&self.daemon, Some((request.order, reply)));
         }
-        match self.daemon.order(order, Clock.now()) {
+        match self.daemon.order(request, Clock.now()) {
             Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
             Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
             Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, reply)),

@@ -1,0 +1,136 @@
+//! Who gives an order. The journal stores an identity as text, and only this file knows the forms of that text.
+
+use std::fmt;
+
+/// Who gives an order, and how that is known.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Identity {
+    /// A user of the control socket: `NAME (uid N)`.
+    Local {
+        /// The name that the user claims.
+        name: String,
+        /// The user that the kernel reports.
+        uid: u32,
+    },
+    /// A person who has logged in to the API: `NAME (credential C)`.
+    Person {
+        /// The person that the credential belongs to.
+        name: String,
+        /// Name of the credential. It must not contain parentheses.
+        credential: String,
+    },
+    /// A program that has logged in to the API: `NAME (program, credential C)`.
+    Program {
+        /// The program that the credential belongs to.
+        name: String,
+        /// Name of the credential. It must not contain parentheses.
+        credential: String,
+    },
+    /// Only a name, such as `pointsman`, `webhook` or the name of a TSIG key.
+    Named(String),
+}
+
+impl Identity {
+    /// Reads a stored owner. Only the last parenthesis counts: the daemon appends it, so a name cannot imitate it.
+    pub fn parse(owner: &str) -> Self {
+        let known =
+            owner.strip_suffix(')').and_then(|rest| rest.rsplit_once(" (")).and_then(|(name, proof)| {
+                let name = name.to_owned();
+                if let Some(uid) = proof.strip_prefix("uid ") {
+                    return Some(Self::Local { name, uid: uid.parse().ok()? });
+                }
+                if let Some(credential) = proof.strip_prefix("credential ") {
+                    return Some(Self::Person { name, credential: credential.to_owned() });
+                }
+                Some(Self::Program {
+                    name,
+                    credential: proof.strip_prefix("program, credential ")?.to_owned(),
+                })
+            });
+        known.unwrap_or_else(|| Self::Named(owner.to_owned()))
+    }
+
+    /// The name, without the uid or the credential.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Local { name, .. }
+            | Self::Person { name, .. }
+            | Self::Program { name, .. }
+            | Self::Named(name) => name,
+        }
+    }
+
+    /// Whether a credential has proved the name.
+    pub fn has_credential(&self) -> bool {
+        matches!(self, Self::Person { .. } | Self::Program { .. })
+    }
+
+    /// Whether two approvals must count as one.
+    ///
+    /// Users of the control socket can claim any name, so between them the uid counts. Root is trusted to give orders
+    /// on behalf of others, as with sudo. A credential has no uid, so it is compared by name.
+    pub fn is_same_person(&self, other: &Self) -> bool {
+        match (self, other) {
+            _ if self.has_credential() || other.has_credential() => {
+                self.name().trim().to_lowercase() == other.name().trim().to_lowercase()
+            }
+            (Self::Local { uid, .. }, Self::Local { uid: other, .. }) if *uid != 0 => uid == other,
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Local { name, uid } => write!(f, "{name} (uid {uid})"),
+            Self::Person { name, credential } => write!(f, "{name} (credential {credential})"),
+            Self::Program { name, credential } => write!(f, "{name} (program, credential {credential})"),
+            Self::Named(name) => f.write_str(name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identities_are_read_as_they_are_written() {
+        let (name, credential) = ("alice".to_owned(), "phone".to_owned());
+        for (text, identity) in [
+            ("alice (uid 1000)", Identity::Local { name: name.clone(), uid: 1000 }),
+            (
+                "alice (credential phone)",
+                Identity::Person { name: name.clone(), credential: credential.clone() },
+            ),
+            ("alice (program, credential phone)", Identity::Program { name, credential }),
+            ("bob (credential x) (uid 7)", Identity::Local { name: "bob (credential x)".to_owned(), uid: 7 }),
+            ("webhook", Identity::Named("webhook".to_owned())),
+            ("bob (on call)", Identity::Named("bob (on call)".to_owned())),
+        ] {
+            assert_eq!(Identity::parse(text), identity);
+            assert_eq!(identity.to_string(), text);
+        }
+    }
+
+    #[test]
+    fn one_person_counts_once() {
+        for (one, other, is_same) in [
+            ("alice (uid 1000)", "bob (uid 1000)", true),
+            ("alice (uid 1000)", "alice (uid 1001)", false),
+            ("alice (uid 0)", "bob (uid 0)", false),
+            ("alice (uid 0)", "alice (uid 0)", true),
+            ("alice (uid 0)", "alice (uid 1000)", false),
+            ("alice (credential phone)", "alice (credential laptop)", true),
+            ("Alice (credential phone)", "alice (uid 1000)", true),
+            ("alice (credential phone)", "alice (uid 0)", true),
+            ("alice (credential phone)", "bob (credential laptop)", false),
+            ("alice (credential phone)", "bob (uid 1000)", false),
+        ] {
+            let (one, other) = (Identity::parse(one), Identity::parse(other));
+            assert_eq!(one.is_same_person(&other), is_same, "{one}, {other}");
+            assert_eq!(other.is_same_person(&one), is_same, "{other}, {one}");
+        }
+    }
+}
