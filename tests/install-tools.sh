@@ -1,7 +1,7 @@
 #!/bin/sh
-# Installs the programs that the tests use from Debian 12's packages, and moto (a mock of AWS) from PyPI. The tests
-# fetch Kafka and other Java programs with Maven. Prints what it installs, uses sudo if it is not run as root, and
-# starts none of the packages' services.
+# Installs the programs that the tests use from Debian 12's packages, and moto (a mock of AWS) and an OpenAPI client
+# generator from PyPI. The tests fetch Kafka and other Java programs with Maven. Prints what it installs, uses sudo if it
+# is not run as root, and starts none of the packages' services.
 #
 #   --long                      also installs what only the long tests need (`make test-long`)
 #   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool say so and are skipped
@@ -72,19 +72,27 @@ debootstrap:debootstrap
 default-jdk-headless:javac"
 fi
 
-# Installs moto into ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests, where the tests expect it.
-fetch_moto() {
-    moto=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/moto
-    if [ -e "$moto/complete" ]; then
+# Installs Python packages into ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests/NAME, where the tests expect them.
+# Arguments: NAME PACKAGE...
+fetch_python() {
+    name=$1
+    shift
+    venv=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/$name
+    if [ -e "$venv/complete" ]; then
         return
     fi
-    echo "tests: fetching moto"
-    if /usr/bin/python3 -m venv --clear "$moto" && "$moto/bin/pip" install -q --no-compile moto==5.2.7 flask flask-cors; then
-        touch "$moto/complete"
+    echo "tests: fetching $name"
+    if /usr/bin/python3 -m venv --clear "$venv" && "$venv/bin/pip" install -q --no-compile "$@"; then
+        touch "$venv/complete"
     else
-        echo "tests: moto could not be fetched; the tests that need it are skipped"
-        rm -rf "$moto"
+        echo "tests: $name could not be fetched; the tests that need it are skipped"
+        rm -rf "$venv"
     fi
+}
+
+fetch_from_pypi() {
+    fetch_python moto moto==5.2.7 flask flask-cors
+    fetch_python openapi openapi-python-client==0.29.1
 }
 
 missing=""
@@ -97,7 +105,7 @@ if [ "${POINTSMAN_TEST_INSTALL:-yes}" = no ]; then
     exit 0
 fi
 if [ -z "$missing" ]; then
-    fetch_moto
+    fetch_from_pypi
     echo "tests: every tool is there"
     exit 0
 fi
@@ -119,4 +127,4 @@ fi
 $sudo apt-get update -qq || echo "tests: apt-get update failed; trying with the lists there are"
 # shellcheck disable=SC2086 # a list of packages
 $sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing
-fetch_moto
+fetch_from_pypi

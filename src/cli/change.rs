@@ -29,7 +29,7 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
         ("zone", zone.clone()),
         ("accept", Some(accept.join(","))),
         ("seconds", confirm_within.map(|span| span.as_secs().to_string())),
-        ("owner", Some(owner.clone().unwrap_or_else(client::whoami))),
+        ("owner", Some(client::owner(common, owner.clone()))),
         ("reason", reason.clone()),
     ];
     let query: Vec<_> = query.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect();

@@ -56,7 +56,7 @@ fn warn_of_updates(common: &Common, setup: &Setup) {
         return;
     }
     let control = common.control.clone().or_else(|| Some(config.listen.control.clone()));
-    let asked = client::get(&Common { control, ..common.clone() }, "/v1/updates", &[]).ok();
+    let asked = client::get(&Common { control, ..common.local() }, "/v1/updates", &[]).ok();
     let state = asked.or_else(|| Reader::open(config.state_directory()).and_then(|store| store.state()).ok());
     let updates = match state.as_deref().map(decide::read_updates) {
         Some(Ok(updates)) => updates,

@@ -1,14 +1,12 @@
-//! Sends requests to the daemon over its control socket.
+//! Sends requests to the daemon over its control socket, or over the API with `--server`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::client::conn::http1;
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use pointsman_admin::OrderAnswer;
 use pointsman_decide::{Order, OrderKind};
 use pointsman_sys as sys;
@@ -18,6 +16,7 @@ use tokio::net::UnixStream;
 
 use super::args::{CONFIG_VARIABLE, Common};
 use super::exit::Exit;
+use super::remote::{self, Outgoing, exchange};
 
 /// How long to wait for an answer: a little longer than the daemon's own limit for an order.
 const ANSWER_WAIT: Duration = Duration::from_secs(35);
@@ -56,7 +55,10 @@ pub(super) fn order(
     reason: String,
     what: OrderKind,
 ) -> Result<String, Exit> {
-    let order = Order { owner: owner.unwrap_or_else(whoami), reason, what };
+    if matches!(what, OrderKind::Adopt | OrderKind::AdoptCopy { .. }) {
+        remote::ensure_one_site(&common.remote)?;
+    }
+    let order = Order { owner: self::owner(common, owner), reason, what };
     let answer: OrderAnswer = ask(common, Method::POST, "/v1/orders", &[], Some(&order))?;
     Ok(answer.said)
 }
@@ -67,6 +69,7 @@ pub(super) fn post<T: DeserializeOwned>(
     path: &str,
     query: &[(&str, &str)],
 ) -> Result<T, Exit> {
+    remote::ensure_one_site(&common.remote)?;
     ask_for(UPGRADE_WAIT, common, Method::POST, path, query, None::<&()>)
 }
 
@@ -79,6 +82,7 @@ pub(super) fn test_readiness(common: &Common, workflow: Option<&str>) -> Result<
 /// Asks the daemon to hand over to a new process, and returns its answer. `wait`: how long the daemon may wait for
 /// running stages.
 pub(super) fn upgrade(common: &Common, wait: Duration) -> Result<String, Exit> {
+    remote::ensure_one_site(&common.remote)?;
     let seconds = wait.as_secs().to_string();
     let query = [("wait", seconds.as_str())];
     let answer: OrderAnswer =
@@ -104,19 +108,20 @@ fn ask_for<T: DeserializeOwned>(
     query: &[(&str, &str)],
     body: Option<&impl Serialize>,
 ) -> Result<T, Exit> {
-    let socket = socket(common)?;
-    let unreachable = |why: &dyn std::fmt::Display| {
-        Exit::Missing(format!("the daemon cannot be reached at {}: {why}\nis it running?", socket.display()))
-    };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
-    let exchanged = runtime.block_on(async {
-        let exchange = exchange(&socket, method, path, query, body);
-        tokio::time::timeout(timeout, exchange).await.map_err(|_| "no answer in time".to_owned())?
-    });
-    let (status, answer) = exchanged.map_err(|why: String| unreachable(&why))?;
+    if common.remote.is_used() && common.control.is_some() {
+        return Err(Exit::No(
+            "`--server` and `--control` both name a daemon: leave one out, or unset its variable".to_owned(),
+        ));
+    }
+    let request = request(method, path, query, body).map_err(Exit::Missing)?;
+    let (status, answer) = match common.remote.is_used() {
+        true => runtime.block_on(remote::send(&common.remote, &request, timeout))?,
+        false => runtime.block_on(send(&socket(common)?, request, timeout))?,
+    };
     if !status.is_success() {
         let problem: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let detail = match problem["detail"].as_str() {
@@ -137,22 +142,28 @@ fn ask_for<T: DeserializeOwned>(
 }
 
 /// Sends one request over the socket, and returns status and body of the answer.
-async fn exchange(
-    socket: &Path,
+async fn send(socket: &Path, request: Outgoing, timeout: Duration) -> Result<(StatusCode, Vec<u8>), Exit> {
+    let exchanged = async {
+        let stream = UnixStream::connect(socket).await.map_err(|why| match why.kind() {
+            ErrorKind::PermissionDenied => {
+                "permission denied; run the command as root, or as a member of the socket's group".to_owned()
+            }
+            _ => why.to_string(),
+        })?;
+        exchange(stream, request).await
+    };
+    let exchanged = tokio::time::timeout(timeout, exchanged).await;
+    exchanged.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| {
+        Exit::Missing(format!("the daemon cannot be reached at {}: {why}\nis it running?", socket.display()))
+    })
+}
+
+fn request(
     method: Method,
     path: &str,
     query: &[(&str, &str)],
     body: Option<&impl Serialize>,
-) -> Result<(StatusCode, Vec<u8>), String> {
-    let stream = UnixStream::connect(socket).await.map_err(|why| match why.kind() {
-        ErrorKind::PermissionDenied => {
-            "permission denied; run the command as root, or as a member of the socket's group".to_owned()
-        }
-        _ => why.to_string(),
-    })?;
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|why| why.to_string())?;
-    tokio::spawn(connection);
+) -> Result<Outgoing, String> {
     let mut url = reqwest::Url::parse("http://pointsman").expect("the URL is valid");
     url.set_path(path);
     if !query.is_empty() {
@@ -166,21 +177,22 @@ async fn exchange(
         Some(body) => serde_json::to_vec(body).expect("all keys of an order are strings"),
         None => Vec::new(),
     };
-    let request = Request::builder()
+    Request::builder()
         .method(method)
         .uri(target)
         .header("host", "pointsman")
         .header("content-type", "application/json")
         .body(Full::new(Bytes::from(body)))
-        .map_err(|why| why.to_string())?;
-    let response = sender.send_request(request).await.map_err(|why| why.to_string())?;
-    let status = response.status();
-    let answer = response.into_body().collect().await.map_err(|why| why.to_string())?;
-    Ok((status, answer.to_bytes().to_vec()))
+        .map_err(|why| why.to_string())
+}
+
+/// The owner that a request claims. Over the API it is empty unless it was given, because the credential decides.
+pub(super) fn owner(common: &Common, given: Option<String>) -> String {
+    given.unwrap_or_else(|| if common.remote.is_used() { String::new() } else { whoami() })
 }
 
 /// Default owner of an order: the user who ran `sudo`, or who is logged in.
-pub(super) fn whoami() -> String {
+fn whoami() -> String {
     ["SUDO_USER", "USER", "LOGNAME"]
         .iter()
         .find_map(|variable| std::env::var(variable).ok().filter(|name| !name.is_empty()))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use pointsman_agent::{Guard, GuardedServer, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{ClusterKind, Config, Endpoint, HostPort};
+use pointsman_io::{Clock, Net, TrustFiles};
 use pointsman_log::{error, info};
 use pointsman_sys::{self as sys, Systemd};
 
@@ -17,7 +18,8 @@ use super::text::print_message;
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     let (config, _) = sys::load_config(&common.config)?;
-    let GuardArguments { cluster, region, data, name, lease, stops_within, sites, log, .. } = arguments;
+    let GuardArguments { cluster, region, data, name, lease, stops_within, sites, ask_ca, log, .. } =
+        arguments;
     let no = |why: String| Exit::No(why);
     let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));
     let cluster_id = config.clusters.id(&cluster).ok_or_else(|| unknown("cluster", &cluster))?;
@@ -43,6 +45,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
             config.sites.len()
         )));
     }
+    // Otherwise a wrong file would be noticed only when etcd is lost.
+    if let Some(ca) = &ask_ca {
+        let (net, files) = (Net::new(), TrustFiles::ca(Some(ca)));
+        let trust = runtime.block_on(async { net.trust(&files, Clock.deadline(lease)).await });
+        trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
+    }
     let systemd = Systemd::new();
     let watchdog = verify_systemd_binding(systemd).map_err(no)?;
     // systemd needs the watchdog's time to notice that this process hangs, and only then stops the server.
@@ -67,7 +75,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
             status.clone_into(&mut last_status.borrow_mut());
         }
     };
-    let guard = Guard { store, cluster, region, name, server, lease, stops_within, sites };
+    let guard = Guard { store, cluster, region, name, server, lease, stops_within, sites, sites_ca: ask_ca };
     runtime.block_on(guard.keep(report_status)).map_err(|why| {
         error!(event = "guard.stops", %why, "the server must stop: {why}");
         Exit::No(format!("the server must stop: {why}"))

@@ -2,6 +2,7 @@
 
 mod agent;
 mod agent_test;
+mod api;
 mod args;
 mod change;
 mod check;
@@ -22,6 +23,7 @@ mod promotion;
 mod query;
 mod ready;
 mod region;
+mod remote;
 mod report;
 mod schema;
 mod serve;
@@ -73,6 +75,7 @@ pub fn run() -> ExitCode {
         Command::Guard(arguments) => guard::run(&common, arguments),
         Command::Agent(command) => agent::run(&common, command),
         Command::Workflow(command) => workflow::run(&common, command),
+        Command::Api(command) => api::run(&common, command),
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
         Command::Store(command) => store::run(&common, command),

@@ -74,6 +74,7 @@ fn options(common: &Common) -> String {
     if let Some(control) = common.control.as_ref().filter(|path| !is_set(CONTROL_VARIABLE, path.as_ref())) {
         say("--control", control);
     }
+    words.extend(common.remote.words());
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 

@@ -15,5 +15,8 @@ pub(super) fn pasted(common: &Common, text: &str) -> String {
     if let Some(control) = &common.control {
         options.push_str(&format!("--control {} ", quoted(&control.to_string_lossy())));
     }
+    for word in common.remote.words() {
+        options.push_str(&format!("{} ", quoted(&word)));
+    }
     with_options(text, &options)
 }

@@ -45,6 +45,10 @@ fn read(common: &Common, execution: Option<&str>) -> Result<Report, Exit> {
 }
 
 fn from_journal(common: &Common, execution: Option<&str>) -> Option<Report> {
+    // This machine's journal may belong to another daemon.
+    if common.remote.is_used() {
+        return None;
+    }
     let (config, _) = sys::load_config(&common.config).ok()?;
     let report = control::report_on_disk(config.state_directory(), execution, Clock.now()).ok()?;
     complain("the daemon cannot be reached; this is what its journal says");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use pointsman_admin as admin;
+use pointsman_admin::{self as admin, Ports};
 use pointsman_base::Diagnostics;
 use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
@@ -14,7 +14,6 @@ use pointsman_io::{Certificate, PemFiles};
 use pointsman_log::warn;
 use pointsman_serve::Sockets;
 use pointsman_sys::{self as sys, Format, Origin, PassedSockets, Predecessor, Starting, Succession, Systemd};
-use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::Common;
@@ -64,7 +63,7 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         Mode::Observe => None,
         Mode::Answer | Mode::Act => Some(sockets(&setup.config, &mut passed)?),
     };
-    let http = setup.config.listen.http.map(|address| http(address, &mut passed)).transpose()?;
+    let ports = ports(&setup.config, &mut passed)?;
     let left_over = passed.left_over();
     // The previous daemon may have listened on addresses that this configuration lacks. Sockets from systemd
     // would stay open, so that is an error.
@@ -79,7 +78,7 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, (setup, origin), signals, (sockets, http), predecessor, starting))
+    runtime.block_on(serve(common, (setup, origin), signals, (sockets, ports), predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
@@ -112,14 +111,23 @@ fn no_signal(why: io::Error) -> Exit {
     Exit::Missing(format!("cannot listen for signals: {why}"))
 }
 
-fn http(address: SocketAddr, passed: &mut PassedSockets) -> Result<std::net::TcpListener, Exit> {
+fn ports(config: &Config, passed: &mut PassedSockets) -> Result<Ports, Exit> {
+    let certificate = config.api.tls.as_ref().map(|files| Certificate::open(PemFiles::from(files)));
+    Ok(Ports {
+        http: config.listen.http.map(|address| port("http", address, passed)).transpose()?,
+        api: config.listen.api.map(|address| port("api", address, passed)).transpose()?,
+        certificate: certificate.transpose().map_err(|why| Exit::Missing(why.to_string()))?,
+    })
+}
+
+fn port(key: &str, address: SocketAddr, passed: &mut PassedSockets) -> Result<std::net::TcpListener, Exit> {
     let bound = match passed.tcp(address) {
         Some(listener) => Ok(listener),
         None => std::net::TcpListener::bind(address),
     };
     bound
         .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
-        .map_err(|why| Exit::Missing(format!("cannot listen on {address} (`listen: http:`): {why}")))
+        .map_err(|why| Exit::Missing(format!("cannot listen on {address} (`listen: {key}:`): {why}")))
 }
 
 fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit> {
@@ -165,22 +173,20 @@ async fn serve(
     common: &Common,
     (setup, origin): (Arc<Setup>, Origin),
     mut signals: Signals,
-    (mut sockets, http): (Option<Sockets>, Option<std::net::TcpListener>),
+    (mut sockets, ports): (Option<Sockets>, Ports),
     predecessor: Option<Predecessor>,
     starting: Starting,
 ) -> Done {
     let quic_free = predecessor.as_ref().and(sockets.as_mut()).map(Sockets::hold_quic);
     let metrics = admin::install_metrics().map_err(Exit::Missing)?;
-    let succession = succession(sockets.as_ref(), http.as_ref())
+    let succession = succession(sockets.as_ref(), &ports)
         .map_err(|why| Exit::Missing(format!("sockets cannot be copied for a successor: {why}")))?;
-    let http = http.map(TcpListener::from_std).transpose();
-    let http = http.map_err(|why| Exit::Missing(format!("`listen: http:` cannot be served: {why}")))?;
     // Sign before taking the store: the previous daemon cannot do without its store for as long as a large zone takes.
     let to_sign = Arc::clone(&setup);
     let signed = tokio::task::spawn_blocking(move || control::sign(&to_sign, &to_sign.keys)).await;
     let signed = signed.map_err(|why| Exit::Missing(format!("signing panicked: {why}")))?;
     let predecessor = match predecessor {
-        Some(predecessor) => Some(wait_for_store(common.clone(), predecessor).await?),
+        Some(predecessor) => Some(wait_for_store(common.local(), predecessor).await?),
         None => None,
     };
     let control_socket = setup.config.listen.control.clone();
@@ -204,9 +210,7 @@ async fn serve(
     reloader.started(origin).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
-    if let Some(listener) = http {
-        tokio::spawn(admin::serve_http(listener, handle.clone(), metrics));
-    }
+    ports.serve(handle.clone(), Arc::clone(&reloader), metrics).map_err(Exit::Missing)?;
     tokio::spawn({
         let reloader = Arc::clone(&reloader);
         async move {
@@ -270,9 +274,9 @@ async fn serve(
 }
 
 /// Copies of all sockets, for a process that takes over later.
-fn succession(sockets: Option<&Sockets>, http: Option<&std::net::TcpListener>) -> io::Result<Succession> {
+fn succession(sockets: Option<&Sockets>, ports: &Ports) -> io::Result<Succession> {
     let mut descriptors = sockets.map_or(Ok(Vec::new()), Sockets::descriptors)?;
-    if let Some(listener) = http {
+    for listener in ports.http.iter().chain(&ports.api) {
         descriptors.push(listener.as_fd().try_clone_to_owned()?);
     }
     Succession::of_this_process(descriptors)

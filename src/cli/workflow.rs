@@ -299,6 +299,10 @@ fn show(common: &Common, execution: Option<&str>) -> Done {
 }
 
 fn from_journal(common: &Common, execution: Option<&str>) -> Option<ExecutionView> {
+    // This machine's journal may belong to another daemon.
+    if common.remote.is_used() {
+        return None;
+    }
     let (config, _) = sys::load_config(&common.config).ok()?;
     let views = control::executions_on_disk(config.state_directory(), Clock.now()).ok()?;
     let is_meant = |view: &ExecutionView| {

@@ -341,6 +341,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         lease,
         stops_within,
         sites: vec![format!("http://{}", site.address).parse().unwrap()],
+        sites_ca: None,
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
     let mut guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));

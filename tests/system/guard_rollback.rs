@@ -180,6 +180,7 @@ async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it
         lease: Duration::from_secs(20),
         stops_within: Duration::from_secs(2),
         sites: Vec::new(),
+        sites_ca: None,
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
     let guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Activity on a client's connection.
 #[derive(Debug)]
 pub(super) struct Activity {
-    /// When bytes were last received or sent, in milliseconds of the monotonic clock.
+    /// When bytes were last sent, in milliseconds of the monotonic clock.
     moved: AtomicU64,
     /// Requests that are being answered.
     open: AtomicUsize,
@@ -58,7 +58,8 @@ fn now() -> u64 {
     Clock.mono().0.as_millis() as u64
 }
 
-/// A connection that records when bytes are received or sent.
+/// A connection that records when bytes are sent. Received bytes do not count, so that a client cannot keep its place
+/// by sending a header slowly.
 pub(super) struct Watched<I> {
     pub(super) io: I,
     pub(super) activity: Arc<Activity>,
@@ -70,11 +71,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for Watched<I> {
         context: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = Pin::new(&mut self.io).poll_read(context, out);
-        if read.is_ready() {
-            self.activity.moved();
-        }
-        read
+        Pin::new(&mut self.io).poll_read(context, out)
     }
 }
 

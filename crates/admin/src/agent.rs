@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::serve::Listener;
 use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 use pointsman_agent::{Order, Worker};
@@ -16,13 +15,11 @@ use pointsman_base::SecretRef;
 use pointsman_workflow::Op;
 use rustls::ServerConfig;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio::net::TcpListener;
 
 use super::inbound::{Refused, authorize, body};
 use super::limit::{self, Limits};
+use super::secured::Secured;
 
 const CONNECTIONS_MAX: usize = 64;
 /// Largest call, in bytes.
@@ -53,7 +50,14 @@ pub fn serve_agent(
     let limits = Limits { age_max: AGE_MAX, ..Limits::of(CONNECTIONS_MAX) };
     match tls {
         None => Box::pin(limit::serve(listener, limits, move |_| router.clone())),
-        Some(tls) => Box::pin(limit::serve(Secured::new(listener, tls), limits, move |_| router.clone())),
+        Some(tls) => {
+            let secured = Secured::new(
+                listener,
+                HANDSHAKE_MAX,
+                Box::new(move || Box::pin(std::future::ready(Arc::clone(&tls)))),
+            );
+            Box::pin(limit::serve(secured, limits, move |_| router.clone()))
+        }
     }
 }
 
@@ -78,47 +82,4 @@ async fn read<T: DeserializeOwned>(shared: &Shared, request: Request<Body>) -> R
         let message = format!("{why}. The daemon may be of a later version than this agent");
         Refused::new(StatusCode::BAD_REQUEST, "rubbish", message)
     })
-}
-
-/// Connections whose TLS handshake is done. A slow handshake delays no other client.
-struct Secured {
-    address: std::net::SocketAddr,
-    streams: mpsc::Receiver<(TlsStream<TcpStream>, std::net::SocketAddr)>,
-}
-
-impl Secured {
-    fn new(mut listener: TcpListener, tls: Arc<ServerConfig>) -> Self {
-        let (send, streams) = mpsc::channel(1);
-        let address = listener.local_addr().unwrap_or(std::net::SocketAddr::from(([0, 0, 0, 0], 0)));
-        tokio::spawn(async move {
-            let acceptor = TlsAcceptor::from(tls);
-            while !send.is_closed() {
-                let (stream, from) = Listener::accept(&mut listener).await;
-                let (handshake, send) = (acceptor.accept(stream), send.clone());
-                tokio::spawn(async move {
-                    if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await {
-                        let _ = send.send((stream, from)).await;
-                    }
-                });
-            }
-        });
-        Self { address, streams }
-    }
-}
-
-impl Listener for Secured {
-    type Io = TlsStream<TcpStream>;
-    type Addr = std::net::SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        match self.streams.recv().await {
-            Some(stream) => stream,
-            // Unreachable: the accepting task runs until this listener is dropped.
-            None => std::future::pending().await,
-        }
-    }
-
-    fn local_addr(&self) -> std::io::Result<Self::Addr> {
-        Ok(self.address)
-    }
 }

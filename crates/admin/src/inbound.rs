@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -161,7 +161,7 @@ pub(super) async fn authorize(headers: &HeaderMap, place: Option<&SecretRef>) ->
 }
 
 /// The token of a request (RFC 6750 §2.1). The scheme is not case-sensitive (RFC 9110 §11.1).
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim()).filter(|token| !token.is_empty())
 }
@@ -177,11 +177,16 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 pub(super) async fn body(request: Request<Body>, bytes_max: usize) -> Result<Bytes, Refused> {
     let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "late", "timed out reading the request body");
-    let read = tokio::time::timeout(BODY_WAIT, to_bytes(request.into_body(), bytes_max)).await;
-    read.map_err(late)?.map_err(|_| {
+    let too_large = || {
         let message = format!("the body is cut off, or larger than {bytes_max} bytes");
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
-    })
+    };
+    // The announced length is refused before the client has sent that much.
+    if request.body().size_hint().lower() > bytes_max as u64 {
+        return Err(too_large());
+    }
+    let read = tokio::time::timeout(BODY_WAIT, to_bytes(request.into_body(), bytes_max)).await;
+    read.map_err(late)?.map_err(|_| too_large())
 }
 
 #[cfg(test)]

@@ -1,27 +1,38 @@
-//! The daemon's HTTP interfaces: the API and status page on the HTTP port, the control socket, and the listener of a
-//! remote agent.
+//! The daemon's HTTP interfaces: the HTTP port, the API listener, the control socket, and the listener of a remote
+//! agent. `routes` lists every route with its permission, and `access` checks it.
 //!
 //! Handlers own no state: they query the control loop by message and answer from copies. The HTTP port changes nothing
-//! without a token, which is checked before the body is read. All other orders need the control socket, whose file
-//! permissions decide who may use it. Every listener limits its connections, and idle clients cannot block others.
+//! without a token, which is checked before the body is read. All other orders need a credential on the API listener,
+//! or access to the control socket's file. Every listener limits its connections, and idle clients cannot block others.
 
+mod access;
 mod activity;
 mod agent;
 mod api;
 mod inbound;
 mod limit;
 mod metrics;
+mod openapi;
+mod operate;
 mod order;
 mod page;
+mod ports;
 mod problem;
 mod shared;
 mod reload;
+mod route;
+mod routes;
+mod secured;
 mod socket;
 mod start;
+mod tls;
 
+pub use access::{NewToken, Whoami, new_token};
 pub use agent::serve_agent;
-pub use api::{SETTLED_MAX, serve as serve_http};
+pub use api::SETTLED_MAX;
 pub use metrics::{Metrics, install as install_metrics};
 pub use order::OrderAnswer;
 pub use page::report;
+pub use ports::Ports;
+pub use routes::document as openapi;
 pub use socket::serve as serve_control;

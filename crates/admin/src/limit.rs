@@ -23,6 +23,8 @@ pub(super) struct Limits {
     /// How long to wait for the header of a request, including the next one on a connection that is kept
     /// open.
     pub(super) header_wait: Duration,
+    /// Largest header of a request, in bytes; `None`: the default of hyper, about 400 KiB.
+    pub(super) header_bytes_max: Option<usize>,
     /// Age from which a connection takes no further requests. This also ends connections whose clients do not
     /// read their answers.
     pub(super) age_max: Duration,
@@ -37,6 +39,7 @@ impl Limits {
         Self {
             connections_max,
             header_wait: Duration::from_secs(75),
+            header_bytes_max: None,
             age_max: Duration::from_secs(600),
             shutdown_wait: Duration::from_secs(30),
         }
@@ -82,7 +85,11 @@ pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: 
         let io = Watched { io, activity: Arc::clone(&activity) };
         let task = tokio::spawn(async move {
             let _permit = permit;
-            let connection = http1::Builder::new()
+            let mut builder = http1::Builder::new();
+            if let Some(bytes) = limits.header_bytes_max {
+                builder.max_buf_size(bytes);
+            }
+            let connection = builder
                 .timer(TokioTimer::new())
                 .header_read_timeout(limits.header_wait)
                 .serve_connection(TokioIo::new(io), service);
@@ -117,6 +124,7 @@ mod tests {
         let limits = Limits {
             connections_max: 3,
             header_wait: Duration::from_millis(300),
+            header_bytes_max: None,
             age_max: Duration::from_millis(600),
             shutdown_wait: Duration::from_millis(600),
         };

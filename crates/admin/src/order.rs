@@ -1,43 +1,95 @@
-//! Passes an order to the control loop and turns the result into an HTTP response.
+//! Authorises an order, passes it to the control loop, and turns the result into an HTTP response.
 
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Response};
+use axum::extract::{FromRequest, Request, State};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
 use pointsman_control::Handle;
-use pointsman_decide::OrderRequest;
-use pointsman_workflow::Identity;
+use pointsman_decide::{IdempotencyKey, OrderKind, OrderRequest, Reach};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
-use super::problem::problem;
+use super::access::Caller;
+use super::problem::{Problem, problem, within};
+use super::shared::Shared;
 
 /// How long to wait until an order is written to the store. If the store hangs, the operator's command must
 /// not.
 const ORDER_WAIT: Duration = Duration::from_secs(30);
-
-/// The user at the other end of a connection to the control socket.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Peer {
-    pub(super) uid: Option<u32>,
-}
-
-impl Peer {
-    /// The owner for the journal: the name that the client has given, and the user that the kernel reports.
-    pub(super) fn identify(self, claimed: &str) -> String {
-        let name = claimed.to_owned();
-        match self.uid {
-            Some(uid) => Identity::Local { name, uid }.to_string(),
-            None => name,
-        }
-    }
-}
 
 /// Result of an order or an upgrade.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderAnswer {
     /// Description of the result for the operator.
     pub said: String,
+}
+
+/// The order in a request's body, with the caller as its owner. The caller may give it.
+pub(super) struct Authorised(pub(super) OrderRequest);
+
+impl FromRequest<Shared> for Authorised {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, shared: &Shared) -> Result<Self, Response> {
+        let caller = request.extensions().get::<Caller>().cloned();
+        let caller =
+            caller.ok_or_else(|| Problem::Broken("the caller is unknown".to_owned()).into_response())?;
+        let key = request.headers().get("idempotency-key").cloned();
+        let mut request = match caller {
+            Caller::Local { .. } => {
+                Json::from_request(request, &()).await.map_err(IntoResponse::into_response)?.0
+            }
+            Caller::Remote(_) => read_with_optional_owner(request).await?,
+        };
+        if let Some(key) = key {
+            add_key(&mut request, &key).map_err(IntoResponse::into_response)?;
+        }
+        request.order.owner =
+            caller.owner(Some(&request.order.owner)).map_err(IntoResponse::into_response)?;
+        if let Caller::Remote(_) = caller {
+            authorise(&shared.handle, &caller, &request.order.what).await?;
+        }
+        Ok(Self(request))
+    }
+}
+
+async fn read_with_optional_owner(request: Request) -> Result<OrderRequest, Response> {
+    let read = Json::<Map<String, Value>>::from_request(request, &()).await;
+    let Json(mut fields) = read.map_err(|why| problem(why.status(), &why.body_text()))?;
+    fields.entry("owner").or_insert_with(|| "".into());
+    serde_json::from_value(fields.into())
+        .map_err(|why| problem(StatusCode::UNPROCESSABLE_ENTITY, &format!("the order is not valid: {why}")))
+}
+
+fn add_key(request: &mut OrderRequest, header: &HeaderValue) -> Result<(), Problem> {
+    // Clients that treat the header as a structured field (RFC 9651) put quotes around it.
+    let key = String::from_utf8_lossy(header.as_bytes()).trim_matches('"').parse::<IdempotencyKey>();
+    let key = key.map_err(Problem::Bad)?;
+    match *request.idempotency_key.get_or_insert_with(|| key.clone()) == key {
+        true => Ok(()),
+        false => Err(Problem::Bad("`Idempotency-Key` differs from `idempotency_key` in the body".to_owned())),
+    }
+}
+
+async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result<(), Response> {
+    let actions = what.actions().ok_or_else(|| Caller::internal_order().into_response())?;
+    let allows = |reach: &Reach| actions.iter().try_for_each(|action| caller.may(*action, reach));
+    // This site need not be able to plan an order that it only hands to the leader.
+    if allows(&Reach::EVERYTHING).is_ok() {
+        return Ok(());
+    }
+    actions.iter().try_for_each(|action| caller.has(*action)).map_err(IntoResponse::into_response)?;
+    let what = what.clone();
+    let reach = within(handle.query(move |daemon, running| daemon.reach_of(&what, running.now))).await;
+    let reach =
+        reach.map_err(IntoResponse::into_response)?.map_err(|why| problem(StatusCode::CONFLICT, &why))?;
+    allows(&reach).map_err(IntoResponse::into_response)
+}
+
+pub(super) async fn give(State(handle): State<Handle>, Authorised(request): Authorised) -> Response {
+    carry_out(&handle, request).await
 }
 
 /// Gives an order, and waits until it is written.

@@ -1,32 +1,22 @@
-//! The control socket's routes for reloads.
+//! Handlers for reloads.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::{Extension, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use pointsman_config::Action;
 use pointsman_control::{ReloadRefused, ReloadRequest, Reloaded, Reloader, Requester, TRIAL_MAX};
+use pointsman_decide::Reach;
 use serde::{Deserialize, Serialize};
 
-use super::order::Peer;
+use super::access::{Caller, Denied};
 use super::problem::{problem, problem_in_files};
 
-pub(super) fn routes(reloader: Arc<Reloader>) -> Router {
-    Router::new()
-        .route("/v1/configuration", get(configuration))
-        .route("/v1/reload", post(reload))
-        .route("/v1/reload/preview", post(preview))
-        .route("/v1/reload/trial", post(trial))
-        .route("/v1/reload/confirm", post(confirm))
-        .route("/v1/reload/rollback", post(roll_back))
-        .with_state(reloader)
-}
-
 #[derive(Deserialize)]
-struct Parameters {
+pub(super) struct Parameters {
     /// `None`: everything.
     zone: Option<String>,
     /// Hashes that the reload guard has printed, separated by commas.
@@ -39,44 +29,48 @@ struct Parameters {
 }
 
 impl Parameters {
-    fn request(self, peer: Peer) -> ReloadRequest {
-        ReloadRequest {
+    fn request(self, caller: &Caller) -> Result<ReloadRequest, Denied> {
+        if !self.accept.is_empty() {
+            caller.may(Action::OverrideGuards, &Reach::EVERYTHING)?;
+        }
+        Ok(ReloadRequest {
             zone: self.zone,
             accepted: self.accept.split(',').map(str::to_owned).collect(),
             confirm_within: self.seconds.map(|seconds| Duration::from_secs(seconds).min(TRIAL_MAX)),
-            by: Requester {
-                owner: Some(peer.identify(self.owner.as_deref().unwrap_or("unknown"))),
-                reason: self.reason,
-            },
-        }
+            by: Requester { owner: Some(caller.owner(self.owner.as_deref())?), reason: self.reason },
+        })
     }
 }
 
 type Daemon = State<Arc<Reloader>>;
 
-async fn configuration(State(reloader): Daemon) -> Response {
+pub(super) async fn configuration(State(reloader): Daemon) -> Response {
     respond(async move { reloader.copy_served().await }).await
 }
 
-async fn reload(
+pub(super) async fn reload(
     State(reloader): Daemon,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
     Query(asked): Query<Parameters>,
-) -> Response {
-    respond(async move { reloader.reload(asked.request(peer)).await }).await
+) -> Result<Response, Denied> {
+    let request = asked.request(&caller)?;
+    Ok(respond(async move { reloader.reload(request).await }).await)
 }
 
-async fn preview(
+pub(super) async fn preview(
     State(reloader): Daemon,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
     Query(asked): Query<Parameters>,
-) -> Response {
-    respond(async move { reloader.preview(asked.request(peer)).await }).await
+) -> Result<Response, Denied> {
+    let request = asked.request(&caller)?;
+    Ok(respond(async move { reloader.preview(request).await }).await)
 }
 
-async fn trial(reloader: Daemon, peer: Extension<Peer>, asked: Query<Parameters>) -> Response {
+pub(super) async fn trial(reloader: Daemon, caller: Extension<Caller>, asked: Query<Parameters>) -> Response {
     match asked.seconds {
-        Some(seconds) if (1..=TRIAL_MAX.as_secs()).contains(&seconds) => reload(reloader, peer, asked).await,
+        Some(seconds) if (1..=TRIAL_MAX.as_secs()).contains(&seconds) => {
+            reload(reloader, caller, asked).await.into_response()
+        }
         _ => problem(
             StatusCode::BAD_REQUEST,
             &format!("`seconds` must be between 1 and {}", TRIAL_MAX.as_secs()),
@@ -84,21 +78,23 @@ async fn trial(reloader: Daemon, peer: Extension<Peer>, asked: Query<Parameters>
     }
 }
 
-async fn confirm(
+pub(super) async fn confirm(
     State(reloader): Daemon,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
     Query(asked): Query<Parameters>,
-) -> Response {
-    let confirmed = async move { reloader.confirm(&asked.request(peer).by).await };
-    respond(async { confirmed.await.map(|said| Reloaded { said, changes: None }) }).await
+) -> Result<Response, Denied> {
+    let request = asked.request(&caller)?;
+    let confirmed = async move { reloader.confirm(&request.by).await };
+    Ok(respond(async { confirmed.await.map(|said| Reloaded { said, changes: None }) }).await)
 }
 
-async fn roll_back(
+pub(super) async fn roll_back(
     State(reloader): Daemon,
-    Extension(peer): Extension<Peer>,
+    Extension(caller): Extension<Caller>,
     Query(asked): Query<Parameters>,
-) -> Response {
-    respond(async move { reloader.roll_back(&asked.request(peer).by).await }).await
+) -> Result<Response, Denied> {
+    let request = asked.request(&caller)?;
+    Ok(respond(async move { reloader.roll_back(&request.by).await }).await)
 }
 
 /// Runs the work in a task of its own, so that a client that disconnects cannot leave it half done.

@@ -35,9 +35,12 @@ impl Reach {
     }
 
     /// Whether one of the roles allows the action for all of this reach.
-    pub fn is_allowed(&self, action: Action, roles: &[ApiRole]) -> bool {
-        roles.iter().any(|role| {
+    pub fn is_allowed<'a>(&self, action: Action, mut roles: impl Iterator<Item = &'a ApiRole>) -> bool {
+        // `override_guards` goes with any order, so the limits of its role must fit the kind of order too.
+        let kind = if self.workflows == Scope::NONE { Action::Dial } else { Action::Run };
+        roles.any(|role| {
             role.has(action)
+                && role.conflict(kind).is_none()
                 && role.services.covers(&self.services)
                 && role.regions.covers(&self.regions)
                 && role.workflows.covers(&self.workflows)
@@ -112,9 +115,9 @@ impl Daemon {
             OrderKind::Drill { workflow, activate, deactivate, .. } => {
                 self.reach_of_run(workflow, activate.as_deref(), deactivate, &BTreeMap::new())
             }
-            OrderKind::Steer { of: Subject::Execution(id) | Subject::Stage { execution: id, .. }, .. } => {
-                self.reach_of_execution(id, now)
-            }
+            OrderKind::Steer {
+                of: Subject::Execution(id) | Subject::Stage { execution: id, .. }, ..
+            } => self.reach_of_execution(id, now),
             OrderKind::Steer { of: Subject::Obligation(id), .. } => {
                 let obligation = self.obligations(now).into_iter().find(|obligation| obligation.id == *id);
                 let obligation = obligation.ok_or_else(|| format!("there is no open obligation {id}"))?;
@@ -138,7 +141,9 @@ impl Daemon {
         reach.services.add(name);
         let config = &self.setup.config;
         match config.services.get(name) {
-            Some(service) => service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id))),
+            Some(service) => {
+                service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id)))
+            }
             None => reach.regions = Scope::All,
         }
     }

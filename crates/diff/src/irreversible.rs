@@ -93,7 +93,8 @@ fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
     }
     for (name, before) in &old.credentials {
         let after = new.credentials.get(name).filter(|after| {
-            (&after.proof, &after.holder, after.is_program) == (&before.proof, &before.holder, before.is_program)
+            (&after.proof, &after.holder, after.is_program)
+                == (&before.proof, &before.holder, before.is_program)
         });
         let Some(after) = after else {
             revoked.push(format!("the API credential {name}"));

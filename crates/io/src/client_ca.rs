@@ -48,7 +48,8 @@ impl ClientCa {
     /// Why the chain is not valid now.
     pub fn names(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> Result<Vec<String>, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("the chain is empty")?;
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now.as_second()).unwrap_or(0)));
+        let now =
+            UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now.as_second()).unwrap_or(0)));
         self.0.verify_client_cert(leaf, intermediates, now).map_err(|why| tls_errors::describe(&why))?;
         let leaf = parse(leaf).map_err(|_| "the certificate cannot be parsed")?;
         let alternatives = leaf.subject_alternative_name().map_err(|why| why.to_string())?;

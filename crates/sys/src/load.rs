@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use pointsman_base::{Diagnostics, SourceText};
 use pointsman_config::yaml::{self, Value};
-use pointsman_config::{CertificateFiles, self as config, Bus, Config, DatabaseHost, Environment, ZoneFile};
+use pointsman_config::{self as config, Bus, CertificateFiles, Config, DatabaseHost, Environment, ZoneFile};
 use pointsman_decide::{Conditions, Setup};
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_rules, late_domains};

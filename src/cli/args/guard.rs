@@ -31,6 +31,9 @@ pub struct GuardArguments {
     /// every site confirms that it promotes no server.
     #[arg(long = "ask", value_name = "URL")]
     pub sites: Vec<Url>,
+    /// The CA certificates for `https` URLs in `--ask`; by default those of the system.
+    #[arg(long, value_name = "FILE", requires = "sites")]
+    pub ask_ca: Option<PathBuf>,
     /// Deletes this region's guard state from etcd, including any ban on its server being the writer. For the next 30 s
     /// the server may start as the writer, even if etcd has lost data or no site is running.
     #[arg(long)]

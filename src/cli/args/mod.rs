@@ -1,6 +1,7 @@
 //! The command line, as clap reads it.
 
 mod agent;
+mod api;
 mod change;
 mod examples;
 mod guard;
@@ -8,14 +9,17 @@ mod keys;
 mod order;
 #[cfg(test)]
 mod reference;
+mod remote;
 mod schema;
 mod workflow;
 
 pub use agent::AgentCommand;
+pub use api::{ApiCommand, TokenArguments};
 pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use guard::GuardArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{EvenIf, OWNER_VARIABLE, Why};
+pub use remote::{Remote, Server, TOKEN_VARIABLE};
 pub use schema::{FileKind, SchemaArguments};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
@@ -76,6 +80,15 @@ pub struct Common {
     /// The output format.
     #[arg(short, long, global = true, default_value = "text")]
     pub output: Output,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+impl Common {
+    /// The same options without `--server`, to reach the daemon on this machine.
+    pub fn local(&self) -> Self {
+        Self { remote: Remote::default(), ..self.clone() }
+    }
 }
 
 fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
@@ -124,6 +137,9 @@ pub enum Command {
     },
     /// Prints a JSON Schema, with which editors complete and validate files. Needs no configuration.
     Schema(SchemaArguments),
+    /// Creates tokens for the API, shows the permissions of a credential, and prints the OpenAPI document.
+    #[command(subcommand)]
+    Api(ApiCommand),
     /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
     Convert(ConvertCommand),

@@ -271,7 +271,8 @@ impl Guard {
             let ca = self.sites_ca.clone();
             asking.spawn(async move {
                 let request = Request { method: Method::GET, url, headers: Default::default(), body: None };
-                let answer = send_trusting(&Net::new(), request, ca.as_deref(), Clock.deadline(ASK_MAX)).await;
+                let answer =
+                    send_trusting(&Net::new(), request, ca.as_deref(), Clock.deadline(ASK_MAX)).await;
                 answer.is_ok_and(|answer| answer.status.is_success())
             });
         }

@@ -126,7 +126,12 @@ impl Binder<'_> {
         })
     }
 
-    fn api_proof(&mut self, name: &Placed<String>, spec: &spec::ApiCredential, api: &Api) -> Option<ApiProof> {
+    fn api_proof(
+        &mut self,
+        name: &Placed<String>,
+        spec: &spec::ApiCredential,
+        api: &Api,
+    ) -> Option<ApiProof> {
         let (place, message, help) = match (&spec.token_sha256, &spec.certificate_name) {
             // The message does not quote the value, which may be the token itself.
             (Some(hash), None) if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => (

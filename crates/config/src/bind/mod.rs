@@ -247,7 +247,8 @@ impl<'a> Binder<'a> {
         let (site, sites) = file.site.map_or_else(Default::default, |site| self.site(site, sites));
         self.site.clone_from(&site.name);
         let tls = file.tls.map(|tls| self.certificate(tls));
-        let listen = file.listen.as_ref().map_or_else(Default::default, |listen| self.listen(listen, tls.as_ref()));
+        let listen =
+            file.listen.as_ref().map_or_else(Default::default, |listen| self.listen(listen, tls.as_ref()));
         let dns = self.dns(&file.dns);
         let dns_options = self.dns_options(&file.dns);
         let resolvers = self.resolvers(&file.dns);

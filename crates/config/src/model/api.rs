@@ -59,7 +59,7 @@ pub enum ApiProof {
 }
 
 /// Actions, and the things that they may affect.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ApiRole {
     /// The permitted actions.
     pub allow: BTreeSet<Action>,
@@ -72,7 +72,7 @@ pub struct ApiRole {
 }
 
 /// Some or all things of one kind. In JSON it is a list of names, or `null` for all.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Scope {
     /// All, including those that are added later.
@@ -184,10 +184,14 @@ impl ApiRole {
         let [services, regions, workflows] =
             [&self.services, &self.regions, &self.workflows].map(|scope| *scope != Scope::All);
         match action {
-            Action::Read | Action::Dial | Action::OverrideGuards => None,
-            Action::Drain | Action::Force | Action::Release => {
-                services.then_some("affects every service in a region, so its role cannot have `services`")
+            Action::Read | Action::OverrideGuards => None,
+            Action::Dial => (workflows && !services && !regions)
+                .then_some("is not limited by `workflows`, so its role needs `services` or `regions` too"),
+            Action::Drain | Action::Force | Action::Release if services => {
+                Some("affects every service in a region, so its role cannot have `services`")
             }
+            Action::Drain | Action::Force | Action::Release => (workflows && !regions)
+                .then_some("is not limited by `workflows`, so its role needs `regions` too"),
             Action::Run
             | Action::Drill
             | Action::Approve

@@ -7,8 +7,8 @@ use pointsman_base::{CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, Se
 use pointsman_wire::Name;
 
 use super::{
-    Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group, Hook,
-    LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey,
+    Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group,
+    Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey,
     WorkflowUse, ZoneFile,
 };
 use crate::DnsOptions;

@@ -7,9 +7,9 @@ use std::fmt::{Debug, Display};
 
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{
-    AllDown, Api, ApiCredential, ApiRole, Scope, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck, HostPort, HttpCheck, Layers,
-    Policy, Region, ReturnTrigger, Schedule, Scheduled, Service, SwitchedBy, TcpCheck, TlsCheck, Trigger,
-    WorkflowUse, ZoneFile,
+    AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
+    HostPort, HttpCheck, Layers, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
+    SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
@@ -198,7 +198,8 @@ impl<'a> Inventory<'a> {
     }
 
     fn api(&mut self, api: &Api) {
-        let Api { tls, client_ca, http_has_tls, http_requires_login, roles, credentials, named_workflows: _ } = api;
+        let Api { tls, client_ca, http_has_tls, http_requires_login, roles, credentials, named_workflows: _ } =
+            api;
         let fields = vec![
             hidden("tls", tls.as_ref().map(|tls| (&tls.certificate, &tls.key))),
             hidden("client_ca", client_ca.as_ref().map(|(path, _)| path)),

@@ -1,0 +1,74 @@
+//! Why a request is denied, and the response.
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+
+use crate::problem::problem;
+
+/// A denied request. Its response carries it as an extension, from which the gate logs and counts it.
+#[derive(Clone, Debug)]
+pub(crate) struct Denied {
+    pub(super) reason: Reason,
+    pub(super) detail: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reason {
+    NoCredential,
+    WrongCredential,
+    Expired,
+    /// A failed login from an address that has had too many.
+    Throttled,
+    Forbidden,
+    CrossSite,
+}
+
+impl Reason {
+    pub(super) const ALL: [Self; 6] = [
+        Self::NoCredential,
+        Self::WrongCredential,
+        Self::Expired,
+        Self::Throttled,
+        Self::Forbidden,
+        Self::CrossSite,
+    ];
+
+    pub(super) fn because(self, detail: impl Into<String>) -> Denied {
+        Denied { reason: self, detail: detail.into() }
+    }
+
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::NoCredential => "no_credential",
+            Self::WrongCredential => "wrong_credential",
+            Self::Expired => "expired",
+            Self::Throttled => "throttled",
+            Self::Forbidden => "forbidden",
+            Self::CrossSite => "cross_site",
+        }
+    }
+}
+
+impl IntoResponse for Denied {
+    fn into_response(self) -> Response {
+        let (status, headers): (_, &[_]) = match self.reason {
+            // RFC 6750 §3.
+            Reason::NoCredential | Reason::WrongCredential | Reason::Expired => {
+                (StatusCode::UNAUTHORIZED, &[("www-authenticate", "Bearer")])
+            }
+            // Each further guess then costs a new connection.
+            Reason::Throttled => {
+                (StatusCode::TOO_MANY_REQUESTS, &[("retry-after", "60"), ("connection", "close")])
+            }
+            Reason::Forbidden | Reason::CrossSite => (StatusCode::FORBIDDEN, &[]),
+        };
+        let mut response = problem(status, &self.detail);
+        for (name, value) in headers {
+            response
+                .headers_mut()
+                .insert(header::HeaderName::from_static(name), HeaderValue::from_static(value));
+        }
+        response.extensions_mut().insert(self);
+        response
+    }
+}

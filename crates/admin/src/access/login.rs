@@ -1,0 +1,77 @@
+//! Creates tokens, and finds the credential that a request presents.
+
+use pointsman_base::{Timestamp, hex};
+use pointsman_config::{Api, ApiProof};
+use pointsman_io::ClientCa;
+use ring::digest::{SHA256, digest};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use rustls::pki_types::CertificateDer;
+
+use super::caller::Whoami;
+use super::denied::{Denied, Reason};
+
+/// Lets secret scanners recognise a token.
+const PREFIX: &str = "pointsman_";
+/// With this many random bytes a token cannot be found from its hash, so the hash needs no salt and is no secret.
+const TOKEN_BYTES: usize = 32;
+
+/// A token, and the hash that the configuration stores.
+pub struct NewToken {
+    /// What a caller sends.
+    pub token: String,
+    /// The value of `token_sha256`.
+    pub sha256: String,
+}
+
+/// Creates a token.
+///
+/// # Errors
+/// The system has no random numbers.
+pub fn new_token() -> Result<NewToken, String> {
+    let mut bytes = [0; TOKEN_BYTES];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system provides no random numbers")?;
+    let token = format!("{PREFIX}{}", hex(&bytes));
+    Ok(NewToken { sha256: hash(&token), token })
+}
+
+fn hash(token: &str) -> String {
+    hex(digest(&SHA256, token.as_bytes()).as_ref()).to_ascii_lowercase()
+}
+
+/// The time that this takes depends on the token's hash, which tells nothing about a valid token.
+pub(super) fn by_token(api: &Api, token: &str, now: Timestamp) -> Result<Whoami, Denied> {
+    // Otherwise the hash of a password would work too.
+    if token.strip_prefix(PREFIX).is_none_or(|random| random.len() != 2 * TOKEN_BYTES) {
+        return Err(Reason::WrongCredential.because("this is not a token from `pointsman api token`"));
+    }
+    by_proof(api, &[ApiProof::Token(hash(token))], "the token", now)
+}
+
+pub(super) fn by_certificate(
+    api: &Api,
+    ca: Option<&ClientCa>,
+    chain: &[CertificateDer<'_>],
+    now: Timestamp,
+) -> Result<Whoami, Denied> {
+    let names = ca.ok_or_else(|| "no CA is trusted".to_owned()).and_then(|ca| ca.names(chain, now));
+    let names = names.map_err(|why| {
+        Reason::WrongCredential.because(format!("the client certificate is refused: {why}"))
+    })?;
+    let what = format!("the client certificate for [{}]", names.join(", "));
+    by_proof(api, &names.into_iter().map(ApiProof::Certificate).collect::<Vec<_>>(), &what, now)
+}
+
+fn by_proof(api: &Api, proofs: &[ApiProof], what: &str, now: Timestamp) -> Result<Whoami, Denied> {
+    let wrong = |why: &str| Reason::WrongCredential.because(format!("{what} {why} in `api.credentials`"));
+    let mut found = api.credentials.iter().filter(|(_, credential)| proofs.contains(&credential.proof));
+    let (name, credential) = found.next().ok_or_else(|| wrong("matches no entry"))?;
+    if found.next().is_some() {
+        return Err(wrong("matches several entries"));
+    }
+    match credential.expires {
+        Some(expires) if expires <= now => {
+            Err(Reason::Expired.because(format!("the credential `{name}` expired at {expires}")))
+        }
+        _ => Ok(Whoami::of(api, name, credential)),
+    }
+}

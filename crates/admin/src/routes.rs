@@ -1,0 +1,90 @@
+//! The table of all routes. The routers of all listeners and the OpenAPI document are built from it, so no route
+//! exists without a permission.
+
+use std::sync::Arc;
+
+use axum::middleware::from_fn_with_state;
+use axum::{Json, Router};
+use pointsman_config::Action;
+use serde_json::Value;
+
+use super::access::Permission::{self, Login, OfOrder, OwnToken, Public};
+use super::access::{self, Gate, Listener};
+use super::route::{Content, Route, get, post};
+use super::shared::Shared;
+use super::{api, inbound, openapi, operate, order, page, reload, start};
+
+/// Routes with this permission are also on `listen.http`, by default without a login.
+const READ: Permission = Permission::Action(Action::Read);
+const EXPORT_ZONES: Permission = Permission::Action(Action::ExportZones);
+const READ_CONFIG: Permission = Permission::Action(Action::ReadConfig);
+const TEST_READINESS: Permission = Permission::Action(Action::TestReadiness);
+const RELOAD: Permission = Permission::Action(Action::Reload);
+const UPGRADE: Permission = Permission::Action(Action::Upgrade);
+
+const TEXT: Content = Content::Text("text/plain");
+const SAID: Content = Content::Schema("Answer");
+
+#[rustfmt::skip]
+fn table() -> Vec<Route> {
+    vec![
+        get("/", Public, api::index, "The status page in a browser; otherwise a list of paths").returns(TEXT),
+        get("/page.css", Public, page::style, "A file of the status page").returns(Content::Text("text/css")),
+        get("/page.js", Public, page::script, "A file of the status page").returns(Content::Text("text/javascript")),
+        get("/healthz", Public, api::healthz, "200 while the control loop responds").returns(TEXT),
+        get("/readyz", Public, api::readyz, "200 while DNS is served").returns(TEXT),
+        get("/v1/alone", Public, api::alone, "200 while the site cannot reach etcd, otherwise 409").returns(TEXT),
+
+        get("/metrics", READ, api::scrape, "Metrics for Prometheus").returns(TEXT),
+        get("/v1/openapi.json", READ, async || Json(document()), "This document"),
+        get("/v1/status", READ, api::status, "The state of regions, services and workflows"),
+        get("/v1/explain", READ, api::explain, "The reasons for an answer").query::<api::Asked>(),
+        get("/v1/executions", READ, api::executions, "Open and recently finished executions"),
+        get("/v1/executions/{id}", READ, api::execution, "One execution"),
+        get("/v1/executions/{id}/report", READ, api::report, "The report on an execution"),
+        get("/v1/obligations", READ, api::obligations, "Open obligations"),
+        get("/v1/leave/{region}", READ, api::leave, "What a drain leaves in a region"),
+        get("/v1/workflows/{name}/obstacles", READ, api::obstacles, "What would block a run").query::<api::Ends>(),
+
+        post("/v1/push/{name}", OwnToken, inbound::push, "Reports the result of a `push` check").takes(Content::Json).returns(SAID),
+        post("/v1/alertmanager/{name}", OwnToken, inbound::alertmanager, "Alertmanager's webhook").takes(Content::Json).returns(SAID),
+        post("/v1/workflows/{name}/run", OwnToken, start::run, "A workflow's webhook").takes(Content::Json).returns(SAID),
+
+        get("/v1/whoami", Login, access::whoami, "The caller's identity and roles").returns(Content::Schema("Whoami")),
+        post("/v1/orders", OfOrder, order::give, "Gives an order").takes(Content::Schema("Order")).returns(SAID),
+        post("/v1/readiness", TEST_READINESS, operate::test_readiness, "Tests whether workflows could run").query::<operate::Test>(),
+        get("/v1/zone", EXPORT_ZONES, operate::zone, "All records of a zone").query::<operate::AskedZone>(),
+        get("/v1/updates", EXPORT_ZONES, operate::updates, "The stored dynamic updates of all zones"),
+        get("/v1/configuration", READ_CONFIG, reload::configuration, "The served configuration, with its zones"),
+        post("/v1/reload", RELOAD, reload::reload, "Applies the files on the site's disk").query::<reload::Parameters>().returns(SAID),
+        post("/v1/reload/preview", RELOAD, reload::preview, "Shows what a reload would change").query::<reload::Parameters>().returns(SAID),
+        post("/v1/reload/trial", RELOAD, reload::trial, "Reloads, and rolls back after `seconds`").query::<reload::Parameters>().returns(SAID),
+        post("/v1/reload/confirm", RELOAD, reload::confirm, "Confirms a trial").query::<reload::Parameters>().returns(SAID),
+        post("/v1/reload/rollback", RELOAD, reload::roll_back, "Rolls a trial back").query::<reload::Parameters>().returns(SAID),
+        get("/v1/upgrade", UPGRADE, operate::upgrade_obstacle, "What an upgrade waits for"),
+        post("/v1/upgrade", UPGRADE, operate::upgrade, "Hands over to a new process").query::<operate::Upgrade>().returns(SAID),
+    ]
+}
+
+/// The OpenAPI document of the API listener.
+pub fn document() -> Value {
+    openapi::document(&table())
+}
+
+/// The routes of a TCP listener, each behind the gate.
+pub(super) fn behind(gate: &Arc<Gate>, shared: Shared) -> Router {
+    let offered =
+        table().into_iter().filter(|route| gate.listener == Listener::Api || route.permission.is_on_http());
+    let router = offered.fold(Router::new(), |router, route| {
+        let check = from_fn_with_state((Arc::clone(gate), route.permission), access::check);
+        router.route(route.path, route.handler.route_layer(check))
+    });
+    router.with_state(shared)
+}
+
+/// The routes of the control socket, whose file permissions take the place of the gate.
+pub(super) fn unchecked(shared: Shared) -> Router {
+    let router =
+        table().into_iter().fold(Router::new(), |router, route| router.route(route.path, route.handler));
+    router.with_state(shared)
+}

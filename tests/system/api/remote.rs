@@ -1,0 +1,108 @@
+//! The command line with `--server`, and a client that is generated from the OpenAPI document.
+
+use std::io::Read as _;
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::Arc;
+
+use pointsman_io::{Certificate, PemFiles, https_config};
+use rustix::process::{Pid, Signal, kill_process};
+use rustls::{ServerConnection, StreamOwned};
+
+use super::site::{PATIENCE, SHOP, Site};
+use crate::common::{cache, find, ports, until};
+
+const OPERATOR: &str = "{allow: [read, dial, drain, run, approve, reload, upgrade]}";
+
+#[test]
+fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
+    let site = Site::start("api-remote", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
+    site.edit("person: phone", "person: alice");
+    site.reload();
+    let servers = format!("127.0.0.1:{},{}", ports::free(), site.api);
+    let run = |role: &str, arguments: &[&str]| site.remote(&servers, role, arguments);
+    let started =
+        run("alice", &["workflow", "run", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
+    assert!(started.succeeded(), "{started}");
+    until("the question", PATIENCE, || site.daemon.executions().iter().any(|it| !it.decisions.is_empty()));
+    let shown = run("alice", &["workflow", "show"]);
+    assert!(shown.out.contains(&format!("--server {servers}")), "commands can be pasted: {shown}");
+    let approve = ["workflow", "approve", "--reason", "test"];
+    assert!(run("alice", &approve).succeeded());
+    run("phone", &approve);
+    assert_eq!(run("phone", &[&approve[..], &["--owner", "bob"]].concat()).code, Some(1));
+    assert!(!site.daemon.executions()[0].decisions.is_empty(), "one person counts once");
+    let second = run("bob", &approve);
+    assert!(second.succeeded(), "{second}");
+    until("the move", PATIENCE, || site.daemon.addresses(SHOP) == ["192.0.2.2"]);
+
+    let several = run("alice", &["reload"]);
+    assert!(several.code == Some(1) && several.to_string().contains("one site only"), "{several}");
+    assert!(site.remote(&site.api, "alice", &["reload"]).succeeded());
+    let denied = run("alice", &["automation", "on", "--reason", "test", "-o", "json"]);
+    assert!(denied.code == Some(1) && denied.out.contains("no role that allows `automation`"), "{denied}");
+}
+
+#[test]
+fn an_order_without_an_answer_is_not_sent_again() {
+    let site = Site::start("api-once", &[("alice", OPERATOR)], "");
+    let files = PemFiles { certificate: site.path("api.pem").into(), key: site.path("api.pem").into() };
+    let tls = https_config(Certificate::open(files).unwrap(), None);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let servers = format!("{},{}", listener.local_addr().unwrap(), site.api);
+    // This server ends each connection when a request arrives.
+    std::thread::spawn(move || {
+        for stream in listener.incoming().take(2) {
+            let session = ServerConnection::new(Arc::clone(&tls)).unwrap();
+            let _ = StreamOwned::new(session, stream.unwrap()).read(&mut [0; 4096]);
+        }
+    });
+    let said = site.remote(&servers, "alice", &["dial", "shop", "us=1", "--reason", "test"]);
+    assert!(said.code == Some(3) && said.to_string().contains("outcome is unknown"), "{said}");
+    assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
+    assert!(site.remote(&servers, "alice", &["api", "whoami"]).succeeded(), "a read is repeated");
+}
+
+#[test]
+fn the_listener_is_handed_over_by_an_upgrade() {
+    /// The new process is no child of the test.
+    struct Successor(Pid);
+    impl Drop for Successor {
+        fn drop(&mut self) {
+            let _ = kill_process(self.0, Signal::KILL);
+        }
+    }
+    let mut site = Site::start("api-upgrade", &[("alice", OPERATOR)], "");
+    let said = site.remote(&site.api, "alice", &["upgrade"]);
+    let control = std::os::unix::net::UnixStream::connect(site.daemon.control()).unwrap();
+    let _successor = Successor(rustix::net::sockopt::socket_peercred(&control).unwrap().pid);
+    assert!(said.succeeded(), "{said}");
+    assert!(site.daemon.ends_well());
+    assert_eq!(site.connect().ask("GET /v1/status", &site.bearer("alice"), "").status, 200);
+}
+
+#[test]
+fn a_generated_client_gives_orders() {
+    let programs = cache().join("openapi/bin");
+    let package = "openapi-python-client (run tests/install-tools.sh)";
+    let Some(generator) = find("openapi-python-client", package, &[programs.to_str().unwrap()]) else {
+        return;
+    };
+    let site = Site::start("api-generated", &[("alice", OPERATOR)], "");
+    let document = site.connect().ask("GET /v1/openapi.json", &site.bearer("alice"), "");
+    assert_eq!(document.json(), site.daemon.cli_json::<serde_json::Value>(&["api", "openapi"]));
+    site.daemon.write("openapi.json", &document.body);
+    site.daemon.write("generator.yaml", "post_hooks: []\n");
+    let run = |command: &mut Command| {
+        let output = command.current_dir(site.daemon.directory()).env_clear().output().unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+        );
+    };
+    let options = "generate --path openapi.json --config generator.yaml --meta none --output-path generated";
+    run(Command::new(generator).args(options.split(' ')).arg("--fail-on-warning"));
+    run(Command::new(programs.join("python")).args(["-c", include_str!("client.py"), &site.api]));
+    assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);
+}
