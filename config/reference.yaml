@@ -48,8 +48,10 @@ listen:                         # required; addresses to listen on
     - address: "127.0.0.1:5354" # address:port
       from: ["127.0.0.1/32"]    # required; the load balancers; other connections are closed
       carries: dns              # inner protocol: dns (over TCP), tls or https; default: dns
-  http: "127.0.0.1:8053"        # address:port of the HTTP API, status page and metrics; no TLS; default: no
-                                # HTTP
+  http: "127.0.0.1:8053"        # address:port of the HTTP API, status page and metrics; without TLS and login
+                                # unless `api.http` says otherwise; default: no HTTP
+  api:                          # address:port, such as "0.0.0.0:8443": all commands over TLS, for callers
+                                # with a credential; needs `api:` below; default: off
   control: ../state/control.sock             # Unix socket for commands; default: control.sock in
                                 # $RUNTIME_DIRECTORY, or else next to this file
 
@@ -59,6 +61,35 @@ listen:                         # required; addresses to listen on
 # tls:
 #   certificate: /etc/pointsman/server.pem     # required; PEM, the server's own certificate first
 #   key: /etc/pointsman/server.key             # required; PEM; readable by the daemon, not by everybody
+
+# Who may use `listen.api`, and for what. See docs/reference/permissions.md.
+#
+# api:
+#   tls:                        # the certificate of `listen.api`; renewed files are used within seconds
+#     certificate: /etc/pointsman/api.pem      # required; PEM, the server's own certificate first
+#     key: /etc/pointsman/api.key              # required; PEM; readable by the daemon, not by everybody
+#   client_ca: /etc/pointsman/clients.pem      # PEM; the CAs of client certificates; default: tokens only
+#   http:                       # protection of `listen.http`
+#     tls: false                # serve it over TLS, with the certificate above; default: false
+#     require_login: false      # reading needs a credential with `read`; default: false
+#   roles:                      # by name; everything that no role allows is denied
+#     storefront:
+#       allow: [read, dial, run]               # required; any of: read, drain, force, release, dial, run,
+#                               # drill, approve, steer, resolve, test_readiness, override_guards, automation,
+#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade
+#       services: [storefront]  # the services that its orders may affect; default: all
+#       regions: [eu-west, us-east]            # the regions that its orders may affect; default: all
+#       workflows: [failover]   # the workflows that it may run and steer; default: all
+#   credentials:                # by name
+#     alice-laptop:
+#       person: alice           # the holder, whom the journal records; either this or `program`
+#       token_sha256: "…"       # the hash that `pointsman api token` prints; or else `certificate_name`
+#       expires: 2030-01-31     # a date (00:00 UTC) or a time; required for a token
+#       roles: [storefront]     # required; names in `roles`
+#     ci:
+#       program: deploy         # the holder, if it is not a person
+#       certificate_name: deploy.example.com   # a DNS, email or URI name in a certificate from `client_ca`
+#       roles: [storefront]
 
 dns:                            # DNS server settings
   udp_threads: 2                # threads that answer UDP; default: one per processor; 1 to 256. Replies to

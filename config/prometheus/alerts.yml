@@ -331,6 +331,22 @@ groups:
           summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancertificateexpires"
+      - alert: PointsmanApiCertificateExpires
+        expr: min by (instance) (pointsman_api_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The API certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanapicertificateexpires"
+      - alert: PointsmanCredentialExpires
+        expr: min by (credential) (pointsman_api_credential_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The API credential {{ $labels.credential }} expires within 14 days, or has expired"
+          description: "Replace or remove its entry in `api.credentials`, and run `pointsman reload` at every site."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancredentialexpires"
       - alert: PointsmanDown
         expr: up{job=~".*pointsman.*"} == 0
         for: 1m

@@ -17,7 +17,8 @@ const SECRET_SHAPES: &str = "crates/base/src/secret.rs";
 const COLUMNS_MAX: usize = 110;
 
 /// Enums whose variants are values in files, and the reference that must show each of them.
-const WORDS: [(&str, &str, &str); 22] = [
+const WORDS: [(&str, &str, &str); 23] = [
+    ("crates/config/src/model", "Action", CONFIG),
     ("crates/config/src/model", "Silence", CONFIG),
     ("crates/config/src/model", "SeriesRule", CONFIG),
     ("crates/config/src/model", "NoData", CONFIG),
@@ -169,7 +170,12 @@ struct Found {
 
 impl Found {
     fn of(path: &str) -> Self {
-        let tree = yaml::parse(&SourceText::new(path, text(path))).unwrap();
+        let whole = text(path);
+        // `api` names certificate files, so the reference shows it in a comment.
+        let api =
+            whole.lines().skip_while(|line| *line != "# api:").map_while(|line| line.strip_prefix("# "));
+        let text = whole.lines().chain(api).collect::<Vec<_>>().join("\n");
+        let tree = yaml::parse(&SourceText::new(path, text)).unwrap();
         let mut found = Self::default();
         found.visit(&tree);
         found

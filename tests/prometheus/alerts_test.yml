@@ -348,6 +348,32 @@ tests:
               description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancertificateexpires"
 
+  - name: the API's credentials and certificate warn before they expire
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_api_credential_expiry_timestamp_seconds{instance="fra1", credential="phone"}', values: '1000000x80'}
+      - {series: 'pointsman_api_credential_expiry_timestamp_seconds{instance="ams1", credential="phone"}', values: '1000000x80'}
+      - {series: 'pointsman_api_credential_expiry_timestamp_seconds{instance="fra1", credential="ci"}', values: '2000000x80'}
+      - {series: 'pointsman_api_certificate_expiry_timestamp_seconds{instance="fra1"}', values: '90600x80'}
+      - {series: 'pointsman_api_certificate_expiry_timestamp_seconds{instance="ams1"}', values: '2000000x80'}
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: PointsmanCredentialExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, credential: phone}
+            exp_annotations:
+              summary: "The API credential phone expires within 14 days, or has expired"
+              description: "Replace or remove its entry in `api.credentials`, and run `pointsman reload` at every site."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancredentialexpires"
+      - eval_time: 70m
+        alertname: PointsmanApiCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1}
+            exp_annotations:
+              summary: "The API certificate of fra1 expires in 1d 0h 0m 0s"
+              description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanapicertificateexpires"
+
   - name: a blind site pages at once, and once for each instance
     interval: 15s
     input_series:

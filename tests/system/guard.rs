@@ -13,6 +13,7 @@ use pointsman_agent::{Agents, Guard, GuardedServer, Guards, forget};
 use pointsman_config::{EtcdStore, HostPort};
 use pointsman_io::Clock;
 use pointsman_workflow::{Call, DatabaseOp, Retry, State};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::database_host::{DatabaseHost, GRANTS};
@@ -329,6 +330,19 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         std::future::ready(if knows { StatusCode::OK } else { StatusCode::CONFLICT })
     };
     let site = servers::Server::http(Router::new().fallback(alone)).await;
+    // A second site has TLS, with a certificate from a private CA.
+    let certificates = servers::certificates(data.path());
+    let acceptor = servers::acceptor(&certificates.server);
+    let secure = servers::Server::start(move |stream| {
+        let handshake = acceptor.accept(stream);
+        async move {
+            let Ok(mut stream) = handshake.await else { return };
+            let _ = stream.read(&mut [0; 4096]).await;
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+            let _ = stream.shutdown().await;
+        }
+    })
+    .await;
     let key = |key: &str| format!("{}guards/db/east/{key}", store.prefix);
     assert!(etcd.ctl(0, &["put", &key("barred"), "an earlier move"]).0);
     let (lease, stops_within) = (Duration::from_secs(16), Duration::from_secs(8));
@@ -340,8 +354,8 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         server: GuardedServer::Postgres(data.path().to_owned()),
         lease,
         stops_within,
-        sites: vec![format!("http://{}", site.address).parse().unwrap()],
-        sites_ca: None,
+        sites: [site.url("/"), format!("https://{}", secure.address)].map(|url| url.parse().unwrap()).into(),
+        sites_ca: Some(certificates.ca),
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
     let mut guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));
