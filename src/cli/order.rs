@@ -51,8 +51,7 @@ pub(super) fn give_or_preview(
     if !dry_run {
         return give(common, why, what);
     }
-    require_support(common, "--dry-run")?;
-    let preview = client::preview(common, &request(why, what))?;
+    let preview = client::preview(common, &request(common, why, what))?;
     let refused = |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
     match (common.output, preview.refusal.as_ref().map(refused)) {
         (Output::Json, Some(exit)) => return Err(exit.with_field("preview", serde_json::json!(preview))),
@@ -66,20 +65,14 @@ pub(super) fn give_or_preview(
     Ok(())
 }
 
-fn request(why: Why, what: OrderKind) -> OrderRequest {
-    let order = Order { owner: why.owner.unwrap_or_else(client::whoami), reason: why.reason, what };
+fn request(common: &Common, why: Why, what: OrderKind) -> OrderRequest {
+    let order = Order { owner: client::owner(common, why.owner), reason: why.reason, what };
     OrderRequest { order, idempotency_key: why.idempotency_key }
 }
 
 /// An earlier release would carry out the order, and ignore the option.
-fn require_support(common: &Common, option: &str) -> Done {
-    match client::get::<serde_json::Value>(common, "/v1/orders/features", &[]) {
-        // Only a route that does not exist is refused without a reason.
-        Err(Exit::No(why)) if why.is_empty() => Err(Exit::Missing(format!(
-            "the daemon is too old for `{option}`, so nothing was done: `pointsman upgrade` replaces it"
-        ))),
-        other => other.map(drop),
-    }
+fn require_support(common: &Common) -> Done {
+    client::get::<serde_json::Value>(common, "/v1/orders/features", &[]).map(drop)
 }
 
 /// Gives an order, and returns the daemon's answer.
@@ -87,12 +80,10 @@ pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, 
     let options = options(common);
     let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
     let pasted = |said: &str| pasted(said, &options, owner.as_deref());
-    if matches!(what, OrderKind::Steer { question: Some(_), .. }) {
-        require_support(common, "--question")?;
-    } else if why.idempotency_key.is_some() {
-        require_support(common, "--idempotency-key")?;
+    if matches!(what, OrderKind::Steer { question: Some(_), .. }) || why.idempotency_key.is_some() {
+        require_support(common)?;
     }
-    let said = client::order(common, &request(why, what)).map_err(|exit| match exit {
+    let said = client::order(common, &request(common, why, what)).map_err(|exit| match exit {
         Exit::No(said) => Exit::No(pasted(&said)),
         other => other,
     })?;
@@ -115,6 +106,7 @@ fn options(common: &Common) -> String {
     if let Some(control) = common.control.as_ref().filter(|path| !is_set(CONTROL_VARIABLE, path.as_ref())) {
         say("--control", control);
     }
+    words.extend(common.remote.words());
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 

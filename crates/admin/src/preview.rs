@@ -1,15 +1,19 @@
 //! What a client can ask before it gives an order. Nothing here changes anything.
 
 use axum::Json;
+use axum::extract::State;
 use pointsman_control::Handle;
-use pointsman_decide::OrderRequest;
 use pointsman_diff::Preview;
 use serde_json::{Value, json};
 
+use super::order::Authorised;
 use super::problem::{Problem, within};
 
-/// What an order would change. Its owner must be identified as for the order itself. The reason may still be empty.
-pub(super) async fn preview(handle: &Handle, mut request: OrderRequest) -> Result<Json<Preview>, Problem> {
+/// What an order would change. The reason may still be empty.
+pub(super) async fn preview(
+    State(handle): State<Handle>,
+    Authorised(mut request): Authorised,
+) -> Result<Json<Preview>, Problem> {
     if request.order.reason.trim().is_empty() {
         "…".clone_into(&mut request.order.reason);
     }

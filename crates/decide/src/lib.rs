@@ -14,6 +14,7 @@
 //! methods of [`Daemon`] that use its parent's state. `problems` decides what operators should know about a view, and
 //! `snapshot` prepares the state for the status page.
 
+mod access;
 mod admit;
 mod alias_state;
 mod aliases;
@@ -71,6 +72,7 @@ mod watch;
 mod writer;
 mod zones;
 
+pub use access::Reach;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;

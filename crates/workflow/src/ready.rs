@@ -83,8 +83,12 @@ impl Readiness {
     /// Everything that would stop the workflow, in one line.
     pub fn describe_obstacles(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
-        let description: Vec<String> =
-            stops.map(|finding| match finding.stage.as_str() { "" => finding.what.clone(), stage => format!("{stage}: {}", finding.what) }).collect();
+        let description: Vec<String> = stops
+            .map(|finding| match finding.stage.as_str() {
+                "" => finding.what.clone(),
+                stage => format!("{stage}: {}", finding.what),
+            })
+            .collect();
         description.join("; ")
     }
 }

@@ -1,6 +1,7 @@
 //! The command line, as clap reads it.
 
 mod agent;
+mod api;
 mod change;
 mod examples;
 mod guard;
@@ -10,16 +11,19 @@ mod order;
 mod predict;
 #[cfg(test)]
 mod reference;
+mod remote;
 mod schema;
 mod workflow;
 
 pub use agent::AgentCommand;
+pub use api::{ApiCommand, TokenArguments};
 pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
 pub use keys::{KeyRole, KeysCommand};
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use predict::{TestArguments, WhatIfArguments};
+pub use remote::{Remote, Server, TOKEN_VARIABLE};
 pub use schema::{FileKind, SchemaArguments};
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
@@ -81,6 +85,15 @@ pub struct Common {
     /// The output format.
     #[arg(short, long, global = true, default_value = "text")]
     pub output: Output,
+    #[command(flatten)]
+    pub remote: Remote,
+}
+
+impl Common {
+    /// The same options without `--server`, to reach the daemon on this machine.
+    pub fn local(&self) -> Self {
+        Self { remote: Remote::default(), ..self.clone() }
+    }
 }
 
 fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
@@ -129,6 +142,9 @@ pub enum Command {
     },
     /// Prints a JSON Schema, with which editors complete and validate files. Needs no configuration.
     Schema(SchemaArguments),
+    /// Creates tokens for the API, shows the permissions of a credential, and prints the OpenAPI document.
+    #[command(subcommand)]
+    Api(ApiCommand),
     /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
     Convert(ConvertCommand),

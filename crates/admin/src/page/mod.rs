@@ -7,14 +7,14 @@ mod data;
 mod files;
 pub mod report;
 
-use axum::Router;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use pointsman_base::base64;
-use pointsman_control::Handle;
 use pointsman_decide::Report;
 use ring::digest::{SHA256, digest};
+
+use super::access::Permission;
+use super::route::{Content, Route, get};
 
 /// Only this server's own files, and no other page may frame them. Trusted Types make the browser refuse every attempt
 /// to turn a text into markup.
@@ -24,12 +24,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 const HTML: &str = "text/html; charset=utf-8";
 
 /// The routes of the page's files and data.
-pub(super) fn routes<S: Clone + Send + Sync + 'static>(handle: Handle) -> Router<S> {
-    files::FILES.iter().fold(data::routes(handle), |router, &(path, text)| {
-        let kind =
-            if path.ends_with(".css") { "text/css; charset=utf-8" } else { "text/javascript; charset=utf-8" };
-        router.route(path, get(move || async move { answer(kind, POLICY, text) }))
-    })
+pub(super) fn routes() -> impl Iterator<Item = Route> {
+    let files = files::FILES.iter().map(|&(path, text)| {
+        let kind = if path.ends_with(".css") { "text/css" } else { "text/javascript" };
+        let file = move || async move { answer(&format!("{kind}; charset=utf-8"), POLICY, text) };
+        get(path, Permission::Public, file, "A file of the status page").returns(Content::Text(kind))
+    });
+    files.chain(data::routes())
 }
 
 /// Whether the client is a browser, which asks for HTML before anything else.

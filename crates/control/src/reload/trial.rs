@@ -218,7 +218,8 @@ impl Reloader {
         self.handle.reloaded(None, Err(describe_rollback(&trial).into()), None).await?;
         self.save_rollback(trial).await?;
         if self.is_rollback_unsaved.load(Relaxed) {
-            reloaded.said += "\nwarning: the rollback is not saved yet, so a restart would undo it; the log says why";
+            reloaded.said +=
+                "\nwarning: the rollback is not saved yet, so a restart would undo it; the log says why";
         }
         Ok(reloaded)
     }

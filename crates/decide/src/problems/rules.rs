@@ -307,7 +307,8 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }
     let (of, word) = (workflow::Subject::Obligation(id), OrderVerb::Applied);
-    let resolve = suggested(&OrderKind::Steer { of, word, even_if: EvenIf::default() }, status.at);
+    let resolve =
+        suggested(&OrderKind::Steer { of, word, question: None, even_if: EvenIf::default() }, status.at);
     Some(
         problem
             .because(format!("{}. Only after you have done it manually:", owed.why))

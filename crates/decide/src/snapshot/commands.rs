@@ -28,6 +28,7 @@ pub fn execution_commands(execution: &ExecutionView, now: Timestamp) -> Vec<Stri
     let steer = |word| OrderKind::Steer {
         of: Subject::Execution(execution.id.clone()),
         word,
+        question: None,
         even_if: EvenIf::default(),
     };
     [OrderVerb::Pause, OrderVerb::Cancel].map(|word| suggested(&steer(word), now)).into()

@@ -7,25 +7,29 @@ mod overview;
 mod paging;
 mod source;
 
-use axum::Router;
-use axum::routing::get;
-use pointsman_control::Handle;
+use pointsman_config::Action;
 
-use source::Source;
+use crate::access::Permission;
+use crate::route::{Route, get};
+use items::Item;
+use lists::Filter;
 
-pub(super) fn routes<S>(handle: Handle) -> Router<S> {
-    Router::new()
-        .route("/v1/page/overview", get(overview::overview))
-        .route("/v1/page/search", get(lists::search))
-        .route("/v1/page/problems", get(lists::problems))
-        .route("/v1/page/regions", get(lists::regions))
-        .route("/v1/page/services", get(lists::services))
-        .route("/v1/page/clusters", get(lists::clusters))
-        .route("/v1/page/executions", get(lists::executions))
-        .route("/v1/page/timeline", get(lists::timeline))
-        .route("/v1/page/region", get(items::region))
-        .route("/v1/page/service", get(items::service))
-        .route("/v1/page/cluster", get(items::cluster))
-        .route("/v1/page/execution", get(items::execution))
-        .with_state(Source::new(handle))
+const READ: Permission = Permission::Action(Action::Read);
+
+#[rustfmt::skip]
+pub(super) fn routes() -> [Route; 12] {
+    [
+        get("/v1/page/overview", READ, overview::overview, "For the status page: totals, and the first rows of each list"),
+        get("/v1/page/search", READ, lists::search, "For the status page: search results").query::<Filter>(),
+        get("/v1/page/problems", READ, lists::problems, "For the status page: problems").query::<Filter>(),
+        get("/v1/page/regions", READ, lists::regions, "For the status page: regions").query::<Filter>(),
+        get("/v1/page/services", READ, lists::services, "For the status page: services").query::<Filter>(),
+        get("/v1/page/clusters", READ, lists::clusters, "For the status page: clusters").query::<Filter>(),
+        get("/v1/page/executions", READ, lists::executions, "For the status page: executions").query::<Filter>(),
+        get("/v1/page/timeline", READ, lists::timeline, "For the status page: the timeline").query::<Filter>(),
+        get("/v1/page/region", READ, items::region, "For the status page: one region").query::<Item>(),
+        get("/v1/page/service", READ, items::service, "For the status page: one service").query::<Item>(),
+        get("/v1/page/cluster", READ, items::cluster, "For the status page: one cluster").query::<Item>(),
+        get("/v1/page/execution", READ, items::execution, "For the status page: one execution").query::<Item>(),
+    ]
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRef, Query};
 use pointsman_base::Mono;
 use pointsman_control::{DaemonStopped, Handle};
 use pointsman_decide::problems::Severity;
@@ -16,6 +16,7 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use crate::problem::{Problem, within};
+use crate::shared::Shared;
 
 /// For how long a snapshot answers requests.
 const REUSE_FOR: Duration = Duration::from_secs(1);
@@ -31,17 +32,21 @@ pub(super) fn parameters<T>(asked: Asked<T>) -> Result<T, Problem> {
 /// A snapshot, and when it was complete.
 type Taken = (Arc<Snapshot>, Mono);
 
+/// Shared by all listeners of the process.
+static NEWEST: Mutex<Option<Taken>> = Mutex::const_new(None);
+
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) handle: Handle,
-    newest: Arc<Mutex<Option<Taken>>>,
+}
+
+impl FromRef<Shared> for Source {
+    fn from_ref(shared: &Shared) -> Self {
+        Self { handle: shared.handle.clone() }
+    }
 }
 
 impl Source {
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle, newest: Arc::default() }
-    }
-
     /// Answers with what `select` takes from the snapshot. It runs on a thread of its own, because the control loop
     /// shares its threads with the handlers.
     pub(super) async fn answer(
@@ -55,7 +60,7 @@ impl Source {
     }
 
     async fn snapshot(&self) -> Result<Arc<Snapshot>, DaemonStopped> {
-        let mut newest = Arc::clone(&self.newest).lock_owned().await;
+        let mut newest = NEWEST.lock().await;
         if let Some((snapshot, taken)) = &*newest
             && Clock.mono().since(*taken) < REUSE_FOR
         {
