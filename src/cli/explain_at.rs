@@ -21,6 +21,11 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>, at: When)
     let query = [("name", Some(name.to_owned())), ("at", Some(at.to_string())), ("client", client)];
     let view: PastView = history::get(common, "/v1/history/answer", &query)?;
     match common.output {
+        Output::Json if view.answer.is_none() => {
+            let mut fields = serde_json::json!(view);
+            fields["error"] = text(name, &view).lines().next().into();
+            print_json(&fields);
+        }
         Output::Json => print_json(&view),
         Output::Text => print(&text(name, &view)),
     }

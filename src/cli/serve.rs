@@ -210,7 +210,8 @@ async fn serve(
     // The daemon may already have reported that it is ready, and be asked to stop.
     let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
-    reloader.started(origin).await;
+    // If the daemon has ended, the loop below reports that.
+    let _ = reloader.started(origin).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
     ports.serve(handle.clone(), Arc::clone(&reloader), metrics).map_err(Exit::Missing)?;

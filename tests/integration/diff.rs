@@ -418,6 +418,8 @@ fn a_service_is_stranded_only_by_the_change_and_not_by_an_outage() {
     let (diff, _) = edited("dial", only_a, &dialled);
     assert_eq!(diff.dials[0].lost_regions, ["b"]);
     assert_eq!(diff.answers[0].before.variants()[0].regions, ["b"]);
+    let (removed, hazards) = edited("removed", |text| text.replace(SHOP, ""), &dialled);
+    assert_eq!((removed.dials.len(), hazards.len()), (1, 1));
     let (renamed, _) = edited("renamed", |text| text.replace("  shop:", "  store:"), &dialled);
     assert!(renamed.answers.is_empty() && renamed.dials.is_empty(), "{renamed:?}");
 }

@@ -148,7 +148,7 @@ fn a_rollback_restores_included_files() {
 }
 
 #[test]
-fn a_confirmed_change_stays_and_edited_files_replace_a_rollback() {
+fn a_confirmed_change_stays_and_no_restart_applies_edited_files() {
     let mut daemon = start("changes-confirm", CONFIG);
     edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
     run(&daemon, &["reload", "--confirm-within", "1h", "--owner", "ada", "--reason", "new address"]);
@@ -163,14 +163,46 @@ fn a_confirmed_change_stays_and_edited_files_replace_a_rollback() {
 
     edit(&daemon, "pointsman.yaml", "192.0.2.11", "192.0.2.12");
     run(&daemon, &["reload", "--confirm-within", "1h"]);
-    // An edit during a trial is not applied by a restart.
     edit(&daemon, "pointsman.yaml", "192.0.2.12", "192.0.2.13");
     restart(&mut daemon);
-    assert_eq!((daemon.addresses(SHOP), daemon.metric(RELOADED)), (vec!["192.0.2.12".to_owned()], Some(0.0)));
+    assert_eq!(daemon.addresses(SHOP), ["192.0.2.12"]);
     run(&daemon, &["reload", "--roll-back"]);
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.11"]);
+    edit(&daemon, "gtm.example.com.zone", "ns1  IN A", "new IN A 192.0.2.9\nns1  IN A");
+    run(&daemon, &["reload", "--zone", "gtm.example.com"]);
     restart(&mut daemon);
+    assert_eq!((daemon.addresses(SHOP), daemon.metric(RELOADED)), (vec!["192.0.2.11".to_owned()], Some(0.0)));
+    assert_eq!(daemon.addresses("new.gtm.example.com"), ["192.0.2.9"]);
+
+    // An earlier release deletes this file. What it has served since is newer than the copy.
+    daemon.kill();
+    std::fs::remove_file(daemon.directory().join("state/zones/.configuration")).unwrap();
+    daemon.start();
     assert_eq!((daemon.addresses(SHOP), daemon.metric(RELOADED)), (vec!["192.0.2.13".to_owned()], Some(1.0)));
+}
+
+#[test]
+fn a_daemon_that_was_down_at_the_deadline_never_serves_the_change() {
+    let mut daemon = start("changes-overdue", CONFIG);
+    edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
+    run(&daemon, &["reload", "--confirm-within", "1h"]);
+    daemon.kill();
+    let path = daemon.directory().join("state/configuration/trial.json");
+    let mut trial: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    trial["until"] = "2020-01-01T00:00:00Z".into();
+    std::fs::write(&path, trial.to_string()).unwrap();
+    daemon.start();
+    assert_eq!((daemon.addresses(SHOP), daemon.metric(RELOADED)), (vec!["192.0.2.1".to_owned()], Some(0.0)));
+    assert!(daemon.event("daemon.reloaded").is_null(), "it has started with the previous configuration");
+}
+
+#[test]
+fn a_rollback_needs_no_state_directory() {
+    let daemon = start("changes-lost", CONFIG);
+    edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
+    run(&daemon, &["reload", "--confirm-within", "2s"]);
+    std::fs::rename(daemon.directory().join("state"), daemon.directory().join("lost")).unwrap();
+    until_shop_is(&daemon, "192.0.2.1");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{Extension, FromRequest, Request, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use pointsman_control::Handle;
@@ -88,7 +88,16 @@ async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result
     allows(&reach).map_err(IntoResponse::into_response)
 }
 
-pub(super) async fn give(State(handle): State<Handle>, Authorised(request): Authorised) -> Response {
+pub(super) async fn give(
+    State(handle): State<Handle>,
+    Extension(caller): Extension<Caller>,
+    Authorised(request): Authorised,
+) -> Response {
+    // Scripts of earlier releases use only the control socket.
+    if matches!(caller, Caller::Remote(_)) && request.order.what.lacks_question() {
+        let why = "an approval or a decline must name its question: add `--question ID`, as `pointsman status` prints it";
+        return problem(StatusCode::CONFLICT, why);
+    }
     carry_out(&handle, request).await
 }
 

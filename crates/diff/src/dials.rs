@@ -14,13 +14,13 @@ pub struct DialChange {
     pub service: String,
     /// The dial's shares.
     pub shares: Shares,
-    /// The regions with a share that the service no longer has.
+    /// The regions with a share that the service no longer has; all of them if it is removed.
     pub lost_regions: Vec<String>,
     /// The dial used to decide alone. Afterwards the service leaves an unhealthy region regardless of the dial.
     pub follows_health: bool,
 }
 
-/// The dials that lose effect. The dial of a service that is removed is kept for its return, and is not listed.
+/// The dials that lose effect.
 pub fn dial_changes(old: &Config, new: &Config, conditions: &Conditions) -> Vec<DialChange> {
     let has = |config: &Config, service: ServiceId, region: &str| {
         config.regions.id(region).is_some_and(|region| config.services[service].regions.contains(&region))
@@ -31,15 +31,15 @@ pub fn dial_changes(old: &Config, new: &Config, conditions: &Conditions) -> Vec<
     let changes = dialled.filter_map(|(name, condition)| {
         let was = old.services.id(name)?;
         let renamed = || old.services[was].names.iter().find_map(|(name, _)| owners.get(name).copied());
-        let is = new.services.id(name).or_else(renamed)?;
+        let is = new.services.id(name).or_else(renamed);
         let used = condition.dial.iter().filter(|(_, share)| **share > 0).map(|(region, _)| region);
-        let lost = used.filter(|region| has(old, was, region) && !has(new, is, region));
-        let switched_by = [old.services[was].switched_by, new.services[is].switched_by];
+        let lost = used.filter(|region| has(old, was, region) && !is.is_some_and(|is| has(new, is, region)));
         Some(DialChange {
             service: name.clone(),
             shares: condition.dial.clone(),
             lost_regions: lost.cloned().collect(),
-            follows_health: switched_by == [SwitchedBy::Workflow, SwitchedBy::Health],
+            follows_health: old.services[was].switched_by == SwitchedBy::Workflow
+                && is.is_some_and(|is| new.services[is].switched_by == SwitchedBy::Health),
         })
     });
     changes.filter(|change| change.follows_health || !change.lost_regions.is_empty()).collect()
@@ -51,7 +51,7 @@ impl std::fmt::Display for DialChange {
         write!(f, "{} is dialled to {}, but would ", self.service, shares.join(" "))?;
         match self.lost_regions.as_slice() {
             [] => f.write_str("follow health instead of the dial alone"),
-            lost => write!(f, "no longer have {}", listed(lost)),
+            lost => write!(f, "no longer answer {}", listed(lost)),
         }
     }
 }

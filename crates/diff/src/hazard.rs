@@ -82,12 +82,12 @@ pub fn service_hazards(
     let (before, after) = (names(old.config), names(new.config));
     let removed = before.difference(&after).filter(|name| !is_in_zone(name)).map(|name| name.to_vec());
     let removal = Removal { before: before.len(), names: removed.collect() };
-    let removal = removal.hazard(
-        new.config.reload_guard.and(old.config.reload_guard),
-        "the configuration",
-        "the services'",
-        file,
-    );
+    let mut limits = new.config.reload_guard.and(old.config.reload_guard);
+    if after.is_empty() {
+        // A small file that is cut off loses its services too.
+        limits.min_names = 1;
+    }
+    let removal = removal.hazard(limits, "the configuration", "the services'", file);
     removal.into_iter().chain(stranded(old, new, conditions)).collect()
 }
 

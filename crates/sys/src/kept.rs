@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::saved::Saved;
-use super::zones::{DRAFT, write};
+use super::zones::{DRAFT, MARKER, write};
 
 const SERVED: &str = "served.json";
 const CONDITIONS: &str = "conditions.json";
@@ -32,8 +32,6 @@ pub struct Trial {
     pub owner: String,
     /// The deadline.
     pub until: Timestamp,
-    /// The [`fingerprint`](super::fingerprint) of the files that were loaded.
-    pub files: Option<u64>,
     /// When it was rolled back; `None` while the change is served.
     pub rolled_back: Option<Timestamp>,
 }
@@ -42,12 +40,21 @@ pub struct Trial {
 #[derive(Clone, Debug)]
 pub struct Kept {
     directory: PathBuf,
+    marker: PathBuf,
 }
 
 impl Kept {
     /// In the state directory of this configuration.
     pub fn of(config: &Config) -> Self {
-        Self { directory: config.state_directory().join("configuration") }
+        Self {
+            directory: config.state_directory().join("configuration"),
+            marker: config.store.kept_zones().join(MARKER),
+        }
+    }
+
+    /// Whether no earlier release has served since the configuration was kept.
+    pub(super) fn is_current(&self) -> bool {
+        self.marker.is_file()
     }
 
     pub(super) fn served(&self) -> Result<Option<Saved>, String> {
@@ -56,7 +63,16 @@ impl Kept {
 
     /// Saves the configuration that is served.
     pub fn keep_served(&self, setup: &Setup) -> Result<(), String> {
-        self.write(SERVED, &Saved::without_zones(setup))
+        self.write(SERVED, &Saved::without_zones(setup))?;
+        if self.is_current() {
+            return Ok(());
+        }
+        let (marker, draft) = (&self.marker, self.marker.with_file_name(DRAFT));
+        let directory =
+            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(setup.config.store.kept_zones());
+        directory
+            .and_then(|()| write(&draft, marker, std::iter::empty()))
+            .map_err(|why| failed("write", marker, &why))
     }
 
     pub(super) fn conditions(&self) -> Result<Option<Conditions>, String> {
@@ -90,6 +106,7 @@ impl Kept {
 
     /// Saves the configuration to roll back to, before a trial begins.
     pub fn keep_previous(&self, setup: &Setup) -> Result<(), String> {
+        self.keep_served(setup)?;
         self.write(PREVIOUS, &Saved::of(setup))
     }
 

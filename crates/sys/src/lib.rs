@@ -51,6 +51,6 @@ pub use log::{Format, start as start_logging};
 pub use open_files::OpenFiles;
 pub use passed::PassedSockets;
 pub use saved::Saved;
-pub use start::{Origin, fingerprint, load_at_start};
+pub use start::{Origin, load_at_start};
 pub use systemd::{Starting, Systemd};
 pub use zones::keep_zones;

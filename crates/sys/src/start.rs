@@ -1,26 +1,24 @@
 //! Chooses the configuration that a daemon starts with: its files, or the one that it served last.
 //!
 //! A start must not apply what a running daemon would not serve. So the kept configuration is served if the guard refuses
-//! the files, if they were rolled back, and until the deadline of a reload that is not confirmed.
+//! the files, and from the beginning of a trial until it is confirmed or a later reload has applied the files.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman_base::{Diagnostics, SourceSpan, SourceText, Timestamp, mix, stable_hash};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use pointsman_config::Config;
-use pointsman_decide::{Conditions, Setup};
-use pointsman_diff::Routing;
+use pointsman_decide::{Conditions, Setup, Sources};
+use pointsman_diff::{Routing, dial_changes};
 use pointsman_io::Clock;
 use pointsman_region::Audience;
 
-use super::file_stamps::files_of;
 use super::files::Files;
 use super::geo::read_world;
 use super::guard::Guard;
 use super::kept::{Kept, Trial};
-use super::load::{Loaded, Purpose, load_config, parse_config, serve_with};
+use super::load::{Loaded, Purpose, parse_config, serve_with};
 use super::older::Older;
-use super::read::regular;
 use super::saved::{LostSecret, Saved};
 
 /// Where the configuration of a starting daemon comes from.
@@ -30,13 +28,10 @@ pub enum Origin {
     Files,
     /// The kept configuration, because the guard has refused the files with these errors.
     Refused(Diagnostics),
-    /// The kept configuration, because of this trial.
-    Trial {
-        /// Pending, or rolled back.
-        trial: Trial,
-        /// The files are no longer those of the trial.
-        is_edited: bool,
-    },
+    /// The kept configuration, because of this trial, which is pending or was rolled back.
+    Trial(Trial),
+    /// The configuration before this trial, whose deadline has passed while no daemon ran.
+    Previous(Trial),
 }
 
 /// Loads the configuration to start with, and changes nothing. `accepted`: hashes that the reload guard has printed.
@@ -56,7 +51,7 @@ pub fn load_at_start(
         notes.warn(&place, format!("the files are not compared with the last configuration: {why}"));
     };
     let served = kept.served().map_err(&mut note).ok().flatten();
-    let is_ours = served.as_ref().is_none_or(|served| served.site == config.site.name);
+    let is_ours = kept.is_current() && served.as_ref().is_none_or(|served| served.site == config.site.name);
     let (served, trial) = (served.filter(|_| is_ours), kept.trial().map_err(&mut note).ok().flatten());
     let conditions = kept.conditions().ok().flatten().unwrap_or_default();
     let earlier = served.as_ref().map(|served| served.guard);
@@ -68,17 +63,20 @@ pub fn load_at_start(
     };
 
     if let Some(trial) = trial.filter(|_| is_ours) {
-        let is_edited = trial.files != fingerprint(path);
-        if holds_files_back(&trial, is_edited, Clock.now().wall) {
-            parse_config(&files, Purpose::Use)?;
-            let loaded = match &served {
-                Some(served) => load_kept(served),
-                None if trial.rolled_back.is_none() && !is_edited => serve_with(&files, &mut new_guard()),
-                None => Err(notes),
-            };
-            let loaded = loaded.map_err(|errors| explained(errors, path, &trial))?;
-            return Ok((loaded, Origin::Trial { trial, is_edited }));
+        parse_config(&files, Purpose::Use)?;
+        let now = Clock.now().wall;
+        // Otherwise the running daemon rolls back, or says why it cannot.
+        if trial.rolled_back.is_none()
+            && now >= trial.until
+            && let (Ok(previous), Some(served)) = (kept.previous(), &served)
+            && let Ok(loaded) = load_kept(&previous)
+            && let Ok((tried, _)) = config_of(served, &files.sources())
+            && dial_changes(&tried, &loaded.0.config, &conditions).is_empty()
+        {
+            return Ok((loaded, Origin::Previous(Trial { rolled_back: Some(now), ..trial })));
         }
+        let loaded = served.as_ref().map_or(Err(notes), load_kept);
+        return Ok((loaded.map_err(|errors| explained(errors, path, &trial))?, Origin::Trial(trial)));
     }
 
     let mut guard = new_guard();
@@ -97,10 +95,10 @@ pub fn load_at_start(
     Ok(((guard.mark(setup), warnings), Origin::Files))
 }
 
-/// Files that were edited after a deadline are a new change. They may also have been served for long by a release that
-/// does not know trials.
-fn holds_files_back(trial: &Trial, is_edited: bool, now: Timestamp) -> bool {
-    !is_edited || (trial.rolled_back.is_none() && now < trial.until)
+/// The configuration of a copy, for a comparison.
+fn config_of<'a>(saved: &'a Saved, known: &Sources) -> Result<(Config, Files<'a>), Diagnostics> {
+    let files = Files::of_copy(saved, known, LostSecret::UsePlaceholder)?;
+    Ok((parse_config(&files, Purpose::Use)?.0, files))
 }
 
 /// The guard's verdict on a setup. The outer error means that the saved configuration cannot be read.
@@ -110,8 +108,7 @@ fn compare(
     conditions: &Conditions,
     guard: &mut Guard<'_>,
 ) -> Result<Result<Diagnostics, Diagnostics>, Diagnostics> {
-    let files = Files::of_copy(saved, &new.sources, LostSecret::UsePlaceholder)?;
-    let (mut config, _) = parse_config(&files, Purpose::Use)?;
+    let (mut config, files) = config_of(saved, &new.sources)?;
     // A database that was replaced may be gone. Then only the lists tell clients apart.
     config.geo.databases.retain(|database| database.path.is_file());
     let (world, _) = read_world(&config.geo, &files)?;
@@ -139,12 +136,4 @@ fn explained(mut errors: Diagnostics, path: &Path, trial: &Trial) -> Diagnostics
         )
         .help("to start from the files, delete `configuration/trial.json` in the state directory");
     errors
-}
-
-/// A hash of the files that only a reload applies; `None` if the configuration file is invalid.
-pub fn fingerprint(path: &Path) -> Option<u64> {
-    let (config, _) = load_config(path).ok()?;
-    let zones = config.zones.iter().filter(|zone| !zone.follow).flat_map(files_of);
-    let files = config.workflows.iter().map(|workflow| workflow.file.clone()).chain(zones);
-    Some(files.fold(config.digest, |all, file| mix(all ^ stable_hash(&regular(&file).unwrap_or_default()))))
 }

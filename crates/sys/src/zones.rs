@@ -32,6 +32,10 @@ use super::zone_files::check_zones;
 /// Temporary name under which a file is written. No zone has this name.
 pub(super) const DRAFT: &str = ".new";
 
+/// An empty file among the kept zones. Releases that do not keep the configuration delete it, as they delete every file
+/// there that is not a zone's. So it shows that the kept configuration is the one that was served last.
+pub(super) const MARKER: &str = ".configuration";
+
 /// Zones that are not served as their files say, with the errors that prevent it.
 pub(super) type Refused = BTreeMap<Name, Diagnostics>;
 
@@ -179,7 +183,8 @@ pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
     });
     let views: Vec<_> = views.collect();
     let ours = served.iter().map(|(path, ..)| path).chain(views.iter().map(|(path, _)| path));
-    let ours: HashSet<_> = ours.map(PathBuf::as_path).collect();
+    let marker = home.join(MARKER);
+    let ours: HashSet<_> = ours.chain([&marker]).map(PathBuf::as_path).collect();
     let mut done = Ok(());
     // A zone that is configured again one day must not be answered from its old content. Deleting comes
     // first, because it may make the room that a full disk lacks.

@@ -5,7 +5,6 @@ mod trial;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use pointsman_base::Diagnostics;
@@ -28,6 +27,7 @@ use super::shared_keys::fetch_keys;
 use super::{aliases, signatures};
 pub(super) use keep::keep_config;
 pub use trial::TRIAL_MAX;
+use trial::TrialState;
 
 /// For how long a reload waits for the addresses of new alias targets.
 const ALIASES_WAIT: Duration = Duration::from_secs(10);
@@ -101,7 +101,8 @@ struct Prepared {
     before: Arc<Setup>,
     setup: Arc<Setup>,
     changes: Diff,
-    trial: trial::TrialStep,
+    /// `None`: the reload does not concern the trial.
+    trial: Option<TrialState>,
 }
 
 /// Reloads the configuration that the daemon was started with. A bad configuration never replaces a good one.
@@ -114,15 +115,13 @@ pub struct Reloader {
     path: PathBuf,
     pub(super) handle: Handle,
     /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
-    pub(super) turn: Mutex<()>,
-    /// The trial on disk has been rolled back, but that could not be saved. Changes only during a turn.
-    is_rollback_unsaved: AtomicBool,
+    pub(super) turn: Mutex<TrialState>,
 }
 
 impl Reloader {
     /// For a daemon and its configuration file.
     pub fn new(path: PathBuf, handle: Handle) -> Self {
-        Self { path, handle, turn: Mutex::new(()), is_rollback_unsaved: AtomicBool::new(false) }
+        Self { path, handle, turn: Mutex::default() }
     }
 
     /// Reads all files, or that of one zone, and applies them if they are valid.
@@ -145,8 +144,8 @@ impl Reloader {
                 info!(event = "daemon.reloading", path = %path.display(), "reading {}", path.display());
             }
         }
-        let _turn = self.turn.lock().await;
-        let applied = self.apply(&request, zone.clone()).await;
+        let mut state = self.turn.lock().await;
+        let applied = self.apply(&mut state, &request, zone.clone()).await;
         self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
         self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
@@ -171,8 +170,8 @@ impl Reloader {
     /// # Errors
     /// Why the reload would be refused.
     pub async fn preview(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
-        let _turn = self.turn.lock().await;
-        let Prepared { before, setup, changes, .. } = self.prepare(&request).await?;
+        let state = self.turn.lock().await;
+        let Prepared { before, setup, changes, .. } = self.prepare(&state, &request).await?;
         let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
         let headline = format!("dry run: {}", changes.headline());
         unless_refused(&setup, zone, "", Reloaded::new(headline, changes, warnings(&before, &setup)))
@@ -232,7 +231,7 @@ impl Reloader {
         Ok(())
     }
 
-    async fn prepare(&self, request: &ReloadRequest) -> Result<Prepared, ReloadRefused> {
+    async fn prepare(&self, state: &TrialState, request: &ReloadRequest) -> Result<Prepared, ReloadRefused> {
         let (before, conditions) = self.served().await?;
         let zone = request.zone_in(&before.config)?.map(|zone| zone.name.clone());
         let read = {
@@ -246,7 +245,7 @@ impl Reloader {
         let setup = load_blocking(read, request.on_error()).await?;
         self.ensure_applicable(&setup).await?;
         let changes = compare([&before, &setup], conditions).await?;
-        let trial = self.trial_step(request, [&before, &setup], &changes).await?;
+        let trial = state.after(request, [&before, &setup], &changes, Clock.now())?;
         Ok(Prepared { before, setup, changes, trial })
     }
 
@@ -261,18 +260,23 @@ impl Reloader {
     /// Returns the setup that is served afterwards, once it is saved.
     async fn apply(
         &self,
+        state: &mut TrialState,
         request: &ReloadRequest,
         zone: Option<Name>,
     ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
-        let Prepared { before, setup, changes, trial } = self.prepare(request).await?;
+        let Prepared { before, setup, changes, trial } = self.prepare(state, request).await?;
         let (headline, mut notes) = (changes.headline(), warnings(&before, &setup));
-        self.begin_trial(&trial, &before).await?;
-        let prefix = if matches!(trial, trial::TrialStep::Try { .. }) { "unconfirmed: " } else { "" };
+        let tried = trial.as_ref().filter(|trial| trial.is_pending());
+        if let Some(next) = tried {
+            self.begin_trial(state, next).await?;
+        }
+        let prefix = if tried.is_some() { "unconfirmed: " } else { "" };
         let change = (format!("{prefix}{headline}"), request.by.clone());
         match self.replace(&before, setup, change, request.on_error()).await {
             Ok(more) => notes.extend(more),
             Err(why) => {
-                self.end_trial_step(trial, None).await;
+                // Undoes `begin_trial`.
+                self.enter(state, state.clone()).await?;
                 return Err(why);
             }
         }
@@ -280,7 +284,10 @@ impl Reloader {
         notes.extend(
             kept.err().map(|why| format!("warning: the change could not be saved for the next start: {why}")),
         );
-        notes.extend(self.end_trial_step(trial, Some(&served)).await);
+        if let Some(next) = trial {
+            self.enter(state, next).await?;
+            notes.extend(state.instructions(&served));
+        }
         Ok((served, Reloaded::new(headline, changes, notes)))
     }
 

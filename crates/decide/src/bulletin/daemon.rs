@@ -27,8 +27,9 @@ impl Daemon {
 
     /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
     /// refused. `by`: who asked for it and why, for the history.
+    /// Without `by` nobody has asked for a reload, and the journal gets no entry.
     pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, by: Option<By>, now: Now) {
-        if let Some(why) = trouble.clone().filter(|_| self.storeless.is_none()) {
+        if let Some(why) = trouble.clone().filter(|_| self.storeless.is_none() && by.is_some()) {
             let (zone, (owner, reason)) = (zone.as_ref().map(ToString::to_string), owner_and_reason(by));
             self.outbox.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
         }

@@ -88,7 +88,10 @@ fn this_site(status: &Status) -> Vec<Problem> {
     }
     if let Some(reload) = &status.unconfirmed_reload {
         let (owner, left) = (&reload.owner, ago(status.at, reload.until));
-        let summary = format!("the reload by {owner} is rolled back in {left} unless it is confirmed");
+        let summary = match status.at < reload.until {
+            true => format!("the reload by {owner} is rolled back in {left} unless it is confirmed"),
+            false => format!("the reload by {owner} was not confirmed in time, and is still served"),
+        };
         let commands = ["--confirm", "--roll-back"].map(|flag| format!("pointsman reload {flag}"));
         found.push(problem(Warning, &summary).waiting_for(commands));
     }
