@@ -32,7 +32,7 @@ expect: |
   1m15s10ms  call     promote (database), attempt 1
   1m16s10ms  outcome  promote: asks: may it be done?
   1m16s15ms  tell     on-call: move-15-xth3 (from fra to ams) waits for an operator: promote is asking: may it be done?
-  1m20s      order    pointsman workflow approve move-15-xth3 promote --even-if-unfit --reason no_writer
+  1m20s      order    pointsman workflow approve move-15-xth3 promote --question b8ba7b350dba --even-if-unfit --reason no_writer
   1m20s5ms   reply    move-15-xth3
   1m20s10ms  call     promote (database), attempt 2, approved
   1m21s      world    db is xws

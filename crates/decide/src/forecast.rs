@@ -159,20 +159,29 @@ impl Daemon {
         let (plan, view) = (self.engine.plan(execution)?, self.engine.execution(&execution.0, now)?);
         let remaining = view.stages.iter().filter(|stage| stage.ended.is_none());
         let remaining: Vec<&str> = remaining.map(|stage| stage.name.as_str()).collect();
-        for stage in plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str())) {
-            if let Op::Dial(dial) = &stage.op {
-                dial.services().for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
-            }
-        }
         let others = self.engine.missing_approvals(approved).saturating_sub(1);
         let mut notes =
             Vec::from_iter((others > 0).then(|| format!("nothing changes yet: {others} more must approve")));
-        notes.extend(view.moves.iter().filter(|it| it.done.is_none()).filter_map(|it| match &it.what {
+        let pending = view.moves.iter().filter(|it| it.done.is_none());
+        let promotions = pending.filter_map(|it| match &it.what {
             Moved::Database(cluster) => {
                 Some(format!("the writer of `{cluster}` moves to {}", listed(&it.to)))
             }
             Moved::Service(_) => None,
-        }));
+        });
+        let promotions: Vec<String> = promotions.collect();
+        notes.extend_from_slice(&promotions);
+        for stage in plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str())) {
+            let Op::Dial(dial) = &stage.op else { continue };
+            // The flag of an approval does not override this check of the stage. Clients do follow a new writer.
+            if let Some((_, why)) =
+                self.worsens(dial).filter(|_| !dial.even_if_unfit && promotions.is_empty())
+            {
+                notes.push(format!("stage `{}` will not move clients: {why}", stage.name));
+                return Some(notes);
+            }
+            dial.services().for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
+        }
         notes.push(format!("the answers assume that these stages run and succeed: {}", listed(&remaining)));
         Some(notes)
     }

@@ -147,9 +147,8 @@ fn a_key_that_cannot_be_honoured_is_refused() {
     assert!(sites.give(0, ALICE, KEY, &json!("adopt")).unwrap_err().contains("takes no idempotency key"));
 
     let mut sites = Sites::pair(0);
-    sites.reports_are_old = true;
     sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap();
-    sites.pass(5);
+    sites.age_reports();
     // An earlier release needs the field `order`, so it refuses this even if the sender misjudges the leader.
     assert!(sites.handed[0].starts_with(r#"{"strict":"#), "{:?}", sites.handed);
     let refusal = sites.give(1, ALICE, Some("k2"), &dial("www", "eu")).unwrap_err();

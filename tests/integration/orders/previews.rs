@@ -74,14 +74,20 @@ fn an_approval_shows_where_the_workflow_leads() {
     assert!(assert_foreseen(&mut sites, ALICE, &approve).refusal.is_some());
     let stale = sites.answering("approve", Some("0"));
     assert!(assert_foreseen(&mut sites, BOB, &stale).refusal.is_some());
-    sites.give(0, BOB, None, &sites.overriding("hold", "us", 1)).unwrap();
+    assert_eq!(assert_foreseen(&mut sites, BOB, &approve).answers[0].names, ["shop.gtm.example.com."]);
+    assert!(sites.daemons[0].forecast_order(&request(BOB, None, &run()), sites.now).is_none());
+}
+
+#[test]
+fn an_approval_shows_that_its_flag_sends_no_clients_to_a_failed_region() {
+    let mut sites = Sites::single("", 0);
+    sites.give(0, BOB, None, &run()).unwrap();
+    let approve = sites.answering("approve", None);
+    sites.give(0, ALICE, None, &approve).unwrap();
     sites.set_health("us", "fail");
     let preview = assert_foreseen(&mut sites, BOB, &approve);
-    assert_eq!(
-        (&*preview.guards[0].flag, &*preview.answers[0].names[0]),
-        ("--even-if-unfit", "shop.gtm.example.com.")
-    );
-    assert!(sites.daemons[0].forecast_order(&request(BOB, None, &run()), sites.now).is_none());
+    assert_eq!(preview.guards[0].flag, "--even-if-unfit");
+    assert!(preview.notes[0].starts_with("stage `dial` will not move clients"), "{preview:?}");
 }
 
 #[test]

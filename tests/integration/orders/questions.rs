@@ -65,10 +65,8 @@ fn an_approval_does_not_override_a_decline_that_was_just_before_it() {
 
 #[test]
 fn an_old_leader_gets_no_order_that_it_would_check_too_little() {
-    let mut sites = Sites::pair(0);
-    sites.reports_are_old = true;
-    let mut sites = asking(sites);
-    sites.pass(5);
+    let mut sites = asking(Sites::pair(0));
+    sites.age_reports();
     let question = sites.question(1);
     for (owner, question) in [(BOB, Some(&*question)), (ALICE, None)] {
         let refusal = sites.give(1, owner, None, &sites.answering("approve", question)).unwrap_err();

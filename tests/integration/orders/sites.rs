@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 pub const ALICE: &str = "alice (credential phone)";
 pub const BOB: &str = "bob (uid 1001)";
 const NAMES: [&str; 2] = ["a", "b"];
+const ZONE: &str =
+    "$TTL 60\n@ SOA ns.example.net. admin.example.net. 1 3600 600 86400 60\n@ NS ns.example.net.\n";
 const WORKFLOW: &str = "\
 version: 1
 name: move
@@ -38,7 +40,7 @@ pub struct Sites {
     /// The next write to the first site's own store that has records of the workflow engine fails.
     pub fails_once: bool,
     /// The sites' reports are those of an earlier release.
-    pub reports_are_old: bool,
+    reports_are_old: bool,
     /// The orders that were handed to a leader.
     pub handed: Vec<String>,
     away: Option<usize>,
@@ -61,14 +63,13 @@ fn setup(site: &str, top: &str, more_services: usize) -> Arc<Setup> {
     let text = format!(
         "version: 1\nmode: act\nsite: {{name: {site}}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{top}\
          console_url: https://gtm.example.net/console\n\
-         zones: [{{name: gtm.example.com, file: {}/zones/gtm.example.com.zone}}]\n\
+         zones: [{{name: gtm.example.com, file: gtm.zone}}]\n\
          defaults: {{check: {{interval: 1s, timeout: 500ms, fall: 2, rise: 2}}}}\n\
          regions:\n  eu: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.1:80\"}}}}]}}}}\n  \
          us: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.2:80\"}}}}]}}}}\n\
          workflows: [{{file: move.yaml}}]\n\
          channels: {{chat: {{webhook: {{url: \"https://chat.example.com/hook\"}}}}}}\n\
          services:\n{}{}{more}",
-        env!("CARGO_MANIFEST_DIR"),
         service("www", "failback: manual"),
         service("shop", "switched_by: workflow"),
     );
@@ -77,9 +78,14 @@ fn setup(site: &str, top: &str, more_services: usize) -> Arc<Setup> {
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("pointsman.yaml"), text).unwrap();
     std::fs::write(directory.join("move.yaml"), WORKFLOW).unwrap();
+    std::fs::write(directory.join("gtm.zone"), ZONE).unwrap();
     let loaded = pointsman_sys::load(&directory.join("pointsman.yaml"));
     std::fs::remove_dir_all(&directory).unwrap();
     loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
+}
+
+fn aged(report: &str) -> String {
+    report.replace("reads_strict_orders", "unknown")
 }
 
 pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {
@@ -155,8 +161,16 @@ impl Sites {
         self.daemons[site].fences_read(&[], now);
     }
 
+    /// Makes the sites believe that the others run an earlier release.
+    pub fn age_reports(&mut self) {
+        self.reports_are_old = true;
+        let reports = self.store.iter().filter(|(key, _)| key.starts_with("sites/"));
+        self.change(&reports.map(|(key, text)| (key.clone(), Some(aged(text)))).collect());
+    }
+
     pub fn cut_off(&mut self, site: usize) {
         self.away = Some(site);
+        self.change(&vec![(format!("sites/{}", NAMES[site]), None)]);
         self.daemons[site].shared(SharedEvent::Away("no route".to_owned()), self.now);
     }
 
@@ -244,7 +258,7 @@ impl Sites {
         for (key, text) in &mut work.own {
             self.handed.extend(text.clone().filter(|_| key.starts_with("orders/")));
             if let Some(text) = text.as_mut().filter(|_| self.reports_are_old) {
-                *text = text.replace("reads_strict_orders", "unknown");
+                *text = aged(text);
             }
         }
         self.change(&work.own);

@@ -71,7 +71,7 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
 
     trio.order(1, RUN);
     let first = next_question(&trio.sites[1], "");
-    for command in [&["status"][..], &["workflow", "show", "move"]] {
+    for command in [&["workflow", "list"][..], &["workflow", "show", "move"]] {
         let said = trio.sites[1].cli(command);
         assert!(said.out.contains(&format!("--question {first}")), "{said}");
     }
