@@ -187,6 +187,23 @@ mod tests {
         assert!(said.ends_with("slow"), "{said}");
     }
 
+    #[tokio::test]
+    async fn sending_a_header_slowly_does_not_keep_a_place() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let router = Router::new().route("/", get(|| async { "here" }));
+        tokio::spawn(serve(listener, Limits::of(1), move |_| router.clone()));
+        let mut trickles = TcpStream::connect(address).await.unwrap();
+        trickles.write_all(b"GET / HTTP/1.1\r\nx: ").await.unwrap();
+        tokio::spawn(async move {
+            while trickles.write_all(b"x").await.is_ok() {
+                sleep(IDLE / 10).await;
+            }
+        });
+        let said = timeout(Duration::from_secs(20), ask(address)).await.expect("room was made");
+        assert!(said.ends_with("here"), "{said}");
+    }
+
     async fn ask(address: std::net::SocketAddr) -> String {
         let mut said = String::new();
         let mut stream = TcpStream::connect(address).await.unwrap();
