@@ -402,6 +402,17 @@ fn steer_if(
             subject(view.id, stage)
         }
     };
+    if let (Subject::Execution(id) | Subject::Stage { execution: id, .. }, None) = (&of, &question)
+        && word.answers_a_question()
+        && common.remote.is_used()
+    {
+        // The API refuses the order; this shows what to send instead.
+        let view: ExecutionView = client::get(common, &format!("/v1/executions/{id}"), &[])?;
+        if !view.decisions.is_empty() {
+            let rule = "nothing was done, because an answer over the API names its question:";
+            return Err(Exit::No(format!("{rule}\n{}", decisions(&view))));
+        }
+    }
     let question = question.map(pointsman_workflow::QuestionId);
     order::give(common, why, OrderKind::Steer { of: of.clone(), word, question, even_if })?;
     next_steps::after_decision(common, &of, word);

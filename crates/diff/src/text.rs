@@ -26,7 +26,7 @@ impl Diff {
         let mut list = |what: &str, names: Vec<&String>| {
             parts.extend(match names.len() {
                 0 => None,
-                ..=HEADLINE_NAMES => Some(format!("{what}: {}", listed(&names))),
+                1..=HEADLINE_NAMES => Some(format!("{what}: {}", listed(&names))),
                 count => Some(format!("{what}: {} and {} more", names[0], count - 1)),
             });
         };

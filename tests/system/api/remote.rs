@@ -27,7 +27,13 @@ fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     until("the question", PATIENCE, || site.daemon.executions().iter().any(|it| !it.decisions.is_empty()));
     let shown = run("alice", &["workflow", "show"]);
     assert!(shown.out.contains(&format!("--server {servers}")), "commands can be pasted: {shown}");
-    let approve = ["workflow", "approve", "--reason", "test"];
+    let question = site.daemon.executions().remove(0).decisions.remove(0).question.unwrap().0;
+    let unnamed = run("alice", &["workflow", "approve", "--reason", "test"]);
+    assert!(unnamed.code == Some(1) && unnamed.err.contains(&format!("--question {question}")), "{unnamed}");
+    let of = serde_json::json!({"execution": site.daemon.executions()[0].id});
+    let order = serde_json::json!({"reason": "test", "what": {"steer": {"of": of, "word": "approve"}}});
+    assert_eq!(site.connect().ask("POST /v1/orders", &site.bearer("bob"), &order.to_string()).status, 409);
+    let approve = ["workflow", "approve", "--question", &question, "--reason", "test"];
     assert!(run("alice", &approve).succeeded());
     run("phone", &approve);
     assert_eq!(run("phone", &[&approve[..], &["--owner", "bob"]].concat()).code, Some(1));
