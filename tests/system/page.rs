@@ -4,6 +4,9 @@
 mod chromium;
 mod hostile;
 mod incident;
+mod login;
+mod operator;
+mod orders;
 mod scale;
 mod world;
 

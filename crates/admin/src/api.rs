@@ -7,10 +7,9 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
-use pointsman_control::{self as control, telemetry};
+use pointsman_control::telemetry;
 use pointsman_io::Clock;
 use serde::Deserialize;
-use tokio::task::spawn_blocking;
 
 use super::page;
 use super::problem::{Problem, problem, within};
@@ -114,15 +113,7 @@ pub(super) async fn report(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let asked = id.clone();
-    let query = shared
-        .handle
-        .query(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
-    let (view, journal) = within(query).await?;
-    let view = view.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;
-    let read = spawn_blocking(move || control::report_on(view, journal.as_ref())).await;
-    let report = read.map_err(|why| why.to_string()).flatten();
-    let report = report.map_err(|why| Problem::Broken(format!("the journal cannot be read: {why}")))?;
+    let report = super::reporting::read(&shared.handle, &id).await?;
     Ok(match page::is_wanted(&headers) {
         true => page::of_report(&report),
         false => Json(report).into_response(),

@@ -22,6 +22,7 @@ mod preview;
 mod problem;
 mod shared;
 mod reload;
+mod reporting;
 mod route;
 mod routes;
 mod secured;

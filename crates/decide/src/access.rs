@@ -9,7 +9,7 @@ use std::fmt;
 use pointsman_base::{Now, listed};
 use pointsman_config::{Action, ApiRole, Scope};
 use pointsman_region::OverrideKind;
-use pointsman_workflow::{ExecutionId, Moved, Op, OrderVerb, Subject};
+use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, OrderVerb, Subject};
 
 use super::daemon::Daemon;
 use super::order::{Guard, OrderKind};
@@ -179,6 +179,11 @@ impl Daemon {
         // A workflow's name also finds an execution, but may mean another one when the order is carried out.
         let view = self.engine.execution(&id.0, now).filter(|view| view.id == *id);
         let view = view.ok_or_else(|| format!("there is no execution `{id}`"))?;
+        Ok(self.reach_of_view(&view))
+    }
+
+    /// The things that an order for this execution can affect.
+    pub(crate) fn reach_of_view(&self, view: &ExecutionView) -> Reach {
         let mut reach = Reach::of_workflow(&view.workflow);
         reach.regions.add(&view.activate);
         reach.regions.add(&view.deactivate);
@@ -189,6 +194,6 @@ impl Daemon {
                 Moved::Database(_) => {}
             }
         }
-        Ok(reach)
+        reach
     }
 }

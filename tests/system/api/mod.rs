@@ -5,4 +5,4 @@ mod credentials;
 mod limits;
 mod remote;
 mod roles;
-mod site;
+pub mod site;

@@ -15,6 +15,8 @@ use crate::common::{Scratch, find, now};
 const PATIENCE: Duration = Duration::from_secs(60);
 pub const DESKTOP: (u32, u32) = (1440, 900);
 pub const PHONE: (u32, u32) = (360, 740);
+/// A name of 127.0.0.1 that the browser treats like a remote host.
+pub const NOT_LOOPBACK: &str = "console.test";
 
 /// A browser with one tab. An exception or a message in its console fails the test.
 pub struct Browser {
@@ -44,7 +46,9 @@ impl Browser {
                 "--no-first-run",
             ])
             .args(["--disable-background-networking", "--disable-component-update", "--no-proxy-server"])
-            .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+            .arg(format!(
+                "--host-resolver-rules=MAP {NOT_LOOPBACK} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+            ))
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .env("TMPDIR", profile.path())
             .stdin(std::os::fd::OwnedFd::from(theirs))
@@ -83,9 +87,10 @@ impl Browser {
                 ) => {
                     panic!("{message}")
                 }
-                // Tests make requests fail on purpose.
+                // Tests make requests fail on purpose. The recommendation is a user name next to the token.
                 Some("Log.entryAdded") => {
-                    assert_eq!(message["params"]["entry"]["source"], "network", "{message}")
+                    let source = &message["params"]["entry"]["source"];
+                    assert!(source == "network" || source == "recommendation", "{message}");
                 }
                 None if message["id"] == self.calls => return message["result"].clone(),
                 _ => {}
@@ -100,7 +105,11 @@ impl Browser {
 
     /// Loads a page from the start, as a shared link does, and waits for its heading.
     pub fn open(&mut self, daemon: &Daemon, path: &str) {
-        for url in ["about:blank".to_owned(), format!("http://{}/{path}", daemon.http.unwrap())] {
+        self.open_url(&format!("http://{}/{path}", daemon.http.unwrap()));
+    }
+
+    pub fn open_url(&mut self, url: &str) {
+        for url in ["about:blank", url] {
             self.call("Page.navigate", json!({"url": url}));
         }
         self.wait_until("document.querySelector('main h1') !== null");
@@ -145,10 +154,47 @@ impl Browser {
         }
     }
 
+    /// Waits for an enabled element with this text that nothing covers, and clicks it with the mouse.
+    #[track_caller]
+    pub fn tap(&mut self, selector: &str, text: &str) {
+        let (selector, text) = (json!(selector), json!(text));
+        self.wait_until(&format!(
+            "[...document.querySelectorAll({selector})].some((element) => {{
+                if (element.disabled || !element.textContent.includes({text})) return false;
+                element.scrollIntoView({{block: 'nearest'}});
+                const box = element.getBoundingClientRect();
+                window.tapped = [box.x + box.width / 2, box.y + box.height / 2];
+                return element.contains(document.elementFromPoint(...tapped));
+            }})"
+        ));
+        let at = self.evaluate("tapped");
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({"type": kind, "x": at[0], "y": at[1], "button": "left", "clickCount": 1});
+            self.call("Input.dispatchMouseEvent", event);
+        }
+    }
+
+    /// Waits for a field, and replaces its text.
+    #[track_caller]
+    pub fn fill(&mut self, selector: &str, text: &str) {
+        let field = format!("document.querySelector({})", json!(selector));
+        self.wait_until(&format!("{field} !== null"));
+        self.evaluate(&format!("{field}.focus(); {field}.select()"));
+        self.call("Input.insertText", json!({"text": text}));
+    }
+
+    /// Saves a screenshot, if `POINTSMAN_TEST_SCREENSHOTS` names a directory.
+    pub fn shoot(&mut self, name: &str) {
+        let Some(directory) = std::env::var_os("POINTSMAN_TEST_SCREENSHOTS") else { return };
+        let image = self.call("Page.captureScreenshot", json!({}));
+        let image = pointsman_base::from_base64(image["data"].as_str().unwrap()).unwrap();
+        std::fs::write(std::path::Path::new(&directory).join(format!("{name}.png")), image).unwrap();
+    }
+
     /// Fails if the page must be scrolled sideways, or a panel cuts off its content.
     #[track_caller]
     pub fn assert_fits(&mut self) {
-        let too_wide = "[...document.querySelectorAll('html, .panel')]
+        let too_wide = "[...document.querySelectorAll('html, .panel, dialog, dialog > *')]
             .filter((element) => element.scrollWidth > element.clientWidth)
             .map((element) => `${location.hash}: ${element.innerText.slice(0, 80)}`)";
         assert_eq!(self.evaluate(too_wide), json!([]));

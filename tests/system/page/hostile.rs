@@ -7,7 +7,7 @@ use super::chromium::{Browser, DESKTOP, PHONE};
 use super::world::{TWO, report, service, start};
 use crate::common::ports;
 
-const MARKUP: &str = "\"'></title></code><img src=x onerror=alert(1)>";
+pub const MARKUP: &str = "\"'></title></code><img src=x onerror=alert(1)>";
 
 /// Appends `HOSTILE` to each string that the daemon returns, except to times and to the values of enumerations.
 const POISON: &str = "
@@ -16,11 +16,18 @@ const POISON: &str = "
     Response.prototype.json = async function () { return JSON.parse(await this.text(), poison); };";
 
 /// Everything in the page that a hostile text could have caused.
-const DAMAGE: &str = r"[
+pub const DAMAGE: &str = r"[
     ...[...document.querySelectorAll('img, body script, [onerror]')].map((element) => element.outerHTML),
     ...[...document.querySelectorAll('a[href]')].map((a) => a.getAttribute('href')).filter((to) => !/^(#\/|v1\/)/.test(to)),
     ...((document.title + document.body.textContent).match(/.{0,20}[\u202e\u001b]/g) ?? []),
 ]";
+
+/// Applies [`POISON`] to the pages that are opened from now on.
+pub fn poison(browser: &mut Browser) {
+    let hostile = json!(format!(" {MARKUP} javascript:alert(1) \u{202e}\u{1b}[2J {}", "W".repeat(200)));
+    let script = format!("const HOSTILE = {hostile}; {POISON}");
+    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": script}));
+}
 
 #[test]
 fn hostile_text_in_every_field_stays_text() {
@@ -62,9 +69,7 @@ fn hostile_text_in_every_field_stays_text() {
         assert_harmless(&format!("{page}{encoded}"));
     }
 
-    let hostile = json!(format!(" {MARKUP} javascript:alert(1) \u{202e}\u{1b}[2J {}", "W".repeat(200)));
-    let script = format!("const HOSTILE = {hostile}; {POISON}");
-    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": script}));
+    poison(&mut browser);
     browser.open(&daemon, "");
     let lists = ["problems", "regions", "services", "clusters", "executions", "timeline", "search?q=s"];
     let items = ["regions/eu-west", "services/www", "clusters/locks", &format!("executions/{id}"), ""];

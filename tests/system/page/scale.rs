@@ -129,7 +129,7 @@ fn ten_thousand_services_transfer_only_what_is_shown() {
         assert!(sizes.iter().all(|(url, _)| url.starts_with(&own)), "{sizes:?}");
         let (data, files): (Vec<_>, Vec<_>) = sizes.iter().partition(|(url, _)| url.contains("/v1/"));
         assert!(!data.is_empty() && data.iter().all(|(_, bytes)| *bytes < 20_000), "{data:?}");
-        assert!(files.iter().map(|(_, bytes)| bytes).sum::<u64>() < 120_000, "{files:?}");
+        assert!(files.iter().map(|(_, bytes)| bytes).sum::<u64>() < 150_000, "{files:?}");
         assert_eq!(browser.evaluate("document.querySelectorAll('*').length < 1500"), true, "{page}");
     }
 

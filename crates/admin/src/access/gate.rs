@@ -114,7 +114,7 @@ impl Gate {
         Self { listener, handle, tls, throttle: Mutex::default() }
     }
 
-    /// Returns the request with its [`Caller`]. `known` gets the caller even if the request is denied.
+    /// Returns the request with its [`Caller`] and [`Listener`]. `known` gets the caller even if the request is denied.
     async fn admit(
         &self,
         permission: Permission,
@@ -149,6 +149,7 @@ impl Gate {
         }
         action.map_or(Ok(()), |action| caller.has(action)).map_err(deny)?;
         head.extensions.insert(caller);
+        head.extensions.insert(self.listener);
         Ok(Request::from_parts(head, content))
     }
 

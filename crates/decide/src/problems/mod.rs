@@ -13,5 +13,5 @@ pub(crate) use entry::{check_severity, health_severity};
 pub use problem::{Problem, ProblemKind, Subject};
 pub(crate) use routing::Place;
 pub use routing::{Condition, Regions, Routing, Target};
-pub(crate) use rules::{cluster_of, describe_site};
+pub(crate) use rules::{cluster_of, describe_decision, describe_site};
 pub use rules::{decisions, problems};

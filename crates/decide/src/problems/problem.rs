@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use pointsman_workflow::QuestionId;
 use serde::Serialize;
 
 use super::entry::Severity;
@@ -22,6 +23,9 @@ pub struct Problem {
     pub detail: String,
     /// Commands that end it, the most likely one first.
     pub commands: Vec<String>,
+    /// The question that an approval or a decline would answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub question: Option<QuestionId>,
     /// Pointsman waits for one of the commands.
     pub needs_operator: bool,
     /// Clients get no answer, or one that does not work.
@@ -136,6 +140,7 @@ impl Problem {
             summary: summary.into(),
             detail: String::new(),
             commands: Vec::new(),
+            question: None,
             needs_operator: false,
             affects_clients: false,
         }

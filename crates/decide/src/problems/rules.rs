@@ -8,7 +8,7 @@ use pointsman_cluster::Standing;
 use pointsman_config::Mode;
 use pointsman_region::Duty;
 use pointsman_sign::ParentView;
-use pointsman_workflow::{self as workflow, ExecutionView, Gate, ObligationView, OrderVerb};
+use pointsman_workflow::{self as workflow, Decision, ExecutionView, Gate, ObligationView, OrderVerb};
 
 use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
@@ -282,13 +282,16 @@ pub fn decisions(view: &ExecutionView) -> impl Iterator<Item = Problem> {
     view.decisions.iter().filter(|_| !view.state.is_over()).map(|decision| {
         let (about, summary) =
             (Subject::Execution(view.id.0.clone()), format!("{} waits for an operator", view.id));
-        let part =
-            decision.stage.as_ref().map_or("The execution".to_owned(), |stage| format!("Stage `{stage}`"));
-        let detail = format!("From {} to {}. {part} is {}", view.deactivate, view.activate, decision.what);
-        Problem::new(Kind::Decision, Warning, about, summary)
-            .because(detail)
-            .waiting_for(decision.commands.clone())
+        let problem = Problem::new(Kind::Decision, Warning, about, summary)
+            .because(describe_decision(view, decision))
+            .waiting_for(decision.commands.clone());
+        Problem { question: decision.question.clone(), ..problem }
     })
+}
+
+pub(crate) fn describe_decision(view: &ExecutionView, decision: &Decision) -> String {
+    let part = decision.stage.as_ref().map_or("The execution".to_owned(), |stage| format!("Stage `{stage}`"));
+    format!("From {} to {}. {part} is {}", view.deactivate, view.activate, decision.what)
 }
 
 /// Other obligations are the reason why their region is quarantined, and are shown there.

@@ -15,9 +15,14 @@ const DRAIN_FOR: Duration = Duration::from_secs(3600);
 
 /// The command that drains a region, unless it is drained.
 pub fn region_commands(region: &RegionView, now: Timestamp) -> Vec<String> {
+    Vec::from_iter(drain(region, now).map(|drain| suggested(&drain, now)))
+}
+
+/// The order that drains a region, unless it is drained.
+pub(super) fn drain(region: &RegionView, now: Timestamp) -> Option<OrderKind> {
     let (kind, expires) = (OverrideKind::Drain, now + DRAIN_FOR);
     let drain = OrderKind::Override { region: region.name.clone(), kind, expires, even_if_empty: false };
-    Vec::from_iter((region.duty != Duty::Drained).then(|| suggested(&drain, now)))
+    (region.duty != Duty::Drained).then_some(drain)
 }
 
 /// The commands that stop an execution which runs and asks nothing.

@@ -9,6 +9,7 @@ use pointsman_config::{Config, Failback, SwitchedBy};
 use pointsman_region::{Choice, Duty, Override};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
+use super::offers::Offer;
 use super::rows::ExecutionRow;
 use crate::command::suggested;
 use crate::problems::{Entry as _, Place, check_severity};
@@ -38,6 +39,8 @@ pub struct Capture {
     pub(super) open: usize,
     pub(super) obligations: Vec<ObligationView>,
     pub(super) ways_out: Vec<Exit>,
+    /// Those for regions and questions; the ways out have their own.
+    pub(super) offers: Vec<Offer>,
     /// Regions that are healthy again, and that some service uses only after `region release`.
     pub(super) awaiting_release: Vec<String>,
 }
@@ -57,6 +60,7 @@ pub(super) struct Exit {
     pub service: String,
     pub region: String,
     pub command: String,
+    pub offer: Option<Offer>,
 }
 
 impl Daemon {
@@ -87,7 +91,11 @@ impl Daemon {
                 && self.traffic.override_of(*id).is_none()
                 && self.traffic.held_services(*id).any(is_manual)
         });
+        let regions = config.regions.ids().zip(&status.regions);
+        let offers = regions.flat_map(|(id, view)| self.region_offers(id, view, now));
+        let offers = offers.chain(waiting.iter().flat_map(|view| self.execution_offers(view))).collect();
         Capture {
+            offers,
             awaiting_release: held.map(|(id, _)| name(id)).collect(),
             config: Arc::clone(config),
             services: config.services.map(|id, _| self.capture_service(id, now)),
@@ -132,9 +140,11 @@ impl Daemon {
         let exits = regions.flat_map(|(region, view)| {
             let staying = config.services.ids().filter(move |service| self.is_stranded(*service, region));
             staying.take(WAYS_OUT_MAX).filter_map(move |service| {
-                let command = suggested(&self.exit(service, region, now)?, now.wall);
+                let order = self.exit(service, region, now)?;
+                let offer = self.exit_offer(service, &view.name, &order, now);
+                let command = suggested(&order, now.wall);
                 let (service, region) = (config.services.name(service).to_string(), view.name.clone());
-                Some(Exit { service, region, command })
+                Some(Exit { service, region, command, offer })
             })
         });
         exits.collect()
@@ -172,9 +182,7 @@ impl Daemon {
         let service = &self.setup.config.services[id];
         let stranded = service.regions.iter().filter(|region| self.is_stranded(id, **region));
         let exits = stranded.filter_map(|region| self.exit(id, *region, now));
-        let has_dial = service.switched_by == SwitchedBy::Health && self.traffic.dial(id).is_some();
-        let release = has_dial.then(|| OrderKind::ReleaseDial { service: name.to_owned() });
-        let commands = exits.chain(release).map(|order| suggested(&order, now.wall)).collect();
+        let commands = exits.chain(self.dial_release(id)).map(|order| suggested(&order, now.wall)).collect();
         Some((self.explain_service(id, None, now), commands))
     }
 }

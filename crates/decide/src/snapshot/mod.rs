@@ -6,11 +6,13 @@
 mod commands;
 mod daemon;
 mod model;
+mod offers;
 mod rows;
 mod timeline;
 
 pub use commands::{execution_commands, region_commands};
 pub use daemon::Capture;
 pub use model::Snapshot;
+pub use offers::Offer;
 pub use rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 pub use timeline::{Happening, HappeningKind};

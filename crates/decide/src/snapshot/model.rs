@@ -6,6 +6,7 @@ use pointsman_base::Index as _;
 use pointsman_region::UNKNOWN;
 
 use super::daemon::{Capture, Exit};
+use super::offers::Offer;
 use super::rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 use super::timeline::{Happening, timeline};
 use crate::problems::{
@@ -20,6 +21,8 @@ pub struct Snapshot {
     pub status: Status,
     /// All problems.
     pub problems: Vec<Problem>,
+    /// The orders that the console offers for regions and problems.
+    pub offers: Vec<Offer>,
     /// All regions.
     pub regions: Vec<RegionRow>,
     /// All services.
@@ -41,7 +44,7 @@ impl Snapshot {
     pub fn of(mut capture: Capture) -> Self {
         let timeline = timeline(&capture);
         let (routings, mut regions) = route(&mut capture);
-        let Capture { config, status, waiting, obligations, mut executions, .. } = capture;
+        let Capture { config, status, waiting, obligations, mut executions, mut offers, .. } = capture;
 
         let mut problems = problems(&status, &routings, &waiting, &obligations);
         for problem in &mut problems {
@@ -50,6 +53,7 @@ impl Snapshot {
                 problem.needs_operator = capture.awaiting_release.contains(region);
             }
         }
+        offers.extend(capture.ways_out.into_iter().filter_map(|exit| exit.offer));
         problems.sort_by_key(|problem| {
             (problem.severity, !problem.affects_clients, problem.kind != ProblemKind::Decision)
         });
@@ -73,7 +77,18 @@ impl Snapshot {
         executions.sort_by_key(|row| (!row.waits_for_operator, row.state.is_over(), Reverse(row.started)));
         let sites = status.sites.iter().map(SiteRow::of).collect();
         let open_executions = capture.open;
-        Self { status, problems, regions, services, clusters, executions, open_executions, sites, timeline }
+        Self {
+            status,
+            problems,
+            offers,
+            regions,
+            services,
+            clusters,
+            executions,
+            open_executions,
+            sites,
+            timeline,
+        }
     }
 
     /// The groups of voters of a cluster.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::State;
+use axum::Json;
 use pointsman_decide::problems::{
     Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
 };
-use pointsman_decide::snapshot::{ExecutionRow, Snapshot, execution_commands, region_commands};
+use pointsman_decide::snapshot::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
 use pointsman_workflow::Moved;
 use serde::Deserialize;
 use serde_json::json;
@@ -14,6 +14,8 @@ use serde_json::json;
 use super::lists::Filter;
 use super::paging::{Page, ROWS_MAX};
 use super::source::{Answer, Asked, Source, parameters};
+use super::viewer::{Actionable, Viewer};
+use crate::page::report::figures;
 use crate::problem::{Problem, within};
 
 /// Rows of the lists that link to a longer one.
@@ -36,6 +38,14 @@ fn problems(snapshot: &Snapshot, is_meant: impl Fn(&Found) -> bool) -> Vec<&Foun
     snapshot.problems.iter().filter(|problem| is_meant(problem)).take(ROWS).collect()
 }
 
+fn actionable<'a>(
+    viewer: &Viewer,
+    problems: impl IntoIterator<Item = &'a Found>,
+    offers: &'a [Offer],
+) -> Vec<Actionable<'a>> {
+    problems.into_iter().map(|problem| viewer.actionable(problem, offers)).collect()
+}
+
 /// The ids of the open executions that concern an item.
 fn open(snapshot: &Snapshot, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeSet<&String> {
     snapshot
@@ -46,9 +56,9 @@ fn open(snapshot: &Snapshot, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeS
         .collect()
 }
 
-pub(super) async fn region(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, offset } = parameters(asked)?;
-    let select = move |snapshot: &Snapshot| {
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let row = snapshot.regions.iter().find(|row| row.name == name);
         let view = snapshot.status.regions.iter().find(|view| view.name == name);
         let (row, view) = row.zip(view).ok_or_else(|| missing("region", &name))?;
@@ -62,12 +72,16 @@ pub(super) async fn region(State(source): State<Source>, asked: Asked<Item>) -> 
             Subject::Service(service) => filter.services(snapshot).any(|row| row.routing.name == *service),
             _ => false,
         };
+        let found = problems(snapshot, is_meant);
+        let offers = snapshot.offers.iter().filter(|offer| offer.is_for_region(&name));
+        let offers = offers.filter(|offer| !found.iter().any(|problem| offer.responds_to(problem)));
         Ok(json!({
+            "offers": viewer.allowed(offers),
             "region": row,
             "last_known": view.last_known,
             "duty_why": view.duty_why,
             "together": view.together,
-            "problems": problems(snapshot, is_meant),
+            "problems": actionable(viewer, found.iter().copied(), &snapshot.offers),
             "commands": region_commands(view, snapshot.status.at),
             "checks": Page::at(offset, ROWS_MAX, checks),
             "services": Page::first(ROWS, filter.services(snapshot)),
@@ -77,13 +91,15 @@ pub(super) async fn region(State(source): State<Source>, asked: Asked<Item>) -> 
     source.answer(select).await
 }
 
-pub(super) async fn service(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
     let wanted = name.clone();
-    let found =
-        source.handle.query(move |daemon, running| daemon.service_with_commands(&wanted, running.now));
-    let (service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
-    let select = move |snapshot: &Snapshot| {
+    let found = source.handle.query(move |daemon, running| {
+        let (service, commands) = daemon.service_with_commands(&wanted, running.now)?;
+        Some((daemon.service_offers(&service, running.now), service, commands))
+    });
+    let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
         let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
         let moving = open(snapshot, |row| row.moves.contains(&Moved::Service(name.clone())));
@@ -93,19 +109,20 @@ pub(super) async fn service(State(source): State<Source>, asked: Asked<Item>) ->
             _ => false,
         };
         Ok(json!({
-            "problems": problems(snapshot, is_meant),
+            "problems": actionable(viewer, problems(snapshot, is_meant), &snapshot.offers),
             "routing": routing,
             "regions": snapshot.regions.iter().filter(|row| is_used(&row.name)).collect::<Vec<_>>(),
             "commands": commands,
+            "offers": viewer.allowed(&offers),
             "service": service,
         }))
     };
     source.answer(select).await
 }
 
-pub(super) async fn cluster(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+pub(super) async fn cluster(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
-    let select = move |snapshot: &Snapshot| {
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let row =
             snapshot.clusters.iter().find(|row| row.name == name).ok_or_else(|| missing("cluster", &name))?;
         let groups =
@@ -119,19 +136,22 @@ pub(super) async fn cluster(State(source): State<Source>, asked: Asked<Item>) ->
         Ok(json!({
             "cluster": row,
             "protection": snapshot.status.protection.iter().find(|view| view.cluster == name),
-            "problems": problems(snapshot, is_meant),
+            "problems": actionable(viewer, problems(snapshot, is_meant), &snapshot.offers),
             "groups": groups.collect::<Vec<_>>(),
         }))
     };
     source.answer(select).await
 }
 
-pub(super) async fn execution(State(source): State<Source>, asked: Asked<Item>) -> Answer {
+pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
     let wanted = name.clone();
-    let found = source.handle.query(move |daemon, running| daemon.execution(&wanted, running.now));
-    let execution = within(found).await?.ok_or_else(|| missing("execution", &name))?;
-    let select = move |snapshot: &Snapshot| {
+    let found = source.handle.query(move |daemon, running| {
+        let execution = daemon.execution(&wanted, running.now)?;
+        Some((daemon.execution_offers(&execution), execution))
+    });
+    let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         // Questions are not taken from the snapshot: they must belong to the stages that are shown.
         let mut found = Vec::from_iter(decisions(&execution));
         let is_owed = |problem: &Found| {
@@ -141,11 +161,20 @@ pub(super) async fn execution(State(source): State<Source>, asked: Asked<Item>) 
         let losses = execution.losses.iter().map(|loss| json!({"summary": loss.summary(), "loss": loss}));
         Ok(json!({
             "row": ExecutionRow::of(&execution),
-            "problems": found,
+            "problems": actionable(viewer, &found, &offers),
             "commands": execution_commands(&execution, snapshot.status.at),
             "losses": losses.collect::<Vec<_>>(),
             "execution": execution,
         }))
     };
     source.answer(select).await
+}
+
+/// Reads the journal, so the page does not repeat this request with each refresh.
+pub(super) async fn report(source: Source, asked: Asked<Item>) -> Answer {
+    let report = crate::reporting::read(&source.handle, &parameters(asked)?.name).await?;
+    let steps = report.steps.iter().map(
+        |step| json!({"at": step.at, "about": step.about, "what": step.what, "by_person": step.by_person}),
+    );
+    Ok(Json(json!({"figures": figures(&report), "steps": steps.collect::<Vec<_>>()})))
 }

@@ -1,6 +1,5 @@
 //! Filtered lists, and the search across all of them.
 
-use axum::extract::State;
 use pointsman_decide::problems::{Condition, Entry, Problem};
 use pointsman_decide::snapshot::{
     ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot,
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::paging::{Page, ROWS_MAX, Search};
 use super::source::{Answer, Asked, Source, parameters};
+use super::viewer::Viewer;
 
 /// Rows of each list in the results of a search.
 const FOUND_MAX: usize = 10;
@@ -93,26 +93,31 @@ impl Filter {
 
 async fn list(source: Source, asked: Asked<Filter>, select: fn(&Filter, &Snapshot) -> Value) -> Answer {
     let filter = parameters(asked)?;
-    source.answer(move |snapshot| Ok(select(&filter, snapshot))).await
+    source.answer(move |snapshot, _| Ok(select(&filter, snapshot))).await
 }
 
-pub(super) async fn problems(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
-    list(source, asked, |filter, snapshot| filter.page(filter.problems(snapshot))).await
+pub(super) async fn problems(source: Source, asked: Asked<Filter>) -> Answer {
+    let filter = parameters(asked)?;
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+        let page = Page::at(filter.offset, ROWS_MAX, filter.problems(snapshot));
+        Ok(json!(page.map(|problem| viewer.actionable(problem, &snapshot.offers))))
+    };
+    source.answer(select).await
 }
 
-pub(super) async fn regions(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn regions(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| filter.page(filter.regions(snapshot))).await
 }
 
-pub(super) async fn services(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn services(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| filter.page(filter.services(snapshot))).await
 }
 
-pub(super) async fn clusters(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn clusters(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| filter.page(filter.clusters(snapshot))).await
 }
 
-pub(super) async fn executions(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn executions(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| {
         let listed = snapshot.executions.iter().filter(|row| !row.state.is_over()).count();
         let mut page = filter.page(filter.executions(snapshot));
@@ -122,11 +127,11 @@ pub(super) async fn executions(State(source): State<Source>, asked: Asked<Filter
     .await
 }
 
-pub(super) async fn timeline(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn timeline(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| filter.page(filter.timeline(snapshot))).await
 }
 
-pub(super) async fn search(State(source): State<Source>, asked: Asked<Filter>) -> Answer {
+pub(super) async fn search(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| {
         json!({
             "regions": Page::first(FOUND_MAX, filter.regions(snapshot)),

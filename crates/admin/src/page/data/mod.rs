@@ -6,6 +6,7 @@ mod lists;
 mod overview;
 mod paging;
 mod source;
+mod viewer;
 
 use pointsman_config::Action;
 
@@ -17,7 +18,7 @@ use lists::Filter;
 const READ: Permission = Permission::Action(Action::Read);
 
 #[rustfmt::skip]
-pub(super) fn routes() -> [Route; 12] {
+pub(super) fn routes() -> [Route; 13] {
     [
         get("/v1/page/overview", READ, overview::overview, "For the status page: totals, and the first rows of each list"),
         get("/v1/page/search", READ, lists::search, "For the status page: search results").query::<Filter>(),
@@ -31,5 +32,6 @@ pub(super) fn routes() -> [Route; 12] {
         get("/v1/page/service", READ, items::service, "For the status page: one service").query::<Item>(),
         get("/v1/page/cluster", READ, items::cluster, "For the status page: one cluster").query::<Item>(),
         get("/v1/page/execution", READ, items::execution, "For the status page: one execution").query::<Item>(),
+        get("/v1/page/report", READ, items::report, "For the status page: the report on an execution").query::<Item>(),
     ]
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
 use pointsman_decide::problems::Condition;
 use pointsman_decide::snapshot::Snapshot;
 use serde_json::{Value, json};
 
 use super::paging::Page;
 use super::source::{Answer, Source};
+use super::viewer::Viewer;
 
 /// Rows of each list on the first screen.
 const ROWS: usize = 8;
@@ -16,11 +16,11 @@ const ROWS: usize = 8;
 const WAITING_ROWS: usize = 4;
 const REGION_ROWS: usize = 24;
 
-pub(super) async fn overview(State(source): State<Source>) -> Answer {
-    source.answer(|snapshot| Ok(select(snapshot))).await
+pub(super) async fn overview(source: Source) -> Answer {
+    source.answer(|snapshot, viewer| Ok(select(snapshot, viewer))).await
 }
 
-fn select(snapshot: &Snapshot) -> Value {
+fn select(snapshot: &Snapshot, viewer: &Viewer) -> Value {
     let mut conditions: BTreeMap<Condition, usize> = BTreeMap::new();
     for row in &snapshot.services {
         *conditions.entry(row.routing.condition).or_default() += 1;
@@ -28,14 +28,15 @@ fn select(snapshot: &Snapshot) -> Value {
     let (waiting, others): (Vec<_>, Vec<_>) =
         snapshot.problems.iter().partition(|problem| problem.needs_operator);
     let open = snapshot.executions.iter().filter(|row| !row.state.is_over());
+    let actionable = |problem| viewer.actionable(problem, &snapshot.offers);
     json!({
         "conditions": conditions,
         "blind": snapshot.status.blind.is_some(),
         "serving": snapshot.status.serving,
         "affecting_clients": snapshot.problems.iter().find(|problem| problem.affects_clients),
         "worst": snapshot.problems.iter().find(|problem| !problem.affects_clients).or(snapshot.problems.first()),
-        "waiting": Page::first(WAITING_ROWS, waiting),
-        "problems": Page::first(ROWS, others),
+        "waiting": Page::first(WAITING_ROWS, waiting).map(actionable),
+        "problems": Page::first(ROWS, others).map(actionable),
         "regions": Page::first(REGION_ROWS, &snapshot.regions),
         "services": Page::first(ROWS, &snapshot.services),
         "executions": Page::first(WAITING_ROWS, open),

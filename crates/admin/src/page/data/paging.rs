@@ -30,6 +30,12 @@ impl<T> Page<T> {
         let offset = if offset < total { offset } else { total.saturating_sub(1) / size * size };
         Self { total, offset, size, rows: rows.into_iter().skip(offset).take(size).collect() }
     }
+
+    /// Converts the rows of this page only.
+    pub(super) fn map<U>(self, convert: impl FnMut(T) -> U) -> Page<U> {
+        let Self { total, offset, size, rows } = self;
+        Page { total, offset, size, rows: rows.into_iter().map(convert).collect() }
+    }
 }
 
 /// A text to search for, in lower case. The empty text matches everything.

@@ -1,11 +1,13 @@
 //! Shares one snapshot among all requests, so that the control loop's work does not grow with the number of browsers.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{FromRef, Query};
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
 use pointsman_base::Mono;
 use pointsman_control::{DaemonStopped, Handle};
 use pointsman_decide::problems::Severity;
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::viewer::Viewer;
 use crate::problem::{Problem, within};
 use crate::shared::Shared;
 
@@ -38,11 +41,14 @@ static NEWEST: Mutex<Option<Taken>> = Mutex::const_new(None);
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) handle: Handle,
+    viewer: Viewer,
 }
 
-impl FromRef<Shared> for Source {
-    fn from_ref(shared: &Shared) -> Self {
-        Self { handle: shared.handle.clone() }
+impl FromRequestParts<Shared> for Source {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(request: &mut Parts, shared: &Shared) -> Result<Self, Infallible> {
+        Ok(Self { handle: shared.handle.clone(), viewer: Viewer::of(&request.extensions) })
     }
 }
 
@@ -51,11 +57,13 @@ impl Source {
     /// shares its threads with the handlers.
     pub(super) async fn answer(
         &self,
-        select: impl FnOnce(&Snapshot) -> Result<Value, Problem> + Send + 'static,
+        select: impl FnOnce(&Snapshot, &Viewer) -> Result<Value, Problem> + Send + 'static,
     ) -> Answer {
         let snapshot = within(self.snapshot()).await?;
-        let answer =
-            spawn_blocking(move || Ok(Json(json!({"head": head(&snapshot), "view": select(&snapshot)?}))));
+        let viewer = self.viewer.clone();
+        let answer = spawn_blocking(move || {
+            Ok(Json(json!({"head": head(&snapshot, &viewer), "view": select(&snapshot, &viewer)?})))
+        });
         answer.await.map_err(|why| Problem::Broken(why.to_string()))?
     }
 
@@ -83,10 +91,11 @@ impl Source {
 }
 
 /// What the frame around every view shows.
-fn head(snapshot: &Snapshot) -> Value {
+fn head(snapshot: &Snapshot, viewer: &Viewer) -> Value {
     let (status, problems) = (&snapshot.status, &snapshot.problems);
     let count = |severity| problems.iter().filter(|problem| problem.severity == severity).count();
     json!({
+        "login": viewer.login(),
         "site": status.site,
         "mode": status.mode,
         "version": status.version,

@@ -1,17 +1,24 @@
 // Shows the view that the address names, keeps it current, and reacts to the keyboard and to clicks.
 
+import { closeDialog, isDialogOpen, openDialog } from "./orders/dialog.js";
+import { offerOf } from "./orders/offer.js";
 import { copy } from "./parts/actions.js";
 import { changed, current, toList } from "./parts/address.js";
 import { fixed, html, update } from "./parts/dom.js";
-import { revealSection, showFrame } from "./parts/frame.js";
+import { revealSection, showFrame, showLogin } from "./parts/frame.js";
+import * as journal from "./parts/journal.js";
 import { empty } from "./parts/layout.js";
-import { poll } from "./parts/poll.js";
+import { poll, stopPolling } from "./parts/poll.js";
+import { keepToken, reasonOf, token } from "./parts/request.js";
+import { signInForm } from "./parts/signin.js";
 import { prose } from "./parts/text.js";
 import { cluster } from "./views/cluster.js";
 import { execution } from "./views/execution.js";
+import { historyUrl, timeline } from "./views/history.js";
 import * as lists from "./views/lists.js";
 import { overview } from "./views/overview.js";
 import { region } from "./views/region.js";
+import { report, reportUrl } from "./views/report.js";
 import { service } from "./views/service.js";
 
 /** @type {View} */
@@ -23,13 +30,16 @@ const VIEWS = new Map([
   ["services", { route: "services", title: "Services", render: lists.services }],
   ["clusters", { route: "clusters", title: "Clusters", render: lists.clusters }],
   ["executions", { route: "executions", title: "Executions", render: lists.executions }],
-  ["timeline", { route: "timeline", title: "Timeline", render: lists.timeline }],
+  ["timeline", { route: "timeline", title: "Timeline", journal: historyUrl, render: timeline }],
   ["search", { route: "search", title: "Search", render: lists.search }],
   ["regions/", { route: "region", title: "Region", render: region }],
   ["services/", { route: "service", title: "Service", render: service }],
   ["clusters/", { route: "cluster", title: "Cluster", render: cluster }],
   ["executions/", { route: "execution", title: "Execution", render: execution }],
+  ["reports/", { route: "execution", title: "Report", section: "executions", journal: reportUrl, render: report }],
 ]);
+/** @type {Reading<never>} */
+const NO_READING = { at: 0, data: null, failure: null };
 /** How long after the last key a search is sent. */
 const TYPING_PAUSE = 120;
 /** The age from which a view counts as stale, even if no request has failed. Hidden and suspended pages send none. */
@@ -42,15 +52,18 @@ const contact = { head: null, received: Date.now(), failure: null };
 /** The address whose data is shown. @type {Address | null} */
 let shown = null;
 let typing = 0;
+/** While the sign-in form is shown, the page sends no requests. */
+let isSignedOut = false;
 
 /** @param {Address} address */
 const viewOf = ({ section, name }) => VIEWS.get(name ? `${section}/` : section) ?? OVERVIEW;
 
 function refreshFrame() {
+  if (isSignedOut) return;
   const address = current();
   const view = viewOf(address);
   if (Date.now() - contact.received > STALE_AFTER) contact.failure ??= "waiting for an answer";
-  showFrame(view === OVERVIEW ? "" : address.section, address.name ?? view.title, contact);
+  showFrame(view === OVERVIEW ? "" : (view.section ?? address.section), address.name ?? view.title, contact);
 }
 
 /** @param {Address} address @param {Child} content */
@@ -63,7 +76,34 @@ function show(address, content) {
   shown = address;
 }
 
+/** Replaces all state with the sign-in form. The address stays, so a link survives. @param {string | null} why */
+function signOut(why) {
+  stopPolling();
+  closeDialog();
+  keepToken(null);
+  journal.forget();
+  Object.assign(contact, { head: null, received: Date.now(), failure: null });
+  showFrame("", "Sign in", contact);
+  showLogin(null);
+  [isSignedOut, shown] = [true, null];
+  document.documentElement.classList.add("is-signed-out");
+  main.replaceChildren(signInForm(why));
+  main.querySelector("input")?.focus();
+}
+
+/** @param {SubmitEvent} event */
+function signIn(event) {
+  event.preventDefault();
+  keepToken(/** @type {HTMLInputElement} */ (fixed("#token")).value.trim());
+  isSignedOut = false;
+  document.documentElement.classList.remove("is-signed-out");
+  main.replaceChildren(empty("Loading …"));
+  contact.received = Date.now();
+  load();
+}
+
 function load() {
+  if (isSignedOut) return;
   const address = current();
   const view = viewOf(address);
   const query = new URLSearchParams(address.parameters);
@@ -72,6 +112,11 @@ function load() {
   refreshFrame();
   revealSection();
   poll(`v1/page/${view.route}?${query}`, (result) => {
+    if ("unknown" in result || "forbidden" in result) {
+      // A first visit without a credential is no error.
+      const hasTried = token() || contact.head || "forbidden" in result;
+      return signOut(hasTried ? reasonOf(result) : null);
+    }
     if ("failed" in result) {
       contact.failure = result.failed;
       // Another view's content must not stay under this address.
@@ -82,17 +127,22 @@ function load() {
     } else {
       const { head, view: data } = result.reply;
       // After an upgrade, these scripts may not understand the data.
-      if (contact.head && contact.head.version !== head.version) return location.reload();
-      show(address, view.render(data, { address, head, now: Date.parse(head.at) }));
+      if (contact.head && contact.head.version !== head.version) return isDialogOpen() || location.reload();
+      const now = Date.parse(head.at);
+      const reading = view.journal ? journal.read(view.journal(address), now, load) : NO_READING;
+      show(address, view.render(data, { address, head, now }, reading));
       Object.assign(contact, { head, received: Date.now(), failure: null });
     }
     refreshFrame();
   });
 }
 
+/** What is typed into other fields, such as a token, must not get into the address. @param {unknown} target @returns {target is HTMLInputElement} */
+const isSearchField = (target) => target instanceof HTMLInputElement && target.type === "search";
+
 /** Puts a typed text into the address. Only the first key of a search adds to the browser's history. @param {Event} event */
 function typed({ target }) {
-  if (!(target instanceof HTMLInputElement)) return;
+  if (!isSearchField(target)) return;
   const [address, q] = [current(), target.value];
   if (target === search && address.section !== "search") history.pushState(null, "", toList("search", { q }));
   else history.replaceState(null, "", changed(address, { q }));
@@ -106,7 +156,7 @@ function pressed(event) {
     event.preventDefault();
     search.focus();
     search.select();
-  } else if (event.key === "Enter" && event.target instanceof HTMLInputElement) {
+  } else if (event.key === "Enter" && isSearchField(event.target)) {
     event.preventDefault();
     /** @type {HTMLElement | null} */ (main.querySelector("td a, li a"))?.focus();
   }
@@ -117,9 +167,29 @@ function clicked({ target }) {
   if (!(target instanceof Element)) return;
   if (target.matches("button.copy")) copy(target);
   if (target.matches("#skip")) main.focus();
+  if (target.matches("#signout")) signOut(null);
+  if (target.matches("#reread")) refresh();
+  const [offer, { head, received }] = [offerOf(target), contact];
+  if (offer && head?.login) {
+    // A phone's clock may be wrong, so an expiry counts from the daemon's.
+    const now = () => Date.parse(head.at) + Date.now() - received;
+    openDialog(offer, { owner: head.login.owner, now, refresh });
+  }
 }
 
-addEventListener("hashchange", load);
+function refresh() {
+  journal.expire();
+  load();
+}
+
+function navigated() {
+  closeDialog();
+  if (!viewOf(current()).journal) journal.forget();
+  load();
+}
+
+addEventListener("hashchange", navigated);
+addEventListener("submit", signIn);
 addEventListener("input", typed);
 addEventListener("keydown", pressed);
 addEventListener("click", clicked);

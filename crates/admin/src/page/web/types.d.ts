@@ -1,4 +1,4 @@
-// What the routes below /v1/page return. Only the type checker reads this file.
+// What the routes that the page uses return. Only the type checker reads this file.
 
 type Child = Node | string | null | undefined | false | Child[];
 type Severity = "critical" | "warning" | "notice";
@@ -13,10 +13,22 @@ type Shares = [string, number | null][];
 type Address = { hash: string; section: string; name: string | null; parameters: URLSearchParams };
 /** What a view knows besides its data. `now` is the daemon's time, in milliseconds. */
 type Context = { address: Address; head: Head; now: number };
-// biome-ignore lint/suspicious/noExplicitAny: each view declares the type of its own data
-type View = { route: string; title: string; render: (data: any, context: Context) => Child };
+/** The last result of a request that reads the journal. `at` is the daemon's time. */
+type Reading<T> = { at: number; data: T | null; failure: string | null };
+type View = {
+  route: string;
+  title: string;
+  /** The section that it belongs to, if that is not the one in its address. */
+  section?: string;
+  /** The URL of what it needs from the journal. */
+  journal?: (address: Address) => string;
+  // biome-ignore lint/suspicious/noExplicitAny: each view declares the types of its own data
+  render: (data: any, context: Context, reading: Reading<any>) => Child;
+};
 
+type Login = { name: string; owner: string; takes_orders: boolean };
 type Head = {
+  login: Login | null;
   site: string;
   mode: "observe" | "answer" | "act";
   version: string;
@@ -38,6 +50,8 @@ type Problem = {
   summary: string;
   detail: string;
   commands: string[];
+  offers: Offer[];
+  question?: string;
   needs_operator: boolean;
 };
 type Happening = {
@@ -125,6 +139,7 @@ type RegionItem = {
   together: string | null;
   problems: Problem[];
   commands: string[];
+  offers: Offer[];
   checks: Page<Check>;
   services: Page<ServiceRow>;
   timeline: Page<Happening>;
@@ -134,6 +149,7 @@ type ServiceItem = {
   regions: RegionRow[];
   problems: Problem[];
   commands: string[];
+  offers: Offer[];
   service: {
     name: string;
     names: string[];
@@ -187,4 +203,41 @@ type ExecutionItem = {
     stays_because?: string;
     stages: Stage[];
   };
+};
+type IncidentReport = {
+  figures: [string, string][];
+  steps: { at: string; about: string; what: string; by_person: boolean }[];
+};
+type JournalHistory = {
+  entries: {
+    at: string;
+    kind: string;
+    topic: string;
+    what: string;
+    owner: string | null;
+    reason: string | null;
+    regions: string[];
+    services: string[];
+    execution: string | null;
+  }[];
+  omitted: number;
+  warnings: string[];
+};
+
+type Order =
+  | { override: { region: string } }
+  | { release: { region: string } }
+  | { dial: { service: string; shares: Record<string, number> } }
+  | { release_dial: { service: string } }
+  | { steer: { of: { execution: string }; word: "approve" | "decline"; question: string } };
+type Offer = { what: Order; asks: string | null; may_expire: boolean; may_override: boolean };
+type DnsAnswer = { result: string; variants?: { regions: string[]; records: string[]; share: number }[] };
+type Preview = {
+  refusal: string | null;
+  guards: { flag: string; why: string }[];
+  notes: string[];
+  answers: { names: string[]; clients: { places: string[] } | null; before: DnsAnswer; after: DnsAnswer }[];
+  services_changed: number;
+  names_changed: number;
+  truncated: boolean;
 };

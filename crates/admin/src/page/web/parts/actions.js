@@ -1,11 +1,19 @@
 // What an operator can do about an item. Every view shows this through `actions`.
 
+import { offerButtons } from "../orders/offer.js";
 import { html, update } from "./dom.js";
 import { panel } from "./layout.js";
 import { unbroken } from "./text.js";
 
+/** Buttons for the orders that the viewer can give here, and commands. @param {string[]} commands @param {Offer[]} offers */
+export function actions(commands, offers) {
+  if (offers.length === 0) return commandList(commands);
+  const folded = commands.length > 0 && html("details", {}, html("summary", {}, "Commands"), commandList(commands));
+  return [offerButtons(offers), folded];
+}
+
 /** @param {string[]} commands */
-export function actions(commands) {
+function commandList(commands) {
   const action = (/** @type {string} */ command) =>
     html(
       "li",
@@ -17,7 +25,7 @@ export function actions(commands) {
 }
 
 /** The actions on the page of one item. @param {string[]} commands */
-export const actionPanel = (commands) => commands.length > 0 && panel("Commands", null, actions(commands));
+export const actionPanel = (commands) => commands.length > 0 && panel("Commands", null, commandList(commands));
 
 /** Copies the command of a button. @param {Element} button */
 export function copy(button) {

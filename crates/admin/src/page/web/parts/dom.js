@@ -57,6 +57,7 @@ export function update(parent, content) {
 
 /** @param {Element} shown @param {Element} wanted */
 function updateElement(shown, wanted) {
+  if (shown instanceof HTMLDetailsElement) wanted.toggleAttribute("open", shown.open);
   for (const name of shown.getAttributeNames()) if (!wanted.hasAttribute(name)) shown.removeAttribute(name);
   for (const { name, value } of wanted.attributes) {
     if (shown.getAttribute(name) !== value) shown.setAttribute(name, value);

@@ -2,6 +2,7 @@
 
 import { toList } from "./address.js";
 import { fixed, html, legible, update } from "./dom.js";
+import { token } from "./request.js";
 import { state } from "./states.js";
 import { clock, count, number, span } from "./text.js";
 
@@ -31,11 +32,22 @@ export function showFrame(section, title, contact) {
     head && [html("b", {}, head.site), html("span", { class: "quiet" }, `mode ${head.mode}`)],
     connection,
   ]);
+  if (head) showLogin(head.login);
   update(fixed("#version"), head && `Version ${head.version}.`);
   showStaleness(contact);
   const alarm = failure ? "STALE" : problems > 0 && count(problems, "problem");
   // A hidden page is not refreshed, so its title says nothing about the state.
   document.title = legible([!document.hidden && alarm, title, head?.site, "Pointsman"].filter(Boolean).join(" · "));
+}
+
+/** A client certificate has no sign-out, because the browser decides whether to send it. @param {Login | null} login */
+export function showLogin(login) {
+  const signOut = token() && html("button", { type: "button", id: "signout" }, "Sign out");
+  update(fixed("#login"), login && [html("span", { title: login.owner }, login.name), signOut]);
+  update(fixed("#access"), [
+    login && `Signed in as ${login.owner}. `,
+    !login?.takes_orders && "This page is read-only.",
+  ]);
 }
 
 /** On a narrow screen, scrolls the navigation to the current section. */

@@ -14,14 +14,18 @@ export const quiet = (text) => html("span", { class: "quiet" }, text);
 /** @param {Child} text */
 export const empty = (text) => html("p", { class: "empty" }, text);
 
-/** The heading of one item. @param {string} list @param {string} name @param {State} state @param {Child} line */
-export const heading = (list, name, state, line) =>
+/**
+ * The heading of one item.
+ * @param {string} list @param {string} name @param {State} state @param {Child} line @param {Child} [buttons]
+ */
+export const heading = (list, name, state, line, buttons) =>
   html(
     "header",
     { class: "heading" },
     html("p", {}, html("a", { href: toList(list.toLowerCase()) }, list)),
     html("h1", {}, name, " ", badge(state)),
     html("p", { class: "quiet" }, line),
+    buttons,
   );
 
 /** @param {Child} title @param {Child} aside shown opposite the title @param {Child[]} content */

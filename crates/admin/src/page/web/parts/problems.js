@@ -7,22 +7,27 @@ import { panel } from "./layout.js";
 import { badge } from "./states.js";
 import { prose } from "./text.js";
 
-/** @param {Problem[]} problems */
-export const problemList = (problems) => html("ul", { class: "problems" }, problems.map(item));
+/** @param {Problem[]} problems @param {string | null} [linked] the ID of the question to highlight */
+export const problemList = (problems, linked) =>
+  html(
+    "ul",
+    { class: "problems" },
+    problems.map((problem) => item(problem, problem.question === linked && Boolean(linked))),
+  );
 
 /** The problems on the page of one item. @param {Problem[]} problems */
 export const problemPanel = (problems) => problems.length > 0 && panel("Problems", null, problemList(problems));
 
-/** @param {Problem} problem */
-function item({ severity, about, summary, detail, commands, needs_operator }) {
+/** @param {Problem} problem @param {boolean} isLinked */
+function item({ severity, about, summary, detail, commands, offers, needs_operator }, isLinked) {
   const href = toSubject(about);
-  const title = href && href !== location.hash ? html("a", { href }, prose(summary)) : prose(summary);
+  const title = href && href !== location.hash.split("?")[0] ? html("a", { href }, prose(summary)) : prose(summary);
   return html(
     "li",
-    { class: needs_operator && "waits" },
+    { class: needs_operator && (isLinked ? "waits linked" : "waits"), "aria-current": isLinked && "true" },
     badge({ tone: severity, words: severity }),
     html("h3", {}, title),
     detail && html("p", {}, prose(detail)),
-    actions(commands),
+    actions(commands, offers),
   );
 }

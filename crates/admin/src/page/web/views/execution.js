@@ -1,6 +1,8 @@
 // One execution: what it needs, what it has lost, and how far each stage is.
 
+import { callout, message } from "../orders/preview.js";
 import { actionPanel } from "../parts/actions.js";
+import { toItem } from "../parts/address.js";
 import { html } from "../parts/dom.js";
 import { bar, facts, heading, link, panel, quiet, table } from "../parts/layout.js";
 import { problemList } from "../parts/problems.js";
@@ -9,7 +11,7 @@ import { describeCause } from "../parts/tables.js";
 import { ago, clock, prose, span } from "../parts/text.js";
 
 /** @param {ExecutionItem} item @param {Context} context */
-export function execution({ row, execution, problems, commands, losses }, { now }) {
+export function execution({ row, execution, problems, commands, losses }, { address, head, now }) {
   const moment = (/** @type {string} */ at) => [`${clock(at, now)} UTC, `, ago(at, now)];
   const lost = losses.map(({ summary, loss }) => {
     const tone = loss.transactions > 0 || loss.at_least ? "critical" : "good";
@@ -25,11 +27,18 @@ export function execution({ row, execution, problems, commands, losses }, { now 
     ["Ended", row.ended && moment(row.ended)],
     ["Site", execution.owner],
   ]);
-  const report = html("a", { href: `v1/executions/${encodeURIComponent(row.id)}/report` }, "Incident report");
+  const href = head.login ? toItem("reports", row.id) : `v1/executions/${encodeURIComponent(row.id)}/report`;
+  const report = html("a", { href }, "Incident report");
+  const linked = address.parameters.get("question");
+  const isGone = linked && !problems.some(({ question }) => question === linked);
+  const instead = problems.some(({ question }) => question)
+    ? "The question below is another one."
+    : "It has been answered, or has ended.";
   const line = [`Workflow ${execution.workflow}, from `, link("regions", row.from), " to ", link("regions", row.to)];
   return [
     heading("Executions", row.id, ofExecution(row), line),
-    problems.length > 0 && panel("Needs an operator", null, problemList(problems)),
+    isGone && callout("warning", "The question in this link is no longer asked", message(instead)),
+    problems.length > 0 && panel("Needs an operator", null, problemList(problems, linked)),
     panel("Details", report, details),
     panel("Stages", null, stageTable(execution.stages, row, now)),
     actionPanel(commands),

@@ -7,7 +7,6 @@ import { mapPanel } from "../parts/map.js";
 import { problemList } from "../parts/problems.js";
 import { clusterTable, executionTable, regionTable, serviceTable } from "../parts/tables.js";
 import { count, number } from "../parts/text.js";
-import { timelineList } from "../parts/timeline.js";
 
 const PROBLEMS = { problems: "With a problem" };
 
@@ -15,7 +14,7 @@ const PROBLEMS = { problems: "With a problem" };
  * @param {string} title @param {Page<unknown>} page @param {Address} address
  * @param {Child} controls @param {Child} rows @param {Child} [remark]
  */
-function list(title, page, address, controls, rows, remark) {
+export function list(title, page, address, controls, rows, remark) {
   const nothing = address.parameters.size > 0 ? "Nothing matches these filters." : "There are none.";
   return [
     html(
@@ -55,14 +54,6 @@ export function executions(page, { address, now }) {
   const controls = filters(address, "only", { open: "Open", ...PROBLEMS });
   const remark = page.open_not_listed > 0 && `Not listed: ${count(page.open_not_listed, "more open execution")}.`;
   return list("Executions", page, address, controls, executionTable(page.rows, now), remark);
-}
-
-/** @param {Page<Happening>} page @param {Context} context */
-export function timeline(page, { address, now }) {
-  const controls = filters(address, "kind", { flip: "Flips", order: "Orders", execution: "Executions" });
-  const remark =
-    "Executions, each region's last flip and current override, and dials of services that workflows switch.";
-  return list("Timeline", page, address, controls, timelineList(page.rows, now), remark);
 }
 
 /** @param {Found} found @param {Context} context */

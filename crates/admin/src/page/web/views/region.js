@@ -1,5 +1,6 @@
 // One region: its health, its checks, and the services that send clients to it.
 
+import { offerButtons } from "../orders/offer.js";
 import { actionPanel } from "../parts/actions.js";
 import { toList } from "../parts/address.js";
 import { columns, empty, facts, heading, more, pager, panel } from "../parts/layout.js";
@@ -39,5 +40,9 @@ export function region(item, { address, now }) {
     panel("Timeline", more(timeline, toList("timeline", filter)), timelineList(timeline.rows, now)),
   ];
   const line = `Services that send clients here: ${number(region.services)} of the ${number(region.configured)} that can use it.`;
-  return [heading("Regions", region.name, ofRegion(region), line), problemPanel(problems), columns(main, side)];
+  return [
+    heading("Regions", region.name, ofRegion(region), line, offerButtons(item.offers)),
+    problemPanel(problems),
+    columns(main, side),
+  ];
 }

@@ -1,5 +1,6 @@
 // One service: where it sends clients, and why.
 
+import { offerButtons } from "../orders/offer.js";
 import { actionPanel } from "../parts/actions.js";
 import { html } from "../parts/dom.js";
 import { bar, columns, empty, facts, heading, link, panel, quiet, table } from "../parts/layout.js";
@@ -28,7 +29,7 @@ export function service(item) {
     ["Site is blind", service.blind],
   ]);
   return [
-    heading("Services", service.name, CONDITIONS[routing.condition], prose(service.rule)),
+    heading("Services", service.name, CONDITIONS[routing.condition], prose(service.rule), offerButtons(item.offers)),
     problemPanel(problems),
     columns(main, panel("Details", null, details)),
   ];

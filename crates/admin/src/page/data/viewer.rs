@@ -1,0 +1,69 @@
+//! Who looks at the page, and which orders the page offers to that viewer.
+
+use std::sync::Arc;
+
+use axum::http::Extensions;
+use pointsman_config::Action;
+use pointsman_decide::problems::Problem;
+use pointsman_decide::snapshot::Offer;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::access::{Caller, Listener, Whoami};
+
+#[derive(Clone)]
+pub(super) struct Viewer {
+    /// `None`: the listener needs no login.
+    holder: Option<Arc<Whoami>>,
+    /// Whether the listener accepts orders from a browser.
+    takes_orders: bool,
+}
+
+/// An offer that the viewer's roles allow.
+#[derive(Serialize)]
+pub(super) struct Allowed<'a> {
+    #[serde(flatten)]
+    offer: &'a Offer,
+    /// The roles also allow overriding its guards.
+    may_override: bool,
+}
+
+/// A problem, with the orders that the viewer can give in response.
+#[derive(Serialize)]
+pub(super) struct Actionable<'a> {
+    #[serde(flatten)]
+    problem: &'a Problem,
+    offers: Vec<Allowed<'a>>,
+}
+
+impl Viewer {
+    /// Reads what the gate has added to a request.
+    pub(super) fn of(request: &Extensions) -> Self {
+        let holder = match request.get::<Caller>() {
+            Some(Caller::Remote(holder)) => Some(Arc::clone(holder)),
+            Some(Caller::Local { .. }) | None => None,
+        };
+        Self { holder, takes_orders: request.get::<Listener>() == Some(&Listener::Api) }
+    }
+
+    /// Who is signed in; null if nobody is.
+    pub(super) fn login(&self) -> Value {
+        let Some(holder) = &self.holder else { return Value::Null };
+        json!({"name": holder.name, "owner": holder.owner, "takes_orders": self.takes_orders})
+    }
+
+    /// The offers that the viewer's roles allow. The orders are authorised again when they are given.
+    pub(super) fn allowed<'a>(&self, offers: impl IntoIterator<Item = &'a Offer>) -> Vec<Allowed<'a>> {
+        let Some(holder) = self.holder.as_ref().filter(|_| self.takes_orders) else { return Vec::new() };
+        let allowed = offers.into_iter().filter_map(|offer| {
+            let may = |action| offer.reach.is_allowed(action, holder.roles.values());
+            let is_allowed = offer.what.actions()?.into_iter().all(may);
+            is_allowed.then(|| Allowed { offer, may_override: may(Action::OverrideGuards) })
+        });
+        allowed.collect()
+    }
+
+    pub(super) fn actionable<'a>(&self, problem: &'a Problem, offers: &'a [Offer]) -> Actionable<'a> {
+        Actionable { problem, offers: self.allowed(offers.iter().filter(|offer| offer.responds_to(problem))) }
+    }
+}

@@ -1,0 +1,19 @@
+//! Reads the report on an execution from the journal.
+
+use pointsman_control::{self as control, Handle};
+use pointsman_decide::Report;
+use tokio::task::spawn_blocking;
+
+use super::problem::{Problem, within};
+
+/// `id` may also be the name of a workflow, which selects its newest execution.
+pub(super) async fn read(handle: &Handle, id: &str) -> Result<Report, Problem> {
+    let asked = id.to_owned();
+    let query =
+        handle.query(move |daemon, running| (daemon.execution(&asked, running.now), running.journal.clone()));
+    let (view, journal) = within(query).await?;
+    let view = view.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;
+    let read = spawn_blocking(move || control::report_on(view, journal.as_ref())).await;
+    let report = read.map_err(|why| why.to_string()).flatten();
+    report.map_err(|why| Problem::Broken(format!("the journal cannot be read: {why}")))
+}
