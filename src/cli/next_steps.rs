@@ -45,7 +45,7 @@ pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Order
     };
     let next = match decision {
         OrderVerb::Approve => {
-            "The stage continues, and asks again if it finds a risk that you have not approved."
+            "The stage continues once it has all its approvals, and asks again if it finds a risk that you have not approved."
         }
         OrderVerb::Decline => {
             "The stage does not run, and the execution stays paused until you decide how to continue."

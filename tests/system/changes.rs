@@ -169,6 +169,7 @@ fn a_confirmed_change_stays_and_no_restart_applies_edited_files() {
     run(&daemon, &["reload", "--roll-back"]);
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.11"]);
     edit(&daemon, "gtm.example.com.zone", "ns1  IN A", "new IN A 192.0.2.9\nns1  IN A");
+    assert_eq!(daemon.cli(&["reload", "--zone", "gtm.example.com", "--confirm-within", "1h"]).code, Some(1));
     run(&daemon, &["reload", "--zone", "gtm.example.com"]);
     restart(&mut daemon);
     assert_eq!((daemon.addresses(SHOP), daemon.metric(RELOADED)), (vec!["192.0.2.11".to_owned()], Some(0.0)));

@@ -709,6 +709,8 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_cluster_parts",
         "pointsman_cluster_sides",
         "pointsman_database_alert",
+        "pointsman_api_certificate_expiry_timestamp_seconds",
+        "pointsman_api_credential_expiry_timestamp_seconds",
         "pointsman_database_protected",
         "pointsman_site_clock_offset_seconds",
         "pointsman_site_connected",

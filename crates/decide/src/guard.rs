@@ -218,8 +218,15 @@ impl StateView<'_> {
         };
         let skipped = named(|stage| stage.state == StageState::Skipped);
         let mut stages = Stages { plan, skipped, over: named(|stage| stage.ended.is_some()) };
-        match (word, of) {
-            (OrderVerb::Skip, Subject::Stage { stage, .. }) => {
+        // The engine applies a skip without a stage to the only stage that waits.
+        let mut waiting =
+            view.decisions.iter().filter(|decision| decision.choices.contains(&OrderVerb::Skip));
+        let stage = match of {
+            Subject::Stage { stage, .. } => Some(stage),
+            _ => waiting.next().filter(|_| waiting.next().is_none()).and_then(|it| it.stage.as_ref()),
+        };
+        match (word, stage) {
+            (OrderVerb::Skip, Some(stage)) => {
                 let before = self.dialled_to_standbys(&stages);
                 stages.skipped.insert(stage.clone());
                 stages.over.insert(stage.clone());

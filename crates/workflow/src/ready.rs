@@ -165,7 +165,7 @@ mod tests {
         );
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
-        assert!(!all.is_ready() && all.describe_obstacles() == ": privileges");
+        assert!(!all.is_ready() && all.describe_obstacles() == "privileges");
         assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
     }
 

@@ -36,7 +36,9 @@ pub fn start(name: &str, regions: &[Region], rest: &str, files: &[(&str, &str)])
     daemon.launch(binary());
     regions.iter().for_each(|(region, ..)| report(&daemon, region, "pass", "fine"));
     until("DNS to be served, and all regions to be healthy", PATIENCE, || {
-        let overview = daemon.get("/v1/page/overview");
+        // While a large configuration is compiled, the daemon may not answer in time.
+        let Some((200, overview)) = daemon.request("GET", "/v1/page/overview", "") else { return false };
+        let overview: serde_json::Value = serde_json::from_str(&overview).unwrap();
         let is_healthy = overview["view"]["regions"]["rows"][0]["severity"].is_null();
         overview["view"]["serving"] == true && is_healthy && daemon.control().exists()
     });

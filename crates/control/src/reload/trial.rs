@@ -73,6 +73,10 @@ impl TrialState {
         }
         let pending = self.pending().ok();
         let next = match (request.confirm_within, pending) {
+            // Confirming the zone would also end the rollback, and a restart would apply the other files.
+            (Some(_), None) if zone.is_some() && self.record.is_some() => {
+                return Err("after a rollback, reload all files before you try a single zone".to_owned());
+            }
             (None, None) => return Ok(zone.is_none().then(Self::default)),
             (None, Some(_)) => self.clone(),
             (Some(span), _) => {
