@@ -6,6 +6,7 @@ script:
   - {at: 31s, order: "dial ledger-api us-east=100 --even-if-standby"}
   - {at: 32s, order: "dial ledger-api eu-west=100"}
   - {at: 40s, agents: {promote: [ask]}, order: "run move eu-west us-east"}
+  - {at: 49s, order: "skip move"}
   - {at: 50s, order: "skip move promote"}
   - {at: 60s, order: "approve move promote"}
   - {at: 61s, voters: {ledger-db: fw}}
@@ -33,6 +34,10 @@ expect: |
   40s5ms     reply    move-12-xth3
   40s10ms    call     promote (database), attempt 1
   41s10ms    outcome  promote: asks: may it be done?
+  49s        order    skip move
+  49s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
+                      to do it anyway:
+                        pointsman workflow skip move-12-xth3 --even-if-standby --reason scenario
   50s        order    skip move promote
   50s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
                       to do it anyway:

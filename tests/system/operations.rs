@@ -721,6 +721,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_zone_shrunk_timestamp_seconds",
     ];
     let source = concat!(
+        include_str!("../../crates/admin/src/tls.rs"),
         include_str!("../../crates/control/src/telemetry.rs"),
         include_str!("../../crates/control/src/telemetry/scrape.rs")
     );
