@@ -15,7 +15,7 @@ pub enum Loss {
     Site(String),
     /// The cluster's members refuse connections: all, or those in one region.
     Members(ClusterId, Option<RegionId>),
-    /// So many voters of the group refuse connections that the others are no majority.
+    /// Enough voters of the group refuse connections that the others are not a majority.
     Quorum(GroupId),
     /// The store that workflows use: the shared etcd, or else the embedded one.
     Store,
