@@ -187,7 +187,7 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
             true => Finding::Fail("connection refused".to_owned()),
             false => Finding::Pass("connected".to_owned()),
         };
-        Sample { check, finding, took: Duration::ZERO, heard: true, dated: false }
+        Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false }
     };
     let mut times = Vec::new();
     for _ in 0..rounds.max(FLIPS) {

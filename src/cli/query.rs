@@ -181,7 +181,7 @@ fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
     let checks: Vec<CheckId> = daemon.setup().config.checks.ids().collect();
     for check in checks {
         let finding = Finding::Pass(String::new());
-        let pass = Sample { check, finding, heard: true, dated: false, took: Duration::ZERO };
+        let pass = Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
         (0..PASSES).for_each(|_| daemon.sample(&pass, Clock.now()));
     }
     let effects = daemon.conclude(Clock.now());

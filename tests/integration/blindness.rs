@@ -198,7 +198,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         }
         let (heard, finding, took) = found.remove(&number).unwrap();
         let now = Now { mono: Mono(at), wall };
-        senses.sample(&Sample { check: id, finding, heard, dated: false, took }, now);
+        senses.sample(&Sample { check: id, finding, heard, dated: false, replied: false, took }, now);
         senses.settle(now.mono);
         outcome.blind |= senses.self_check.blind().is_some();
         for flip in senses.turns(config, now).regions {
@@ -364,7 +364,7 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
                 true => Finding::Pass("connected".to_owned()),
                 false => Finding::Fail("no connection".to_owned()),
             };
-            daemon.sample(&Sample { check, finding, took: Duration::ZERO, heard, dated: false }, now);
+            daemon.sample(&Sample { check, finding, took: Duration::ZERO, heard, dated: false, replied: false }, now);
         }
         daemon.conclude(now);
         now = now.after(Duration::from_secs(5));

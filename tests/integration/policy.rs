@@ -188,6 +188,7 @@ fn state(config: &Config, rng: &mut Rng) -> State {
             forced: rng.u8(..20) == 0,
             held: rng.u8(..20) == 0,
             quarantined: rng.u8(..10) == 0,
+            fault: pointsman_region::Fault::None,
             could_change_in: Duration::from_secs(rng.u64(1..30)),
         }
     });
@@ -218,6 +219,7 @@ fn scene<'a>(config: &'a Config, state: &'a State) -> Scene<'a> {
         dial: state.dial.as_ref(),
         serving: Serving::Regions(&state.serving),
         change_ahead: false,
+        steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::from_secs(100)),
     }
 }
@@ -424,6 +426,7 @@ impl Bench {
             forced: false,
             held: false,
             quarantined: false,
+            fault: pointsman_region::Fault::None,
             could_change_in: Duration::from_secs(20),
         });
         let members = config.regions.ids().map(|id| (id, Membership::initial(&eligibility[id]))).collect();

@@ -256,6 +256,7 @@ pub fn led_beside(lines: &str) -> Table {
         forced: false,
         held: false,
         quarantined: false,
+        fault: pointsman_region::Fault::None,
         could_change_in: Duration::from_secs(SERVICE_TTL.into()),
     });
     let members = config.regions.ids().map(|id| (id, Membership::In)).collect();
@@ -266,6 +267,7 @@ pub fn led_beside(lines: &str) -> Table {
         dial: None,
         serving: Serving::Regions(&[]),
         change_ahead: false,
+        steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::ZERO),
     };
     let answers = config.services.values().zip(&audiences).map(|(service, audience)| {

@@ -463,6 +463,7 @@ store: {embedded: {path: state}}
             forced: false,
             held: false,
             quarantined: false,
+            fault: pointsman_region::Fault::None,
             could_change_in: SECOND,
         };
         let why = |eligibility: Eligibility| target_objection(&config, RegionId(1), &eligibility);
@@ -504,7 +505,7 @@ store: {embedded: {path: state}}
                         _ => Finding::Unknown(words),
                     };
                     senses.sample(
-                        &Sample { check: CheckId(0), finding, heard: true, dated: false, took: SECOND },
+                        &Sample { check: CheckId(0), finding, heard: true, dated: false, replied: false, took: SECOND },
                         now,
                     );
                     assert!(

@@ -154,6 +154,7 @@ fn add_variants(config: &Config, service: &Service, pick: &Pick, of: f64, varian
         Pick::Nodata | Pick::Servfail => return,
         Pick::Lot(parts) => parts.iter().map(|(pick, weight)| (pick, *weight)).collect(),
         Pick::Sticky(sticky) => sticky.among.iter().map(|(_, weight, pick)| (pick, *weight)).collect(),
+        Pick::Ranked(parts) => Pick::widths(parts).collect(),
     };
     let total: f64 = parts.iter().map(|(_, weight)| f64::from(*weight)).sum();
     for (part, weight) in parts {
@@ -178,7 +179,8 @@ fn binding(config: &Config, service: &Service, pick: &Pick) -> Option<u64> {
             let prefix = u64::from(u16::from_be_bytes([prefix.ipv4, prefix.ipv6]));
             Some(parts.fold(mix(salt ^ mix(prefix)), u64::wrapping_add))
         }
-        Pick::One(_) | Pick::All(_) | Pick::Nodata | Pick::Servfail => None,
+        // Configurations are compared without ramps and spill.
+        Pick::One(_) | Pick::All(_) | Pick::Ranked(_) | Pick::Nodata | Pick::Servfail => None,
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Index as _, Mono, Named, RegionId, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_decide::{Conditions, Setup};
-use pointsman_region::{Audience, Choice, Dial, Eligibility, Membership, Scene, Serving, choose};
+use pointsman_region::{Audience, Choice, Dial, Eligibility, Fault, Membership, Scene, Serving, Steer, choose};
 use pointsman_wire::Name;
 
 /// The parts of a setup that decide which regions are answered.
@@ -73,6 +73,7 @@ impl<'a> Situation<'a> {
                 forced: region.forced,
                 held: false,
                 quarantined: region.quarantined,
+                fault: Fault::None,
                 could_change_in: Duration::ZERO,
             }
         });
@@ -124,6 +125,7 @@ impl<'a> Situation<'a> {
             dial: dial.as_ref(),
             serving: Serving::Regions(&answered),
             change_ahead: true,
+            steer: Steer::NONE,
             now: Mono::default(),
         };
         then(choose(service, audiences[id.position()].trees(), &scene), eligibility)

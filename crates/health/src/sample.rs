@@ -15,6 +15,8 @@ pub struct Sample {
     pub heard: bool,
     /// The failure depends on the validity dates of a certificate, and thus on our own clock.
     pub dated: bool,
+    /// The finding is based on a complete reply of the application itself, such as an HTTP status.
+    pub replied: bool,
     /// How long the probe took. For a `push` target that stopped reporting: its `ttl`.
     pub took: Duration,
 }

@@ -98,6 +98,8 @@ pub struct Contact {
     pub phases: Phases,
     /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
     pub dated: bool,
+    /// The application itself has sent a complete reply, and the result is based on it.
+    pub replied: bool,
     /// Events of this contact; `None` if they are not recorded.
     notes: Option<Vec<Note>>,
 }
@@ -110,7 +112,7 @@ impl Contact {
     pub fn new(budget: Duration) -> Self {
         let started = Clock.mono();
         let deadline = Clock.deadline(budget);
-        Self { started, budget, deadline, phases: Phases::default(), dated: false, notes: None }
+        Self { started, budget, deadline, phases: Phases::default(), dated: false, replied: false, notes: None }
     }
 
     /// Starts a contact that keeps notes.

@@ -20,7 +20,7 @@ pub async fn check(net: &Net, id: CheckId, kind: &CheckKind, timeout: Duration) 
 
 fn sample(check: CheckId, finding: Finding, contact: &Contact) -> Sample {
     let heard = matches!(finding, Finding::Pass(_) | Finding::Hold(_)) || contact.phases.is_answered();
-    Sample { check, finding, heard, dated: contact.dated, took: contact.took() }
+    Sample { check, finding, heard, dated: contact.dated, replied: contact.replied, took: contact.took() }
 }
 
 /// Does the same as [`check`], and also returns notes on each phase, for an operator who examines a check.

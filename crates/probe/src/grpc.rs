@@ -45,6 +45,12 @@ async fn ask(net: &Net, check: &GrpcCheck, contact: &mut Contact) -> Result<Find
         let status = status.map_or("none".to_owned(), |(status, _)| status.to_string());
         format!("status {}, grpc-status {status}, {} bytes", answer.status, answer.body.len())
     });
+    contact.replied = match grpc::status(&exchange) {
+        Some((code::OK, _)) => serving(&exchange.answer.body).is_some(),
+        // Proxies report an application that has not replied with other codes.
+        Some((status, _)) => status == code::NOT_FOUND,
+        None => false,
+    };
     Ok(judge(check, &exchange, contact))
 }
 

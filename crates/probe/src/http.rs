@@ -34,6 +34,8 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
             .map_err(|failure| failure_with_redirects(&redirects_followed, failure))?;
         let is_expected = passes(check, answer.status);
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
+            // With these two statuses, a proxy reports that the application has not replied.
+            contact.replied = !matches!(answer.status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT);
             return Ok(with_redirects(&redirects_followed, judge(check, &answer, contact)));
         }
         let next = match next(&hop, &answer) {

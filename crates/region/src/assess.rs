@@ -21,7 +21,13 @@ pub struct CheckState {
     group_lost: bool,
     /// The lag history of a cluster with a `lag` bound.
     lag_history: LagHistory,
+    /// How many more replies of the application are needed before a failure counts as one by reply.
+    replies_needed: u8,
 }
+
+/// After a failure without a reply, this many replies in a row are needed: an application that replies only now and
+/// then is overloaded or restarting.
+const REPLIES_NEEDED: u8 = 2;
 
 /// The part of a check's state that can change its region's health, excluding descriptions and cluster state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +36,7 @@ pub struct Bearing {
     could_change_in: Duration,
     wavers: bool,
     seen: bool,
+    fails_by_reply: bool,
 }
 
 impl CheckState {
@@ -37,7 +44,7 @@ impl CheckState {
     pub fn new(check: &Check) -> Self {
         let window = Window::new(&check.schedule);
         let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| window.clone());
-        Self { window, grade, group_lost: false, lag_history: LagHistory::default() }
+        Self { window, grade, group_lost: false, lag_history: LagHistory::default(), replies_needed: 0 }
     }
 
     /// Presumes a verdict that an earlier process knew, until this process has measured the check.
@@ -50,7 +57,17 @@ impl CheckState {
 
     /// Records a probe's result; returns whether the verdict changed.
     pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
+        match sample.finding {
+            Finding::Fail(_) if !sample.replied => self.replies_needed = REPLIES_NEEDED,
+            Finding::Fail(_) | Finding::Pass(_) => self.replies_needed = self.replies_needed.saturating_sub(1),
+            Finding::Unknown(_) | Finding::Hold(_) => {}
+        }
         self.window.take(&sample.finding, now)
+    }
+
+    /// Whether the check fails only because of what the application replies.
+    pub fn fails_by_reply(&self) -> bool {
+        self.verdict() == Verdict::Fail && self.replies_needed == 0
     }
 
     /// Records the region's standing in a group of voters, and its lag if there is a bound; returns whether the
@@ -86,7 +103,7 @@ impl CheckState {
         }
         // While the region catches up or cannot be measured, the reason of its last failure still holds.
         if matches!(finding, Finding::Fail(_)) {
-            self.group_lost = group_lost;
+            (self.group_lost, self.replies_needed) = (group_lost, REPLIES_NEEDED);
         }
         self.window.take(&finding, now) || self.grade.as_ref().map(Window::verdict) != before
     }
@@ -119,6 +136,7 @@ impl CheckState {
             could_change_in: self.window.could_change_in(),
             wavers: self.window.may_change_soon(),
             seen: self.window.seen(),
+            fails_by_reply: self.fails_by_reply(),
         }
     }
 
@@ -282,7 +300,7 @@ mod tests {
                 };
                 let id = CheckId(checks.len() as u32);
                 state.sample(
-                    &Sample { check: id, finding, heard: true, dated: false, took: SECOND },
+                    &Sample { check: id, finding, heard: true, dated: false, replied: false, took: SECOND },
                     Mono::default(),
                 );
                 votes.push((checks.push(&format!("{}-{}", layer.as_str(), votes.len()), state).unwrap(), 1));

@@ -57,20 +57,21 @@ impl Audience {
         services: &Named<ServiceId, Service>,
         world: &World,
     ) -> Result<Vec<Arc<Self>>, (ServiceId, ClassesError)> {
-        let mut known: Vec<(&Policy, u64, Arc<Self>)> = Vec::new();
+        let mut known: Vec<(&Service, Arc<Self>)> = Vec::new();
         let each = services.iter().map(|(id, service)| {
             // Only classes are worth sharing: nothing else takes long to build.
             if !service.policy.asks_where() {
                 return Ok(Self::unlocated(service));
             }
-            let same = |(policy, salt, _): &&(&Policy, u64, Arc<Self>)| {
-                **policy == service.policy && (*salt == service.salt || !uses_service_salt(policy))
+            let same = |(other, _): &&(&Service, Arc<Self>)| {
+                (&other.policy, other.steering.spill) == (&service.policy, service.steering.spill)
+                    && (other.salt == service.salt || !uses_service_salt(&service.policy))
             };
-            if let Some((_, _, audience)) = known.iter().find(same) {
+            if let Some((_, audience)) = known.iter().find(same) {
                 return Ok(Arc::clone(audience));
             }
             let audience = Arc::new(Self::new(service, world).map_err(|why| (id, why))?);
-            known.push((&service.policy, service.salt, Arc::clone(&audience)));
+            known.push((service, Arc::clone(&audience)));
             Ok(audience)
         });
         each.collect()

@@ -3,6 +3,8 @@
 use pointsman_base::RegionId;
 use pointsman_config::StickyPrefix;
 
+use super::Portion;
+
 /// What a service answers at present, decided from health, duty and dials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Choice {
@@ -35,6 +37,9 @@ pub enum Pick {
     Lot(Vec<(Pick, u32)>),
     /// One of several picks, always the same one for each client; there are at least two.
     Sticky(Sticky),
+    /// One of several picks, by the client's rank: the first whose portion contains it. There are at least two, and the
+    /// last is for all remaining clients. A ramp or spill gives this, and it is never inside another pick.
+    Ranked(Vec<(Portion, Pick)>),
     /// No records, because the all-down policy says so.
     Nodata,
     /// SERVFAIL, because the all-down policy says so.
@@ -64,6 +69,19 @@ impl Choice {
             && self.classes == other.classes
             && self.outcomes.len() == other.outcomes.len()
             && self.outcomes.iter().zip(&other.outcomes).all(|(mine, theirs)| mine.pick == theirs.pick)
+    }
+
+    /// Whether both differ at most in the portions of a ramp or of spill, and in the TTL.
+    pub fn divides_like(&self, other: &Self) -> bool {
+        let is_alike = |(mine, theirs): (&Outcome, &Outcome)| match (&mine.pick, &theirs.pick) {
+            (Pick::Ranked(my), Pick::Ranked(their)) => {
+                mine.rule == theirs.rule && my.iter().map(|it| &it.1).eq(their.iter().map(|it| &it.1))
+            }
+            _ => mine == theirs,
+        };
+        self.classes == other.classes
+            && self.outcomes.len() == other.outcomes.len()
+            && self.outcomes.iter().zip(&other.outcomes).all(is_alike)
     }
 
     /// The outcome for a class of clients.
@@ -136,13 +154,20 @@ impl Pick {
 
     /// Whether this region's records may be answered.
     pub fn has(&self, region: RegionId) -> bool {
-        match self {
-            Self::One(shares) => shares.iter().any(|(id, _)| *id == region),
-            Self::All(regions) => regions.contains(&region),
-            Self::Lot(parts) => parts.iter().any(|(pick, _)| pick.has(region)),
-            Self::Sticky(sticky) => sticky.among.iter().any(|(_, _, pick)| pick.has(region)),
-            Self::Nodata | Self::Servfail => false,
-        }
+        self.any(|other| other == region)
+    }
+
+    /// Whether the records of such a region may be answered.
+    pub(crate) fn any(&self, is: impl Fn(RegionId) -> bool) -> bool {
+        let mut is_found = false;
+        self.each_region(&mut |region| is_found |= is(region));
+        is_found
+    }
+
+    /// The parts of a ranked pick, each with its number of ranks.
+    pub fn widths(parts: &[(Portion, Pick)]) -> impl Iterator<Item = (&Pick, u32)> {
+        let starts = std::iter::once(Portion::NONE).chain(parts.iter().map(|(end, _)| *end));
+        parts.iter().zip(starts).map(|((end, pick), start)| (pick, u32::from(end.ranks() - start.ranks())))
     }
 
     /// The regions whose records may be answered, each once.
@@ -164,6 +189,7 @@ impl Pick {
             Self::All(regions) => regions.iter().for_each(|region| show(*region)),
             Self::Lot(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
             Self::Sticky(sticky) => sticky.among.iter().for_each(|(_, _, pick)| pick.each_region(show)),
+            Self::Ranked(parts) => parts.iter().for_each(|(_, pick)| pick.each_region(show)),
             Self::Nodata | Self::Servfail => {}
         }
     }
@@ -197,6 +223,11 @@ impl Pick {
                 let total: f64 = sticky.among.iter().map(|(_, weight, _)| f64::from(*weight)).sum();
                 for (_, weight, pick) in &sticky.among {
                     pick.add_shares(of * f64::from(*weight) / total, shares);
+                }
+            }
+            Self::Ranked(parts) => {
+                for (pick, width) in Self::widths(parts) {
+                    pick.add_shares(of * f64::from(width) / f64::from(Portion::ALL.ranks()), shares);
                 }
             }
             Self::Nodata | Self::Servfail => {}
@@ -237,4 +268,6 @@ pub enum Among {
     Waiting,
     /// Degraded regions.
     Degraded,
+    /// Regions that the service's floor has re-admitted. They are also answered along with each other group.
+    Readmitted,
 }

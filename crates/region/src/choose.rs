@@ -7,7 +7,8 @@ use pointsman_base::{Expiry, Health, Mono, Named, RegionId, Token};
 use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
 use super::choice::{Among, Outcome, Rule, Sticky};
-use super::{Choice, Eligibility, Membership, Pick, Tree};
+use super::returns::step_span;
+use super::{Choice, Eligibility, Membership, Pick, SPILL_ROUND, Steer, Tree};
 
 /// The inputs of a choice.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub struct Scene<'a> {
     pub serving: Serving<'a>,
     /// A workflow that will dial this service is running.
     pub change_ahead: bool,
+    /// The state of its ramps, floor and spill.
+    pub steer: Steer<'a>,
     /// The present time.
     pub now: Mono,
 }
@@ -177,14 +180,16 @@ fn dialled(
 }
 
 /// Answers follow health, among the member regions. If the policy has none of them for a client, it chooses among
-/// regions that wait for failback, then among degraded ones, and only then does `all_down` decide.
+/// regions that wait for failback, then among degraded ones, then among re-admitted ones, and only then does `all_down` decide.
 fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> (Pick, Rule) {
     let mut own = None;
-    for among in [Among::Members, Among::Waiting, Among::Degraded] {
+    let readmitted = scene.steer.readmitted;
+    for among in [Among::Members, Among::Waiting, Among::Degraded, Among::Readmitted] {
         let may = |region: RegionId| match among {
             Among::Members => scene.members.get(&region).is_none_or(Membership::is_in),
             Among::Waiting => scene.eligibility[region].fully_fit(),
             Among::Degraded => scene.eligibility[region].fit(),
+            Among::Readmitted => readmitted.contains(&region),
         };
         // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same
         // holds for one that waits for failback, or else a flapping region would move all clients on every flap.
@@ -200,9 +205,13 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
                 return (pick, Rule::Policy { among, dialled: true });
             }
         }
-        if let Some(pick) = tree.prefer(&may, &stays) {
-            return (pick, Rule::Policy { among, dialled: false });
+        let Some(mut pick) = tree.prefer(&may, &stays) else { continue };
+        let may = |region| may(region) || readmitted.contains(&region);
+        let stays = |region| stays(region) || readmitted.contains(&region);
+        if !readmitted.is_empty() {
+            pick = tree.prefer(&may, &stays).unwrap_or(pick);
         }
+        return (scene.steer.divide(tree, pick, &may, &stays), Rule::Policy { among, dialled: false });
     }
     (all_down(service, scene, tree.regions()), Rule::AllDown)
 }
@@ -213,7 +222,7 @@ impl Tree {
     ///
     /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is in: the rest of a
     /// failover list and the next geo rule come first, and a weight of 0 nested in another comes last.
-    fn prefer(&self, may: &impl Fn(RegionId) -> bool, stays: &impl Fn(RegionId) -> bool) -> Option<Pick> {
+    pub(super) fn prefer(&self, may: &impl Fn(RegionId) -> bool, stays: &impl Fn(RegionId) -> bool) -> Option<Pick> {
         self.pick_within(0, may, stays).or_else(|| {
             let most = self.preferences().last().map_or(0, |(_, zeros)| *zeros);
             (1..=most).find_map(|zeros| self.pick_within(zeros, may, stays))
@@ -233,6 +242,7 @@ impl Tree {
         };
         match self {
             Self::Region(region) => may(*region).then(|| Pick::certain(*region)),
+            Self::Rule(inner) => inner.pick_within(zeros, may, stays),
             Self::First(parts) => {
                 let mut second = None;
                 for part in parts {
@@ -314,8 +324,13 @@ fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pic
 /// The TTL is the time in which the answer cannot change, within the service's bounds. So a cache that honours it
 /// never adds more delay than detection itself takes. (gdnsd's monitors work this way.)
 fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
-    let mut soonest = Duration::MAX;
-    if scene.change_ahead {
+    let ramp = service.steering.ramp.filter(|_| scene.steer.returns.any_ramps());
+    let mut soonest = ramp.map_or(Duration::MAX, step_span);
+    if service.steering.spill {
+        soonest = soonest.min(SPILL_ROUND);
+    }
+    // A re-admitted region is withdrawn at its first failure without a reply.
+    if scene.change_ahead || !scene.steer.readmitted.is_empty() {
         soonest = Duration::ZERO;
     } else {
         for region in &service.regions {
@@ -323,7 +338,8 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
             let change = match scene.members.get(region) {
                 _ if choice.has(*region) => eligibility.could_change_in,
                 Some(member @ Membership::Out { .. }) if service.switched_by == SwitchedBy::Health => {
-                    match (member.returns_in(service.failback, scene.now), service.failback) {
+                    let failback = scene.steer.returns.failback(service, *region);
+                    match (member.returns_in(failback, scene.now), failback) {
                         (Some(left), _) => left,
                         (None, Failback::Auto { after }) => eligibility.could_change_in.saturating_add(after),
                         (None, Failback::Manual) => Duration::MAX,
@@ -366,6 +382,7 @@ mod tests {
             ttl: TtlBounds { min: 5 * SECOND, max: 60 * SECOND },
             all_down: AllDown::ServeAll,
             failback: Failback::Auto { after: 30 * SECOND },
+            steering: pointsman_config::Steering::default(),
             objectives: Objectives::default(),
             place: SourceSpan::whole(&SourceText::new("", "")),
         }
@@ -402,6 +419,7 @@ mod tests {
                 forced: false,
                 held: false,
                 quarantined: state == 'q',
+                fault: crate::Fault::None,
                 could_change_in: 10 * SECOND,
             };
             eligibility.push(name, own).ok();
@@ -416,6 +434,7 @@ mod tests {
             dial,
             serving: Serving::Regions(serving),
             change_ahead: false,
+            steer: Steer::NONE,
             now: Mono(11 * SECOND),
         };
         let tree = Tree::of(service, &pointsman_geo::Facts::default());

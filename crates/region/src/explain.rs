@@ -1,13 +1,14 @@
 //! Explains to operators, region by region, why a service answers what it does.
 
-use pointsman_base::{Health, RegionId};
+use pointsman_base::{Health, RegionId, listed};
 use pointsman_config::{AllDown, Policy, Service, SwitchedBy};
 use pointsman_geo::Facts;
 
 use super::choice::{Among, Rule};
 use super::choose::Scene;
+use super::floor::weights;
 use super::tree::{distance, matching};
-use super::{Outcome, Pick, Tree};
+use super::{Membership, Outcome, Pick, Portion, Tree};
 
 /// Why one region is answered or not.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -34,7 +35,7 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
         }
         None => format!("policy {}", service.policy.as_str()),
     };
-    match rule {
+    let rule_text = match rule {
         Rule::Dial { dialled: true } => by(true),
         Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
         Rule::Policy { among: Among::Members, dialled } => by(dialled),
@@ -44,6 +45,7 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
         Rule::Policy { among: Among::Degraded, dialled } => {
             format!("no region is healthy, so a degraded one is used; {}", by(dialled))
         }
+        Rule::Policy { among: Among::Readmitted, dialled } => format!("no region is fit; {}", by(dialled)),
         Rule::AllDown => {
             let dialled = scene
                 .dial
@@ -51,7 +53,28 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
             let word = all_down_name(service.all_down);
             format!("no region is fit: all_down is {word}{}", dialled.unwrap_or_default())
         }
+    };
+    match rule {
+        Rule::Policy { dialled: false, .. } => rule_text + &describe_steering(service, scene),
+        _ => rule_text,
     }
+}
+
+/// What changes the policy's choice, to follow the rule. It has no numbers, so that it stays the same at each step.
+fn describe_steering(service: &Service, scene: &Scene<'_>) -> String {
+    let steer = &scene.steer;
+    let mut text = String::new();
+    let mut add = |what: &str, is: &dyn Fn(RegionId) -> bool| {
+        let regions = service.regions.iter().filter(|region| is(**region));
+        let names: Vec<&str> = regions.map(|region| &**scene.regions.name(*region)).collect();
+        if !names.is_empty() {
+            text.push_str(&format!("; {what} {}", listed(&names)));
+        }
+    };
+    add("serve_at_least re-admits", &|region| steer.readmitted.contains(&region));
+    add("clients return gradually to", &|region| steer.returns.portion(region) < Portion::ALL);
+    add("load spills from", &|region| steer.intake(region).keep < Portion::ALL);
+    text
 }
 
 fn all_down_name(policy: AllDown) -> &'static str {
@@ -93,7 +116,7 @@ pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
         Pick::One(shares) if shares.len() > 1 => {
             shares.iter().find(|(id, _)| *id == region).map(|(_, share)| *share)
         }
-        Pick::Lot(_) | Pick::Sticky(_) => {
+        Pick::Lot(_) | Pick::Sticky(_) | Pick::Ranked(_) => {
             let shares = pick.shares();
             let share = shares.into_iter().find(|(id, _)| *id == region).map(|(_, share)| share);
             share.map(|share| (share * 100.0).round().max(1.0) as u32)
@@ -173,10 +196,14 @@ fn describe_health(
         (Some(health), true) => format!("unknown, last known {health}"),
         (None, _) => "not measured yet".to_owned(),
     };
-    let waiting = scene
-        .members
-        .get(&region)
-        .and_then(|member| member.describe(service.failback, eligibility.held, scene.now));
+    let (returns, member) = (scene.steer.returns, scene.members.get(&region));
+    let failback = returns.failback(service, region);
+    let waiting = member.and_then(|member| member.describe(failback, eligibility.held, scene.now));
+    let waiting = waiting.map(|waiting| match returns.relapses(region) {
+        0 => waiting,
+        1 => format!("{waiting}; it has failed soon after its last return, which doubles the wait"),
+        count => format!("{waiting}; it has failed soon after its last {count} returns, and each doubles the wait"),
+    });
     let detail = if eligibility.quarantined {
         "quarantined: it has an open obligation".to_owned()
     } else if eligibility.drained {
@@ -185,6 +212,8 @@ fn describe_health(
         "forced by an operator".to_owned()
     } else if chosen && rule == Rule::AllDown {
         "answered by the all-down policy".to_owned()
+    } else if scene.steer.readmitted.contains(&region) {
+        describe_readmission(service, scene)
     } else if let Some(waiting) = waiting {
         waiting
     } else if chosen {
@@ -204,4 +233,12 @@ fn describe_health(
         }
     };
     format!("{health}; {detail}")
+}
+
+fn describe_readmission(service: &Service, scene: &Scene<'_>) -> String {
+    let weight = weights(service, scene.regions);
+    let members = service.regions.iter().filter(|id| scene.members.get(id).is_none_or(Membership::is_in));
+    let percent = members.map(&weight).sum::<u64>() * 100 / service.regions.iter().map(&weight).sum::<u64>().max(1);
+    let floor = service.steering.floor.unwrap_or_default();
+    format!("re-admitted: only {percent} % of the service is in healthy regions, and serve_at_least is {floor} %")
 }

@@ -14,6 +14,8 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, rounded_span, show_span};
 use pointsman_config::Failback;
 
+use super::Fault;
+
 /// Whether a region is a member of a service, so that the service may send clients there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Membership {
@@ -31,7 +33,7 @@ pub enum Membership {
 }
 
 /// What decides whether a region may be a member.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Eligibility {
     /// Its last known health.
     pub known: Option<Health>,
@@ -45,6 +47,8 @@ pub struct Eligibility {
     pub held: bool,
     /// The region has an open obligation and must not serve until it is met.
     pub quarantined: bool,
+    /// How it fails.
+    pub fault: Fault,
     /// The shortest time in which its health could change, if every coming result contradicted it.
     pub could_change_in: Duration,
 }
@@ -175,6 +179,7 @@ mod tests {
             forced: false,
             held: false,
             quarantined: false,
+            fault: Fault::None,
             could_change_in: SECOND,
         }
     }

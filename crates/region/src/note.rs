@@ -55,6 +55,7 @@ mod tests {
             forced: false,
             held: false,
             quarantined: false,
+            fault: crate::Fault::None,
             could_change_in: Duration::ZERO,
         };
         let mut eligibility = Named::default();

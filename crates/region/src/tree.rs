@@ -19,6 +19,8 @@ pub enum Tree {
     Region(RegionId),
     /// The first part that has a fit region.
     First(Vec<Tree>),
+    /// The policy of a `geo` rule, which spill does not leave. Only services that spill have this.
+    Rule(Box<Tree>),
     /// One part at random, by weight.
     Lot(Vec<(u32, Tree)>),
     /// All parts together.
@@ -44,11 +46,11 @@ pub enum Tree {
 impl Tree {
     /// The policy of a service for clients with these facts.
     pub fn of(service: &Service, facts: &Facts) -> Self {
-        Self::grow(&service.policy, service.salt, facts)
+        Self::grow(&service.policy, service, facts)
     }
 
-    fn grow(policy: &Policy, salt: u64, facts: &Facts) -> Self {
-        let grow = |part: &Policy| Self::grow(part, salt, facts);
+    fn grow(policy: &Policy, service: &Service, facts: &Facts) -> Self {
+        let grow = |part: &Policy| Self::grow(part, service, facts);
         match policy {
             Policy::Region(region) => Self::Region(*region),
             Policy::Failover(parts) => first(parts.iter().map(grow)),
@@ -65,8 +67,9 @@ impl Tree {
                 of => Self::Several { count: *count, of: Box::new(of) },
             },
             Policy::Geo(geo) => {
-                let rules = matching(geo, facts).into_iter().map(|rule| &geo.rules[rule].to);
-                first(rules.chain([&*geo.default]).map(grow))
+                let rules = matching(geo, facts).into_iter().map(|rule| grow(&geo.rules[rule].to));
+                let rules = rules.map(|rule| if service.steering.spill { Self::Rule(Box::new(rule)) } else { rule });
+                first(rules.chain([grow(&geo.default)]))
             }
             Policy::Nearest(regions) => first(by_distance(regions, facts.location).map(Self::Region)),
             Policy::Sticky(sticky) => match sticky.among.as_slice() {
@@ -77,20 +80,20 @@ impl Tree {
                         .map(|(weight, name, part)| (stable_hash(name.as_bytes()), *weight, grow(part)))
                         .collect(),
                     prefix: sticky.prefix,
-                    salt: sticky.salt.as_ref().map_or(salt, |salt| stable_hash(salt.as_bytes())),
+                    salt: sticky.salt.as_ref().map_or(service.salt, |salt| stable_hash(salt.as_bytes())),
                 },
             },
         }
     }
 
     /// Visits all regions, some more than once, each with the number of nested weights of 0 that it is behind.
-    fn each(&self, zeros: usize, visit: &mut impl FnMut(RegionId, usize)) {
+    pub(crate) fn each(&self, zeros: usize, visit: &mut impl FnMut(RegionId, usize)) {
         let past = |weight: u32| zeros + usize::from(weight == 0);
         match self {
             Self::Region(region) => visit(*region, zeros),
             Self::First(parts) | Self::All(parts) => parts.iter().for_each(|part| part.each(zeros, visit)),
             Self::Lot(parts) => parts.iter().for_each(|(weight, part)| part.each(past(*weight), visit)),
-            Self::Several { of, .. } => of.each(zeros, visit),
+            Self::Several { of, .. } | Self::Rule(of) => of.each(zeros, visit),
             Self::Sticky { among, .. } => {
                 among.iter().for_each(|(_, weight, part)| part.each(past(*weight), visit));
             }
@@ -121,7 +124,7 @@ impl Tree {
             Self::Region(_) => StickyPrefix::NONE,
             Self::First(parts) | Self::All(parts) => longest(&mut parts.iter()),
             Self::Lot(parts) => longest(&mut parts.iter().map(|(_, part)| part)),
-            Self::Several { of, .. } => of.sticky_prefix(),
+            Self::Several { of, .. } | Self::Rule(of) => of.sticky_prefix(),
             Self::Sticky { among, prefix, .. } => {
                 prefix.longer(longest(&mut among.iter().map(|(_, _, part)| part)))
             }

@@ -47,7 +47,7 @@ impl World {
         let (word, words) = finds.split_once(':').unwrap_or((finds, ""));
         let words = words.trim().to_owned();
         let finding = match word {
-            "fail" | "silent" => Finding::Fail(words),
+            "fail" | "silent" | "error" => Finding::Fail(words),
             "unknown" => Finding::Unknown(words),
             _ => Finding::Pass(words),
         };
@@ -57,7 +57,7 @@ impl World {
             check,
             finding,
             heard,
-            dated: false,
+            dated: false, replied: word == "error",
             took: if heard { Duration::from_millis(1) } else { timeout },
         }
     }

@@ -9,6 +9,7 @@
 //!                        its own 64 │ decision 32 │ 0 32
 //!             sticky:    salt 64 │ IPv4 bits 8 │ IPv6 bits 8 │ number of candidates 16 │
 //!                        decision 32 for each candidate │ candidate of each bucket 8 (see `buckets`)
+//!             ranked:    per part: the first rank after its own 32 │ decision 32
 //! records     as in `set`, set after set
 //! ```
 //! Sizes are in bits, numbers in the machine's own byte order. All of it is one piece of memory, so that an
@@ -28,7 +29,7 @@ use pointsman_config::StickyPrefix;
 use pointsman_region::Audience;
 use pointsman_wire::RecordType;
 
-use super::buckets::{BUCKETS, bucket_of};
+use super::buckets::{BUCKETS, bucket_of, rank_of};
 use super::set::Set;
 
 pub(super) const HEAD: usize = 6 * 4;
@@ -133,7 +134,7 @@ impl Answers {
         let network = || subnet.unwrap_or_else(|| Prefix::host(client.address));
         let class = self.audience.as_ref().map(|audience| audience.class_of(&network()));
         // A decision by the resolver's own address is valid for all of its clients (RFC 7871 §7.2.1).
-        let scope = class.filter(|_| subnet.is_some()).map_or(0, |class| class.scope);
+        let mut scope = class.filter(|_| subnet.is_some()).map_or(0, |class| class.scope);
         let mut decision = Decision(root);
         for _ in 0..DEPTH_MAX {
             let draw = || self.octets.get(draws as usize + decision.offset()..).unwrap_or_default();
@@ -146,6 +147,10 @@ impl Answers {
                 }
                 Decision::WEIGHTED => draw_weighted(draw(), rng),
                 Decision::STICKY => sticky_decision(draw(), &network()),
+                Decision::RANKED => {
+                    scope = scope.max(subnet.map_or(0, |subnet| StickyPrefix::default().bits(&subnet)));
+                    ranked_decision(draw(), &network())
+                }
                 Decision::CLASSES => class.and_then(|class| decision_at(draw(), usize::from(class.number))),
                 Decision::NODATA => return (Drawn::Nodata, scope),
                 _ => return (Drawn::Servfail, scope),
@@ -209,6 +214,16 @@ fn sticky_decision(draw: &[u8], network: &Prefix) -> Option<Decision> {
     decision_at(rest.get(..candidates * 4)?, usize::from(candidate))
 }
 
+/// The decision of the first part that contains the client's rank. The last part contains all ranks.
+#[inline]
+fn ranked_decision(draw: &[u8], network: &Prefix) -> Option<Decision> {
+    let rank = u32::from(rank_of(network));
+    let (parts, _) = draw.as_chunks::<8>();
+    parts.iter().find_map(|&[e0, e1, e2, e3, d0, d1, d2, d3]| {
+        (rank < u32::from_ne_bytes([e0, e1, e2, e3])).then(|| Decision(u32::from_ne_bytes([d0, d1, d2, d3])))
+    })
+}
+
 #[inline]
 fn decision_at(decisions: &[u8], nth: usize) -> Option<Decision> {
     let four = decisions.get(nth * 4..)?.first_chunk()?;
@@ -247,6 +262,7 @@ impl Decision {
     pub(super) const CLASSES: u32 = 3;
     pub(super) const NODATA: u32 = 4;
     pub(super) const SERVFAIL: u32 = 5;
+    pub(super) const RANKED: u32 = 6;
 
     const KIND_AT: u32 = 29;
     const COUNT_AT: u32 = 24;

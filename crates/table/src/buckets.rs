@@ -12,10 +12,13 @@ use std::sync::Arc;
 
 use pointsman_base::{Prefix, mix};
 use pointsman_config::StickyPrefix;
+use pointsman_region::Portion;
 
 /// Number of buckets, enough to meet a share within about one percent.
 pub(super) const BUCKETS: usize = 1 << BUCKET_BITS;
 const BUCKET_BITS: u32 = 12;
+/// Makes ranks independent of the buckets of any `sticky` policy. All sites and releases must use the same value.
+const RANK_SALT: u64 = u64::from_be_bytes(*b"steering");
 /// How many results are cached. Most services have the same regions, and so the same result.
 const REMEMBERED_MAX: usize = 256;
 
@@ -57,6 +60,13 @@ pub(super) fn bucket_of(client: &Prefix, prefix: StickyPrefix, salt: u64) -> usi
         }
     };
     (hash >> (u64::BITS - BUCKET_BITS)) as usize
+}
+
+/// The rank of a client, which decides when a ramp or spill moves it; see [`Portion`].
+#[inline]
+pub fn rank_of(client: &Prefix) -> u16 {
+    const _: () = assert!(BUCKETS == Portion::ALL.ranks() as usize);
+    bucket_of(client, StickyPrefix::default(), RANK_SALT) as u16
 }
 
 /// The position in `candidates` of the one that a client is bound to, without a compiled table.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::RegionId;
 use pointsman_config::{Records, Service};
-use pointsman_region::{Audience, Choice, Pick, Sticky};
+use pointsman_region::{Audience, Choice, Pick, Portion, Sticky};
 use pointsman_wire::RecordType;
 
 use super::answers::{
@@ -143,7 +143,18 @@ impl<'s> Encoding<'s> {
                 self.weighted(&parts)
             }
             Pick::Sticky(sticky) => self.sticky(sticky),
+            Pick::Ranked(parts) => self.ranked(parts),
         }
+    }
+
+    /// A draw by the client's rank. The clients of a part without records get the next part, or else the last one.
+    fn ranked(&mut self, parts: &[(Portion, Pick)]) -> Option<Decision> {
+        let given = parts.iter().filter_map(|(end, pick)| Some([u32::from(end.ranks()), self.given(pick)?.0]));
+        let mut parts: Vec<[u32; 2]> = given.collect();
+        parts.last_mut()?[0] = u32::MAX;
+        let decision = Decision::draw(Decision::RANKED, self.scratch.draws.len());
+        self.scratch.draws.extend(parts.as_flattened().iter().flat_map(|number| number.to_ne_bytes()));
+        Some(decision)
     }
 
     /// A draw that binds each client to one of several picks.

@@ -33,7 +33,7 @@ mod views;
 mod zone;
 
 pub use answers::{Answers, Client, Drawn, SetId, Variant};
-pub use buckets::bound_candidate;
+pub use buckets::{bound_candidate, rank_of};
 pub use build::AliasProblem;
 pub use canonical::Canonical;
 pub use compile::Compiler;

@@ -23,6 +23,7 @@ mod returns;
 mod schedule;
 mod services;
 mod sites;
+mod steering;
 mod systems;
 mod values;
 mod calendars;

@@ -8,6 +8,7 @@ use pointsman_wire::RecordType;
 
 use super::Binder;
 use super::policies::Bound;
+use super::steering::Steered;
 use crate::model::{Failback, Objectives, Records, Service, SwitchedBy, TtlBounds, ZoneFile};
 use crate::policy::Policy;
 use crate::read::{Entries, Placed};
@@ -65,7 +66,7 @@ impl Binder<'_> {
     fn one_service(
         &mut self,
         name: &Placed<String>,
-        service: spec::Service,
+        mut service: spec::Service,
         zones: &[ZoneFile],
     ) -> Option<Service> {
         let errors_before = self.diagnostics.errors();
@@ -122,9 +123,9 @@ impl Binder<'_> {
                     );
             }
         }
-        let layers = self.service_layers(name, service.layers, &regions);
+        let layers = self.service_layers(name, std::mem::take(&mut service.layers), &regions);
         let ttl = self.ttl(service.ttl.as_ref());
-        let failback = match (service.failback, service.switched_by) {
+        let failback = match (&service.failback, service.switched_by) {
             (Some(spec::Failback::Auto(_)), SwitchedBy::Workflow) => {
                 self.diagnostics
                     .error(&name.place, "a service switched by a workflow cannot fail back automatically")
@@ -137,6 +138,9 @@ impl Binder<'_> {
             (Some(spec::Failback::Manual), _) | (None, SwitchedBy::Workflow) => Failback::Manual,
             (None, SwitchedBy::Health) => Failback::Auto { after: DEFAULT_FAILBACK_AFTER },
         };
+        let switched_by = service.switched_by;
+        let steered = Steered { policy: &policy, regions: &regions, layers: &layers, switched_by, failback };
+        let steering = self.steering(&service, &steered);
         Some(Service {
             names: service.names.into_iter().map(|name| (name.value, name.place)).collect(),
             policy,
@@ -145,13 +149,14 @@ impl Binder<'_> {
             nearest,
             ecs: service.ecs.unwrap_or(true),
             salt: stable_hash(name.value.as_bytes()),
-            switched_by: service.switched_by,
+            switched_by,
             answers,
             aliases,
             layers,
             ttl,
             all_down: service.all_down,
             failback,
+            steering,
             objectives: Objectives { rto: service.objectives.rto.map(|span| span.0) },
             place: name.place.clone(),
         })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{RegionId, SourceSpan, SourceText};
 use pointsman_wire::{Name, RecordType};
 
-use super::Layers;
+use super::{Layers, Steering};
 use crate::policy::{Policy, Who};
 
 /// Dynamic names and the regions that serve them.
@@ -41,6 +41,8 @@ pub struct Service {
     pub all_down: AllDown,
     /// When a region that was out may serve again.
     pub failback: Failback,
+    /// Its ramp, floor and spill.
+    pub steering: Steering,
     /// What the operator requires; `pointsman check` refuses a configuration that cannot meet it.
     pub objectives: Objectives,
     /// Where the configuration names it.
@@ -68,6 +70,7 @@ impl Service {
             ttl,
             all_down: AllDown::ServeAll,
             failback: Failback::Manual,
+            steering: Steering::default(),
             objectives: Objectives::default(),
             place,
         }

@@ -23,6 +23,8 @@ pub struct Service {
     #[serde(default)]
     pub all_down: AllDown,
     pub failback: Option<Failback>,
+    pub serve_at_least: Option<Placed<String>>,
+    pub spill: Option<Placed<bool>>,
     #[serde(default)]
     pub objectives: Objectives,
 }
@@ -129,6 +131,8 @@ pub enum Failback {
 #[serde(deny_unknown_fields, default)]
 pub struct AutoFailback {
     pub after: Option<Span>,
+    pub after_max: Option<Placed<Span>>,
+    pub over: Option<Placed<Span>>,
 }
 
 #[derive(Deserialize, Debug, Default)]

@@ -199,6 +199,7 @@ pub(super) enum Pick {
         /// `None`: that of the service, so that services can share the pick.
         salt: Option<u64>,
     },
+    Ranked(Vec<(region::Portion, Pick)>),
     Nodata,
     Servfail,
 }
@@ -225,6 +226,7 @@ impl Pick {
                 prefix: (sticky.prefix.ipv4, sticky.prefix.ipv6),
                 salt: Some(sticky.salt).filter(|salt| *salt != service_salt),
             },
+            region::Pick::Ranked(parts) => Self::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect()),
             region::Pick::Nodata => Self::Nodata,
             region::Pick::Servfail => Self::Servfail,
         }

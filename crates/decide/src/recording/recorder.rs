@@ -67,6 +67,7 @@ impl Recorder {
     pub fn note_moved(&mut self, moved: &Moved) {
         self.answered.extend(&moved.answers);
         self.decided.extend(&moved.picks);
+        self.decided.extend(&moved.portions);
         self.decided.extend(&moved.places);
     }
 

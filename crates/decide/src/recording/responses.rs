@@ -2,7 +2,8 @@
 
 use pointsman_base::Prefix;
 use pointsman_config::StickyPrefix;
-use pointsman_table::bound_candidate;
+use pointsman_region::Portion;
+use pointsman_table::{bound_candidate, rank_of};
 
 use super::frame::{Definition, Pick, Site};
 use super::view::{Response, ResponseKind};
@@ -31,6 +32,7 @@ impl Responder<'_> {
             Pick::Lot(parts) => {
                 weighted(parts.iter().filter_map(|(pick, share)| Some((*share, self.given(pick)?))).collect())
             }
+            Pick::Ranked(parts) => self.ranked(parts),
             Pick::Sticky { among, prefix: (ipv4, ipv6), salt } => {
                 let usable = among.iter().filter_map(|(name, weight, pick)| {
                     Some(((*name, *weight), (*weight, self.given(pick)?)))
@@ -43,6 +45,18 @@ impl Responder<'_> {
                 parts.into_iter().nth(bound).map(|(_, responses)| responses)
             }
         }
+    }
+
+    fn ranked(&self, parts: &[(Portion, Pick)]) -> Option<Vec<Response>> {
+        let given = parts.iter().filter_map(|(end, pick)| Some((end.ranks(), self.given(pick)?)));
+        let mut parts: Vec<_> = given.collect();
+        parts.last_mut()?.0 = Portion::ALL.ranks();
+        if let Some(client) = &self.client {
+            return parts.into_iter().find(|(end, _)| rank_of(client) < *end).map(|(_, responses)| responses);
+        }
+        let mut start = 0;
+        let width = |(end, responses): (u16, _)| (end.saturating_sub(std::mem::replace(&mut start, end)).into(), responses);
+        weighted(parts.into_iter().map(width).collect())
     }
 
     fn together(&self, regions: &[usize]) -> Option<Vec<Response>> {

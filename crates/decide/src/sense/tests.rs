@@ -38,7 +38,7 @@ fn skipped_assessments_change_nothing() {
             let took = Duration::from_millis(1);
             // What time alone decides is decided at the next tick.
             senses.settle(now.mono);
-            senses.sample(&Sample { check, finding, heard, dated: false, took }, now);
+            senses.sample(&Sample { check, finding, heard, dated: false, replied: false, took }, now);
             if !senses.has_news() {
                 quiet += 1;
                 let mut eager = senses.clone();
@@ -79,7 +79,7 @@ fn a_clock_step_withdraws_no_region() {
     let mut see = |finding: Finding, dated: bool, days: i64| {
         second += 5;
         let now = Now { mono: Mono(Duration::from_secs(second)), wall: wall(days, second as i64) };
-        let sample = Sample { check: CheckId(0), finding, heard: true, dated, took: Duration::ZERO };
+        let sample = Sample { check: CheckId(0), finding, heard: true, dated, replied: false, took: Duration::ZERO };
         senses.sample(&sample, now);
         (senses.checks[CheckId(0)].verdict(), senses.checks[CheckId(0)].reason().to_owned())
     };
@@ -168,7 +168,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                 true => (true, Finding::Pass("connected".to_owned())),
                 false => (false, Finding::Fail("no answer".to_owned())),
             };
-            senses.sample(&Sample { check: tcp, finding, heard, dated: false, took: Duration::ZERO }, now);
+            senses.sample(&Sample { check: tcp, finding, heard, dated: false, replied: false, took: Duration::ZERO }, now);
             let facts = if well { CanaryFacts::Passed } else { CanaryFacts::Failed("no answer".to_owned()) };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
             let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
@@ -216,7 +216,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
                 };
                 let check = CheckId(check as u32);
                 senses
-                    .sample(&Sample { check, finding, heard: true, dated: false, took: Duration::ZERO }, now);
+                    .sample(&Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO }, now);
             }
             senses.settle(now.mono);
             lost += senses.turns(&config, now).regions.iter().filter(|flip| flip.to.is_bad()).count();
@@ -280,7 +280,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                     true => (Finding::Pass("connected".to_owned()), Duration::ZERO),
                     false => (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32),
                 };
-                senses.sample(&Sample { check, finding, heard, dated: false, took }, now);
+                senses.sample(&Sample { check, finding, heard, dated: false, replied: false, took }, now);
             };
             for region in 0..2 {
                 let check = CheckId((region * CHECKS + step % CHECKS) as u32);

@@ -117,7 +117,7 @@ impl Primary {
 
     fn probe(&mut self, finding: Finding) {
         let check = self.daemon.setup().config.checks.ids().next().unwrap();
-        let sample = Sample { check, finding, took: Duration::ZERO, heard: true, dated: false };
+        let sample = Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
         self.daemon.sample(&sample, self.now);
         self.advance();
     }

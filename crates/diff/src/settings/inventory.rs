@@ -9,7 +9,7 @@ use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{
     AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
     HostPort, HttpCheck, Layers, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
-    SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
+    Steering, SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
@@ -323,6 +323,7 @@ impl<'a> Inventory<'a> {
             ttl,
             all_down,
             failback,
+            steering: Steering { ramp, wait_max, floor, spill },
             objectives,
             // Changed answers show these.
             names: _,
@@ -355,6 +356,10 @@ impl<'a> Inventory<'a> {
                 Failback::Auto { after } => shown("failback", format!("after {}", show_span(*after))),
                 Failback::Manual => shown("failback", "manual"),
             },
+            optional("failback over", ramp.map(show_span)),
+            optional("failback after_max", wait_max.map(show_span)),
+            optional("serve_at_least", floor.map(|percent| format!("{percent}%"))),
+            shown("spill", spill),
             optional("rto", objectives.rto.map(show_span)),
         ];
         fields.extend(regions.iter().map(|region| Field {

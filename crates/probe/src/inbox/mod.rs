@@ -279,7 +279,7 @@ impl InboxState {
 }
 
 fn sample(check: CheckId, finding: Finding, heard: bool, took: Duration) -> Sample {
-    Sample { check, finding, heard, dated: false, took }
+    Sample { check, finding, heard, dated: false, replied: false, took }
 }
 
 #[cfg(test)]

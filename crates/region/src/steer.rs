@@ -1,0 +1,194 @@
+//! Moves a portion of a region's clients to their next choice, for a ramp or because of load.
+//!
+//! ```text
+//!   rank   0                    60 %        80 %      100 %
+//!   eu     ├──── takes 60 % ────┤
+//!   us     ├──── takes 80 % ────────────────┤
+//!   ap     ├──── takes all ───────────────────────────┤
+//!   answer ├──────── eu ────────┼─── us ────┼── ap ───┤     for the order eu, us, ap
+//! ```
+//! Each region takes the clients up to some rank. A client gets what its policy chooses among the regions that take
+//! it. So the rule works for every policy, and a change of one portion moves only the clients between the old limit
+//! and the new one. A client that no region takes stays where it would be without steering.
+
+use std::time::Duration;
+
+use pointsman_base::{Index as _, RegionId};
+
+use super::{Pick, Portion, Returns, Tree};
+
+/// The shortest time between two corrections of spill.
+pub const SPILL_ROUND: Duration = Duration::from_secs(30);
+
+/// How many clients a region takes because of its load.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Intake {
+    /// The clients that it takes.
+    pub keep: Portion,
+    /// Its `keep` when the load of all regions was last known. Only the clients above it may go to a stale region.
+    pub keep_before_stale: Portion,
+    /// Its load is not known, so it must not get more clients of other regions.
+    pub is_stale: bool,
+}
+
+impl Intake {
+    /// A region that takes all clients.
+    pub const OPEN: Self = Self { keep: Portion::ALL, keep_before_stale: Portion::ALL, is_stale: false };
+}
+
+/// The state of ramp, floor and spill for one service.
+#[derive(Clone, Copy, Debug)]
+pub struct Steer<'a> {
+    /// The regions that have returned recently.
+    pub returns: &'a Returns,
+    /// The regions that the floor has re-admitted.
+    pub readmitted: &'a [RegionId],
+    /// By the region's position; empty if the service does not spill.
+    pub intakes: &'a [Intake],
+}
+
+impl Steer<'_> {
+    /// The policy and health alone decide.
+    pub const NONE: Steer<'static> = Steer { returns: &Returns::NONE, readmitted: &[], intakes: &[] };
+
+    /// The intake of a region.
+    pub fn intake(&self, region: RegionId) -> Intake {
+        self.intakes.get(region.position()).copied().unwrap_or(Intake::OPEN)
+    }
+
+    /// Divides the clients of a pick by rank, if one of its regions does not take them all. `may` and `stays` are
+    /// those that `home` was chosen with.
+    pub(crate) fn divide(
+        &self,
+        tree: &Tree,
+        home: Pick,
+        may: &impl Fn(RegionId) -> bool,
+        stays: &impl Fn(RegionId) -> bool,
+    ) -> Pick {
+        if self.intakes.is_empty() && !self.returns.any_ramps() {
+            return home;
+        }
+        let mut parts: Vec<(Portion, Pick)> = Vec::new();
+        let mut rank = Portion::NONE;
+        while rank < Portion::ALL {
+            let mut limits = Limits { rank, next: Portion::ALL };
+            home.each_region(&mut |region| self.note_limits(region, &mut limits));
+            if rank == Portion::NONE && limits.next == Portion::ALL {
+                return home;
+            }
+            let pick = self.pick_at(tree, &home, may, stays, &mut limits);
+            rank = limits.next;
+            match parts.last_mut() {
+                Some((end, last)) if *last == pick => *end = rank,
+                _ => parts.push((rank, pick)),
+            }
+        }
+        match parts.len() {
+            1 => parts.swap_remove(0).1,
+            _ => Pick::Ranked(parts),
+        }
+    }
+
+    /// The pick for the clients of one rank. Lowers `limits.next` to the first rank whose pick may differ.
+    fn pick_at(
+        &self,
+        tree: &Tree,
+        home: &Pick,
+        may: &impl Fn(RegionId) -> bool,
+        stays: &impl Fn(RegionId) -> bool,
+        limits: &mut Limits,
+    ) -> Pick {
+        let rank = limits.rank;
+        let has_returned = |region| may(region) && rank < self.returns.portion(region);
+        // A ramp may use the whole policy: its clients stay where they were during the outage.
+        let ramped = match home.any(|region| !has_returned(region)) {
+            true => tree.prefer(&has_returned, stays),
+            false => Some(home.clone()),
+        };
+        let Some(ramped) = ramped else { return home.clone() };
+        ramped.each_region(&mut |region| self.note_limits(region, limits));
+        let mut stale_from = Portion::NONE;
+        let mut is_refused = false;
+        ramped.each_region(&mut |region| {
+            let intake = self.intake(region);
+            if rank >= intake.keep {
+                is_refused = true;
+                stale_from = stale_from.max(intake.keep_before_stale);
+            }
+        });
+        if !is_refused {
+            return ramped;
+        }
+        limits.note(stale_from);
+        let reach = tree.spill_reach(&ramped);
+        let takes = |region| {
+            let intake = self.intake(region);
+            let is_welcome = || reach.contains(&region) && stays(region) && (!intake.is_stale || rank >= stale_from);
+            has_returned(region) && rank < intake.keep && (ramped.has(region) || is_welcome())
+        };
+        let Some(spilled) = tree.prefer(&takes, stays) else { return ramped };
+        spilled.each_region(&mut |region| self.note_limits(region, limits));
+        spilled
+    }
+
+    fn note_limits(&self, region: RegionId, limits: &mut Limits) {
+        limits.note(self.returns.portion(region));
+        limits.note(self.intake(region).keep);
+    }
+}
+
+/// A rank, and the lowest limit above it that was noted.
+struct Limits {
+    rank: Portion,
+    next: Portion,
+}
+
+impl Limits {
+    fn note(&mut self, limit: Portion) {
+        if limit > self.rank {
+            self.next = self.next.min(limit);
+        }
+    }
+}
+
+impl Tree {
+    /// The regions to which load may move the clients of a pick, whatever their health. Load is no reason to leave a
+    /// `geo` rule, which may express a law, or to use a region of weight 0, which is a last resort.
+    pub fn spill_reach(&self, pick: &Pick) -> Vec<RegionId> {
+        let mut reach = Vec::new();
+        pick.each_region(&mut |region| {
+            let within = self.rule_of(region).unwrap_or(self);
+            let mut own_zeros = usize::MAX;
+            within.each(0, &mut |other, zeros| {
+                if other == region {
+                    own_zeros = own_zeros.min(zeros);
+                }
+            });
+            within.each(0, &mut |other, zeros| {
+                if zeros <= own_zeros && !reach.contains(&other) {
+                    reach.push(other);
+                }
+            });
+        });
+        reach
+    }
+
+    /// The innermost `geo` rule around the first mention of a region; `None` if that is in no rule.
+    fn rule_of(&self, region: RegionId) -> Option<&Self> {
+        let first = match self {
+            Self::Region(_) => None,
+            Self::Rule(inner) => return inner.rule_of(region).or(Some(self)),
+            Self::Several { of, .. } => Some(&**of),
+            Self::First(parts) | Self::All(parts) => parts.iter().find(|part| part.names(region)),
+            Self::Lot(parts) => parts.iter().map(|(_, part)| part).find(|part| part.names(region)),
+            Self::Sticky { among, .. } => among.iter().map(|(_, _, part)| part).find(|part| part.names(region)),
+        };
+        first?.rule_of(region)
+    }
+
+    fn names(&self, region: RegionId) -> bool {
+        let mut is_named = false;
+        self.each(0, &mut |other, _| is_named |= other == region);
+        is_named
+    }
+}
