@@ -735,6 +735,18 @@ regions:
   eu-west:
     location: {latitude: 53.35, longitude: -6.26}     # as with the site
     capacity: 100               # in any unit; `check` adds up capacities, and hooks receive the value
+    load:                       # how much it carries now, in the unit of `capacity`, which it requires;
+                                # default: none (docs/how-to/measure-load.md)
+      prometheus:               # the source: `prometheus`, or `push` as under us-east
+        url: "https://prometheus.example.com/"        # required; a server, with its prefix if it has one
+        query: 'sum(rate(http_requests_total{region="eu-west"}[1m]))'
+                                # required; PromQL; must give exactly one series, with a value of 0 or more
+        interval: 15s           # how often the server is queried; default: 15s; 50ms to 1h
+        timeout: 5s             # default: 5s, or the interval if that is shorter
+        bearer: {file: secrets/prometheus}            # `bearer`, `basic` and `tls` as in the prometheus check
+        tls: {ca: tls/ca.pem, cert: tls/probe.pem, key: tls/probe-key.pem}
+      target: 80%               # the share of `capacity` that it should not exceed; default: 80%; 10% to 100%
+      stale_after: 2m           # older load is unknown; default: 2m, or 4 intervals if longer; 1s to 24h
     capacity_hook:              # adds capacity when a `capacity` stage asks for it; default: none
       url: "https://capacity.eu.example.com/scale"    # required; gets a POST; not a secret: it is journaled
       headers: {authorization: {file: secrets/scale}} # more headers: texts or secrets; default: none
@@ -879,6 +891,9 @@ regions:
   us-east:
     location: {latitude: 38.95, longitude: -77.45}
     capacity: 100
+    load:
+      push:                     # a reporter posts the load to POST /v1/load/REGION at every site
+        token: {file: secrets/us-load}                # required; a secret, sent as `Authorization: Bearer`
     kubernetes:                 # instead of a hook, `capacity` stages scale workloads here; default: none
       kubeconfig: {file: secrets/us-east.kubeconfig}  # a secret; default: the service account of the pod that
                                 # Pointsman runs in
@@ -919,6 +934,15 @@ regions:
         at_least: 2             # required total weight of the passing checks
       replication:
         all: [petstore-db, reports-db]       # the same as a list
+  ap-south:
+    capacity: 50
+    load:
+      prometheus:
+        url: "https://prometheus.ap.example.com/"
+        query: "sum(nginx_connections_active)"
+        basic: {user: pointsman, password: {file: secrets/prometheus-password}}
+    layers:
+      reach: [{tcp: {address: "ap.example.com:443"}}]
 
 # Tests the site's own network. Without anchors, a timeout counts once an unrelated region has responded. If
 # regions that share no address stop responding together, the site is blind: it keeps its answers and starts

@@ -10,6 +10,7 @@
 //!
 //! 1. It passes **inputs**, as many as there are and in any order. They only change the state:
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
+//!    - [`Daemon::load`]: the load of a region;
 //!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
 //!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result of the last write;
 //!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::fences_read`]: operators' orders, and the fencing tokens that
@@ -40,7 +41,7 @@ use std::sync::Arc;
 use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
-use pointsman_health::{EarlyProbe, Sample};
+use pointsman_health::{EarlyProbe, LoadSample, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
 use pointsman_table::{Signed, Table};
@@ -58,6 +59,7 @@ use super::dial_book::{DialBook, StoredDial};
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
+use super::load::Readings;
 use super::notices::Notices;
 use super::order::Off;
 use super::oversight::Oversight;
@@ -146,6 +148,7 @@ pub enum OrderResult {
 pub struct Daemon {
     pub(super) setup: Arc<Setup>,
     pub(super) senses: HealthTracker,
+    pub(super) readings: Readings,
     pub(super) positions: Positions,
     pub(super) nodes: Nodes,
     pub(super) oversight: Oversight,
@@ -247,6 +250,7 @@ impl Daemon {
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
             kept_places: kept_places(&senses),
             senses,
+            readings: Readings::default(),
             writers,
             nodes,
             oversight,
@@ -297,6 +301,11 @@ impl Daemon {
     pub fn sample(&mut self, sample: &Sample, now: Now) {
         let change = self.senses.sample(sample, now);
         self.changes(change);
+    }
+
+    /// Records the load of a region. The next regular conclusion uses it.
+    pub fn load(&mut self, sample: LoadSample, now: Now) {
+        self.readings.record(&self.setup.config, sample, now.mono);
     }
 
     /// Whether results since the last conclusion may change what was decided. If not, the next conclusion can wait

@@ -30,6 +30,11 @@ impl Daemon {
         &self.senses
     }
 
+    /// The load that regions have reported.
+    pub fn readings(&self) -> &super::load::Readings {
+        &self.readings
+    }
+
     /// What services answer, and why.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic

@@ -4,11 +4,13 @@
 //! counts as a pass or as a failure.
 
 mod dates;
+mod load;
 mod target;
 mod sample;
 mod window;
 
 pub use dates::Dates;
+pub use load::{LoadSample, Reading};
 pub use sample::{Finding, Sample};
 pub use target::{EarlyProbe, Target};
 pub use window::{Verdict, Window};

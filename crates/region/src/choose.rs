@@ -383,6 +383,7 @@ mod tests {
             let region = Region {
                 location: None,
                 capacity: None,
+                load: None,
                 capacity_hook: None,
                 kubernetes: None,
                 layers: pointsman_config::Layers::new(),

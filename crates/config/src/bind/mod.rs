@@ -16,6 +16,7 @@ mod dnssec;
 mod include;
 mod layers;
 mod listen;
+mod load;
 mod policies;
 mod records;
 mod reload_guard;
@@ -324,6 +325,7 @@ impl<'a> Binder<'a> {
             let region = Region {
                 location: region.location.as_ref().map(|location| self.location(location)),
                 capacity: region.capacity,
+                load: None,
                 capacity_hook: region.capacity_hook.as_ref().and_then(|hook| self.hook(hook)),
                 kubernetes: region.kubernetes.as_ref().map(|cluster| self.kubernetes(cluster, region)),
                 layers: Layers::new(),
@@ -382,6 +384,7 @@ impl<'a> Binder<'a> {
                     )
                     .help("give it at least `layers: {reach: [{tcp: {address: …}}]}`");
             }
+            self.regions[id].load = region.load.and_then(|load| self.load(id, load));
         }
     }
 

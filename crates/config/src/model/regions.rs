@@ -2,7 +2,7 @@
 
 use pointsman_base::SourceSpan;
 
-use super::{Hook, Kubernetes, Layers, Location};
+use super::{Hook, Kubernetes, Layers, Load, Location};
 
 /// A failure domain that serves users.
 #[derive(Clone, Debug)]
@@ -11,6 +11,8 @@ pub struct Region {
     pub location: Option<Location>,
     /// How much it can carry, in a unit of the operator's own.
     pub capacity: Option<u32>,
+    /// How it reports its load, in the same unit.
+    pub load: Option<Load>,
     /// The endpoint that is called when a workflow needs more capacity in the region.
     pub capacity_hook: Option<Hook>,
     /// The Kubernetes cluster whose workloads are scaled instead.

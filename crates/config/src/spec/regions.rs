@@ -4,7 +4,7 @@ use pointsman_base::SecretRef;
 use serde::Deserialize;
 
 use super::values::not_empty;
-use super::{Location, Webhook};
+use super::{Load, Location, Webhook};
 use crate::read::{Entries, Placed};
 use crate::yaml::Node;
 
@@ -13,6 +13,8 @@ use crate::yaml::Node;
 pub struct Region {
     pub location: Option<Placed<Location>>,
     pub capacity: Option<u32>,
+    #[serde(default, deserialize_with = "not_empty")]
+    pub load: Option<Placed<Load>>,
     pub capacity_hook: Option<Webhook>,
     #[serde(default, deserialize_with = "not_empty")]
     pub kubernetes: Option<Placed<Kubernetes>>,

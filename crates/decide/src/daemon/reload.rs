@@ -78,6 +78,7 @@ impl Daemon {
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.triggers.reconfigure(&self.setup, &setup);
         self.writers.reconfigure(&setup);
+        self.readings.reconfigure(&new);
         self.duties = new.regions.map(|id, _| {
             old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
         });

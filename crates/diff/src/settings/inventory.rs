@@ -8,7 +8,7 @@ use std::fmt::{Debug, Display};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{
     AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
-    HostPort, HttpCheck, Layers, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
+    HostPort, HttpCheck, Layers, Load, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
     SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
@@ -275,10 +275,13 @@ impl<'a> Inventory<'a> {
     }
 
     fn region(&mut self, name: &str, region: &Region) {
-        let Region { location, capacity, capacity_hook, kubernetes, layers, place: _ } = region;
+        let Region { location, capacity, load, capacity_hook, kubernetes, layers, place: _ } = region;
         let fields = vec![
             optional("location", location.map(|at| format!("{},{}", at.latitude, at.longitude))),
             optional("capacity", *capacity),
+            hidden("load source", load.as_ref().map(|Load { source, target: _, stale_after: _ }| source)),
+            optional("load target", load.as_ref().map(|load| format!("{:.1}%", load.target * 100.0))),
+            optional("load stale_after", load.as_ref().map(|load| show_span(load.stale_after))),
             hidden("capacity_hook", capacity_hook),
             hidden("kubernetes", kubernetes),
             hidden("checks that must pass", self.votes(layers)),

@@ -1,0 +1,37 @@
+//! The result of measuring a region's load. It never becomes a verdict.
+
+use std::time::Duration;
+
+use pointsman_base::RegionId;
+
+/// One measurement of a region's load.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Reading {
+    /// The load, in the unit of the region's capacity.
+    pub value: f64,
+    /// How long ago it was measured.
+    pub age: Duration,
+}
+
+impl Reading {
+    /// Accepts a number as load.
+    ///
+    /// # Errors
+    /// The number is negative or not finite.
+    pub fn checked(self) -> Result<Self, String> {
+        match self.value.is_finite() && self.value >= 0.0 {
+            // Without the sign of -0.
+            true => Ok(Self { value: self.value.abs(), ..self }),
+            false => Err(format!("{} is not a load: it must be a finite number, 0 or more", self.value)),
+        }
+    }
+}
+
+/// What a query or a report says about a region's load.
+#[derive(Clone, PartialEq, Debug)]
+pub struct LoadSample {
+    /// The region.
+    pub region: RegionId,
+    /// The load, or why there is no measurement.
+    pub result: Result<Reading, String>,
+}
