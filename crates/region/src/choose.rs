@@ -400,6 +400,7 @@ mod tests {
             let region = Region {
                 location: None,
                 capacity: None,
+                load: None,
                 capacity_hook: None,
                 kubernetes: None,
                 layers: pointsman_config::Layers::new(),
