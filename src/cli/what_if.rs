@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{listed, rounded_span, rounded_up_span};
+use pointsman_base::{listed, no_such, rounded_span, rounded_up_span};
 use pointsman_decide::{Present, Setup};
 use pointsman_io::Clock;
 use pointsman_sim::predict::{Entry, EntryKind, Loss, Prediction, Start, WorkflowState, predict};
@@ -26,7 +26,15 @@ pub(super) fn run(common: &Common, arguments: &WhatIfArguments) -> Done {
     let losses = losses.collect::<Result<Vec<_>, _>>().map_err(|why| Exit::No(format!("--lose: {why}")))?;
     let present = arguments.live.then(|| present(common, &setup)).transpose()?;
     let start = present.as_ref().map_or_else(|| Start::Healthy(Clock.now().wall), Start::Live);
-    let prediction = predict(&setup, start, &losses).map_err(Exit::No)?;
+    let mut loads = present.as_ref().map(|present| present.loads.clone()).unwrap_or_default();
+    for (region, load) in &arguments.load {
+        if setup.config.regions.id(region).is_none() {
+            let names: Vec<_> = setup.config.regions.names().collect();
+            return Err(Exit::No(format!("--load: {}", no_such("region", region, &names))));
+        }
+        loads.insert(region.clone(), *load);
+    }
+    let prediction = predict(&setup, start, &losses, &loads).map_err(Exit::No)?;
     match common.output {
         Output::Json => print_json(&prediction),
         Output::Text => print(&describe(&prediction, arguments.live)),
@@ -82,6 +90,11 @@ fn verdict(prediction: &Prediction) -> String {
         }
         None => writeln!(out, "No answer changes."),
     };
+    if let Some(forecast) = &prediction.forecast {
+        let hint = if forecast.shortfall.is_none() { " (it needs `capacity`, and `--live` or `--load`)" } else { "" };
+        let _ = writeln!(out, "The load moves, and leaves {}.", forecast.describe_destinations());
+        let _ = writeln!(out, "Forecast: {}{hint}.", forecast.verdict());
+    }
     out
 }
 

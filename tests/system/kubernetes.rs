@@ -30,7 +30,7 @@ fn op(kubeconfig: &Path, percent: u32, replicas: &[(&str, u32)]) -> Op {
         replicas: replicas.iter().map(|(name, pods)| ((*name).to_owned(), *pods)).collect(),
         ..Workloads::default()
     };
-    Op::Capacity(CapacityOp { region: "eu".into(), percent, from: Provider::Kubernetes { kubernetes } })
+    Op::Capacity(CapacityOp::new("eu".into(), percent, Provider::Kubernetes { kubernetes }))
 }
 
 fn perform(op: Op, act: Act, seconds: u64) -> Outcome {

@@ -48,12 +48,15 @@ async fn apply(
 ) -> CallResult<Outcome> {
     let url = url(&hook.url, "the capacity hook")?;
     let headers = headers(call, &hook.headers, deadline).await?;
-    let body = json!({
+    let mut body = json!({
         "region": op.region,
         "percent": op.percent,
         "capacity": hook.capacity,
         "extra": hook.extra,
     });
+    if let Some(need) = op.need {
+        (body["expected_load"], body["shortfall"]) = (need.load.into(), need.shortfall.into());
+    }
     let answer = post_json(net, url.clone(), headers.clone(), &body, deadline).await?;
     match answer.status.as_u16() {
         202 => wait(net, op, &status_url(&url, &answer), headers, retry_after(&answer), deadline).await,

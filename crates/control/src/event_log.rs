@@ -74,6 +74,9 @@ pub(super) fn log(event: &Event) {
                 );
             }
         }
+        Event::Spill { region, keep, why } => {
+            info!(target: LOG_TARGET, event = kind, %region, keep = keep.fraction(), "{region} keeps {keep} of its clients: {why}");
+        }
         Event::Alias { target, state, addresses, reason, .. } => {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             let (state, addresses) = (state.as_str(), addresses.join(" "));

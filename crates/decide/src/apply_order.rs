@@ -87,7 +87,7 @@ impl Daemon {
         let ticket = self.ticket(&order.what);
         let done = |words: String| OrderResult::Done { message: words, ticket };
         match order.what.clone() {
-            OrderKind::Override { region, kind, expires, even_if_empty: _ } => {
+            OrderKind::Override { region, kind, expires, .. } => {
                 let id = self.view().region(&region)?;
                 let word =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
@@ -223,15 +223,12 @@ impl Daemon {
                 let plan = self.reverse_drill_plan(&execution, now.wall)?;
                 self.run(plan, order, "", now)
             }
-            OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+            OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires, .. } => {
                 expiry(expires, now)?;
                 let earnest = self.plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
-                if whole {
-                    return self.run(self.whole_drill(earnest, expires)?, order, "", now);
-                }
                 let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
-                let plan = self.drill(&earnest, percent, lasts)?;
-                self.run(plan, order, "", now)
+                let plan = if whole { self.whole_drill(earnest, expires) } else { self.drill(&earnest, percent, lasts) };
+                self.run(plan?, order, "", now)
             }
             // Sites of all releases parse the response code from the text.
             OrderKind::Update { zone, message, client, unsigned } => {
@@ -272,7 +269,11 @@ impl Daemon {
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
     fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<OrderResult, String> {
-        let objections = self.view().admit(&plan, Initiator::Order, now);
+        let mut objections = self.view().admit(&plan, Initiator::Order, now);
+        // Only drills are refused because of load: a real move must not wait for capacity.
+        if let OrderKind::Drill { percent, whole, .. } = order.what {
+            objections.extend(self.view().against_overload_by_drill(&plan, (!whole).then_some(percent), now.mono));
+        }
         let mut why = self.view().pass(&order.what, objections, &order.reason, now)?;
         if !given.is_empty() {
             why.push_str(&format!(" (with {given})"));

@@ -45,7 +45,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::EndDrill { workflow, activate, deactivate, .. } => {
             format!("workflow run {} --from {} --to {}", q(workflow), q(deactivate), q(activate))
         }
-        OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires } => {
+        OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires, .. } => {
             let to = activate.as_ref().map_or(String::new(), |region| format!(" --to {}", q(region)));
             let share = if *whole { "--whole".to_owned() } else { format!("--percent {percent}") };
             format!(
@@ -123,7 +123,7 @@ mod tests {
             region: "fra".into(),
             kind: OverrideKind::Drain,
             expires,
-            even_if_empty: true,
+            even_if_empty: true, even_if_overloaded: false,
         };
         assert!(
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")

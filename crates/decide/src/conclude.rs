@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pointsman_base::{Index, Mono, Now, RegionId, ServiceId};
+use pointsman_base::{IdSet, Index, Mono, Now, RegionId, ServiceId};
 use pointsman_region::{Known, UNKNOWN};
 use pointsman_workflow::{EngineAction, Op};
 
@@ -35,14 +35,10 @@ impl Daemon {
         let mut moved = Moved::default();
         for _ in 0..ROUNDS_MAX {
             self.update_outside();
-            let config = Arc::clone(&self.setup.config);
-            moved.extend(&self.traffic.step(
-                &config,
-                &self.setup.audiences,
-                &self.senses,
-                &self.outside,
-                now,
-            ));
+            moved.extend(&self.step_traffic(now));
+            if self.balance(now.mono) {
+                moved.extend(&self.step_traffic(now));
+            }
             let waits = self.evaluate_triggers(now);
             self.oversee(now);
             if !self.drive_engine(now, &mut effects) && !waits {
@@ -87,6 +83,10 @@ impl Daemon {
         let (replies, wake) = (std::mem::take(&mut self.replies), self.wake(now));
         let settled = std::mem::take(&mut self.settled);
         Aftermath { events, write, replies, settled, notices: self.take_notices(now), shared, wake }
+    }
+
+    fn step_traffic(&mut self, now: Now) -> Moved {
+        self.traffic.step(&self.setup.config, &self.setup.audiences, &self.senses, &self.outside, now)
     }
 
     fn flips(&mut self, now: Now) {
@@ -236,7 +236,8 @@ impl Daemon {
     }
 
     fn report_answers(&mut self, moved: &Moved, now: Now) {
-        let mut services = moved.answers.clone();
+        // Each step of a ramp or of spill would otherwise report thousands of services.
+        let mut services: IdSet<ServiceId> = moved.answers.iter().filter(|id| !moved.portions.contains(*id)).collect();
         services.extend(&moved.picks);
         if services.is_empty() {
             return;

@@ -69,6 +69,7 @@ use super::recording::Recorder;
 use super::seen::Nodes;
 use super::sense::Change;
 use super::sites::{SharedWork, Sites, Ticket};
+use super::steering::Balancer;
 use super::traffic::Moved;
 use super::updates::Ledger;
 use super::watch::Triggers;
@@ -155,6 +156,7 @@ pub struct Daemon {
     pub(super) notices: Notices,
     pub(super) arming: Arming,
     pub(super) traffic: Traffic,
+    pub(super) balancer: Balancer,
     pub(super) aliases: Aliases,
     pub(super) triggers: Triggers,
     pub(super) writers: Writers,
@@ -223,9 +225,11 @@ impl Daemon {
             let region_override: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
             Some((region, region_override))
         });
-        let traffic = Traffic::new(config, overrides.collect(), |service| {
+        let mut traffic = Traffic::new(config, overrides.collect(), |service| {
             value::<ServiceMemory>(&state, StateKey::Service(service))
         });
+        let balancer = Balancer::restored(&state);
+        traffic.set_intakes(balancer.intakes(config));
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
         let arming = Arming::new(&state, head);
         let answers = Answers::restored(&state);
@@ -257,6 +261,7 @@ impl Daemon {
             notices,
             arming,
             traffic,
+            balancer,
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_cluster::{Evidence, Standing};
 use pointsman_health::Verdict;
-use pointsman_region::{Duty, Why};
+use pointsman_region::{Duty, Portion, Why};
 use serde::{Deserialize, Serialize};
 
 use super::AliasState;
@@ -106,6 +106,15 @@ pub enum Event {
         table: Generation,
         /// The services and their current answers.
         services: Vec<Answer>,
+    },
+    /// The portion of its clients that a region keeps in services that spill has changed. This is not journaled.
+    Spill {
+        /// Name of the region.
+        region: String,
+        /// The new portion.
+        keep: Portion,
+        /// The load behind it.
+        why: String,
     },
     /// The state or the addresses of an alias target changed.
     Alias {
@@ -336,6 +345,7 @@ impl Event {
         if matches!(
             self,
             Self::Alias { only_addresses: true, .. }
+                | Self::Spill { .. }
                 | Self::Database { .. }
                 | Self::Sites { .. }
                 | Self::Zone { by_update: true, .. }
@@ -372,6 +382,7 @@ impl Event {
             Self::Place { .. } => "service.place",
             Self::Duty { .. } => "region.duty",
             Self::Answers { .. } => "service.answers",
+            Self::Spill { .. } => "region.spill",
             Self::Alias { .. } => "alias.target",
             Self::Zone { .. } => "zone.version",
             Self::ZoneUpdated { .. } => "zone.updated",

@@ -89,7 +89,7 @@ impl StateView<'_> {
     /// All objections to an order.
     pub(super) fn against(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
         let mut objections = match what {
-            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region),
+            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region, now),
             OrderKind::Dial { service, shares, .. } => self.against_dial(service, shares, now),
             OrderKind::Steer { of, word, .. } => self.against_steering(of, *word, now),
             _ => Vec::new(),
@@ -98,17 +98,17 @@ impl StateView<'_> {
         objections
     }
 
-    /// A drain must leave every service a fit region.
-    fn against_draining(&self, name: &str) -> Vec<Objection> {
+    /// A drain must leave every service a fit region, and must not overload one.
+    fn against_draining(&self, name: &str, now: Now) -> Vec<Objection> {
         let config = &self.setup.config;
         let Some(region) = config.regions.id(name) else { return Vec::new() };
         let emptied = self.traffic.would_empty(config, &self.setup.audiences, region);
         let emptied: Vec<&str> = emptied.into_iter().map(|id| &**config.services.name(id)).collect();
-        if emptied.is_empty() {
-            return Vec::new();
-        }
-        let why = format!("without {name} there would be no fit region for {}", listed(&emptied));
-        vec![Objection { why, kind: Obstacle::Guard(Guard::Empty) }]
+        let emptied = (!emptied.is_empty()).then(|| {
+            let why = format!("without {name} there would be no fit region for {}", listed(&emptied));
+            Objection { why, kind: Obstacle::Guard(Guard::Empty) }
+        });
+        emptied.into_iter().chain(self.against_overload_by_drain(region, now.mono)).collect()
     }
 
     /// A service that a workflow switches sends clients wherever its dial says, fit or not. (For a service that

@@ -60,6 +60,7 @@ mod show;
 pub mod snapshot;
 mod stall;
 mod state_view;
+pub mod steering;
 mod stored_values;
 mod switchover;
 mod text;

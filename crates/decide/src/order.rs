@@ -35,6 +35,9 @@ pub enum OrderKind {
         /// Accept that this leaves a service without a fit region.
         #[serde(default)]
         even_if_empty: bool,
+        /// Accept that this may overload a region.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        even_if_overloaded: bool,
     },
     /// Ends the order on a region, and lets the region return to services that wait for failback.
     Release {
@@ -98,6 +101,9 @@ pub enum OrderKind {
         whole: bool,
         /// When it ends.
         expires: Timestamp,
+        /// Accept that this may overload a region.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        even_if_overloaded: bool,
     },
     /// Moves back what a whole drill has moved. The daemon gives this order automatically.
     EndDrill {
@@ -192,11 +198,13 @@ pub enum Guard {
     Standby,
     /// The stages of a workflow agree with its direction.
     Contradictory,
+    /// No region gets more load than its capacity.
+    Overloaded,
 }
 
 impl Guard {
     /// All guards.
-    pub const ALL: [Self; 4] = [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory];
+    pub const ALL: [Self; 5] = [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded];
 
     /// The command-line flag that overrides it.
     pub fn flag(self) -> &'static str {
@@ -205,6 +213,7 @@ impl Guard {
             Self::Unfit => "--even-if-unfit",
             Self::Standby => "--even-if-standby",
             Self::Contradictory => "--even-if-contradictory",
+            Self::Overloaded => "--even-if-overloaded",
         }
     }
 }
@@ -243,9 +252,10 @@ impl OrderKind {
     fn flag(&mut self, guard: Guard) -> Option<&mut bool> {
         match (self, guard) {
             (Self::Override { even_if_empty, .. }, Guard::Empty) => Some(even_if_empty),
+            (Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. }, Guard::Overloaded) => Some(even_if_overloaded),
             (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
                 match guard {
-                    Guard::Empty => None,
+                    Guard::Empty | Guard::Overloaded => None,
                     Guard::Unfit => Some(&mut even_if.unfit),
                     Guard::Standby => Some(&mut even_if.standby),
                     Guard::Contradictory => Some(&mut even_if.contradictory),

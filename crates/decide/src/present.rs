@@ -36,6 +36,9 @@ pub struct Present {
     pub health: BTreeMap<String, Health>,
     /// The regions that each service answers, for all clients together.
     pub answers: BTreeMap<String, Vec<String>>,
+    /// The load of each region whose load is fresh.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loads: BTreeMap<String, f64>,
     /// What influences decisions and is missing from the other fields, as sentences.
     pub omitted: Vec<String>,
 }
@@ -119,6 +122,7 @@ impl Daemon {
             members: members.collect(),
             health: self.senses.regions.iter().map(|(id, state)| (region(id), state.health())).collect(),
             answers: answers.collect(),
+            loads: self.loads(now.mono),
             omitted: self.omitted(now),
         }
     }
@@ -144,6 +148,9 @@ impl Daemon {
             if memory != ServiceMemory::default() {
                 put(StateKey::Service(config.services.name(id)), json!(memory));
             }
+        }
+        if let Some(balance) = self.balancer.state() {
+            put(StateKey::Other(super::steering::KEY), balance);
         }
         if let Some(off) = &self.off {
             put(StateKey::Automation, json!(off));

@@ -16,7 +16,7 @@ use pointsman_cluster::{
 use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, SilentMeans};
 use pointsman_health::{Dates, Finding, Sample, Target, Verdict};
 use pointsman_region::{
-    Assessment, CheckState, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why, assess,
+    Assessment, CheckState, Fault, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why, assess,
     breaks_in, recovers_in,
 };
 
@@ -468,6 +468,12 @@ impl HealthTracker {
         let blind = self.self_check.blind()?;
         let words = format!("this site is blind: {}", blind.description);
         Some(Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } })
+    }
+
+    /// How a region's layers, or a service's own layers there, fail.
+    pub(crate) fn fault(&self, layers: &Layers) -> Fault {
+        let fault = Fault::of(layers, &self.checks);
+        if self.self_check.blind().is_some() { fault.max(Fault::Unclear) } else { fault }
     }
 
     /// Whether a region may be recovering: the newest results of one of its failed checks contradict the failure.

@@ -9,6 +9,7 @@ use pointsman_region::RegionState;
 use pointsman_workflow::{By, Engine, Gate};
 
 use super::daemon::Daemon;
+use super::load::Readings;
 use super::order::Off;
 use super::sites::Sites;
 use super::writer::Writers;
@@ -19,6 +20,7 @@ pub(super) struct StateView<'a> {
     pub setup: &'a Setup,
     pub senses: &'a HealthTracker,
     pub traffic: &'a Traffic,
+    pub readings: &'a Readings,
     pub engine: &'a Engine,
     pub writers: &'a Writers,
     pub sites: Option<&'a Sites>,
@@ -34,6 +36,7 @@ impl Daemon {
             setup: &self.setup,
             senses: &self.senses,
             traffic: &self.traffic,
+            readings: &self.readings,
             engine: &self.engine,
             writers: &self.writers,
             sites: self.sites.as_ref(),

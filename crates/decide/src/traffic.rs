@@ -1,17 +1,21 @@
 //! Decides which regions each service answers, from health, dials and operators' orders.
 
+mod places;
+mod service;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
-use pointsman_config::{Config, Service, SwitchedBy};
+use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{
-    Audience, Choice, Dial, Duty, Eligibility, Membership, Note, Override, OverrideKind, Reason, Rule, Scene,
-    Serving, choose, describe_rule, last_resort, reasons,
+    Audience, Choice, Dial, Duty, Eligibility, Fault, Intake, Membership, Note, Override, OverrideKind, Progress, Reason,
+    Rule, Scene, Steer, choose, describe_rule, last_resort, reasons,
 };
-use serde::{Deserialize, Serialize};
 
+use self::places::own_eligibility;
+pub use self::service::ServiceMemory;
+use self::service::ServiceState;
 use super::HealthTracker;
 use super::dial_book::names_of;
 
@@ -31,26 +35,15 @@ pub struct Traffic {
     ordered: bool,
     /// Counts the steps that may have changed something, under this configuration.
     revision: u64,
-}
-
-/// The state of one service.
-#[derive(Debug, Default, Clone)]
-struct ServiceState {
-    members: BTreeMap<RegionId, Membership>,
-    dial: Option<Dial>,
-    chosen: Option<Choice>,
-    /// The regions that were answered under the previous configuration, or before clients were reclassified.
-    before: Vec<RegionId>,
-    /// Names of regions that lost their place in the service and are not in its policy now.
-    elsewhere: BTreeSet<String>,
-    /// See [`ServiceMemory::left`].
-    left: BTreeMap<String, Timestamp>,
-    /// A workflow that will dial the service is running, or about to start.
-    change_ahead: bool,
-    /// What is unusual about its answers.
-    note: Note,
-    /// See [`Traffic::last_resort`].
-    last_resort: Vec<RegionId>,
+    /// Like `revision`, without the steps that only spill has caused.
+    layout: u64,
+    /// At least one service has a floor, and at least one spills.
+    has_floors: bool,
+    spills: bool,
+    /// How many clients each region takes in services that spill; empty if all take all.
+    intakes: Vec<Intake>,
+    /// The intakes have changed since the last step.
+    is_rebalanced: bool,
 }
 
 /// Services that have changed in a step.
@@ -60,9 +53,11 @@ pub struct Moved {
     pub answers: IdSet<ServiceId>,
     /// The regions that they answer, or the rule behind them, have changed.
     pub picks: IdSet<ServiceId>,
+    /// Only the portions of a ramp or of spill have changed. They are in `answers` too, but not in `picks`.
+    pub portions: IdSet<ServiceId>,
     /// What is unusual about them has changed, though their answers may be the same.
     pub notes: IdSet<ServiceId>,
-    /// A region was withdrawn from them, or has returned.
+    /// A region was withdrawn from them or has returned, or another part of their stored state has changed.
     pub places: IdSet<ServiceId>,
 }
 
@@ -71,26 +66,10 @@ impl Moved {
     pub fn extend(&mut self, later: &Moved) {
         self.answers.extend(&later.answers);
         self.picks.extend(&later.picks);
+        self.portions.extend(&later.portions);
         self.notes.extend(&later.notes);
         self.places.extend(&later.places);
     }
-}
-
-/// The part of a service's state that is kept in the store.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ServiceMemory {
-    /// The dial; kept without shares after its release, for its token.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub dial: Option<Dial>,
-    /// Names of regions that were withdrawn and have not returned.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub out: Vec<String>,
-    /// Regions that the service was dialled away from, and when. Only for services that a workflow switches.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub left: BTreeMap<String, Timestamp>,
-    /// The service's DNS names, which its dial follows if the service is renamed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub names: Vec<String>,
 }
 
 /// What traffic depends on besides health and orders: what the workflow engine decides, and alias targets.
@@ -114,16 +93,24 @@ impl Traffic {
         let services = config.services.map(|id, _| {
             ServiceState::restored(config, id, memory(config.services.name(id)).unwrap_or_default())
         });
-        let dials_end = services.values().any(ServiceState::dial_ends);
+        Self::of(config, services, overrides)
+    }
+
+    fn of(config: &Config, services: Named<ServiceId, ServiceState>, overrides: BTreeMap<RegionId, Override>) -> Self {
         Self {
+            dials_end: services.values().any(ServiceState::dial_ends),
             services,
             overrides,
             eligibility: Named::default(),
             own_eligibility: BTreeMap::new(),
-            dials_end,
             touched: true,
             ordered: true,
             revision: 0,
+            layout: 0,
+            has_floors: config.services.values().any(|service| service.steering.floor.is_some()),
+            spills: config.services.values().any(|service| service.steering.spill),
+            intakes: Vec::new(),
+            is_rebalanced: false,
         }
     }
 
@@ -161,17 +148,7 @@ impl Traffic {
             };
             Some((id, order?))
         });
-        let dials_end = services.values().any(ServiceState::dial_ends);
-        Self {
-            services,
-            overrides: overrides.collect(),
-            eligibility: Named::default(),
-            own_eligibility: BTreeMap::new(),
-            dials_end,
-            touched: true,
-            ordered: true,
-            revision: 0,
-        }
+        Self::of(new, services, overrides.collect())
     }
 
     /// Records that clients are classified differently, after new geolocation data was loaded.
@@ -195,8 +172,8 @@ impl Traffic {
         outside: &Outside,
         now: Now,
     ) -> Moved {
-        let eligibility = config.regions.map(|region, _| self.eligibility(senses, outside, region));
-        let own = own_eligibility(config, senses, outside, &eligibility);
+        let eligibility = config.regions.map(|region, _| self.eligibility(config, senses, outside, region));
+        let own = own_eligibility(config, senses, &outside.nameless, &eligibility);
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
             old.len() == new.len() && old.values().eq(new.values())
         };
@@ -204,23 +181,26 @@ impl Traffic {
             && self.own_eligibility.len() == own.len()
             && self.own_eligibility.iter().zip(&own).all(|(old, new)| old.0 == new.0 && same(old.1, new.1));
         (self.eligibility, self.own_eligibility) = (eligibility, own);
-        // If nothing but time has passed, only regions that wait for failback can change anything.
+        // If nothing but time has passed, only failbacks, ramps and spill can change anything.
         let only_time = unchanged && !self.touched;
         self.touched = false;
+        let is_rebalanced = std::mem::take(&mut self.is_rebalanced);
         let mut moved = Moved::default();
         for (id, service) in config.services.iter() {
             let state = &mut self.services[id];
             let ahead = outside.dialling.contains(&id);
             let waits = state.members.values().any(Membership::is_held);
-            if only_time && !waits && state.change_ahead == ahead {
+            let progress = state.advance(service, now.wall);
+            let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);
+            if only_time && !waits && !is_steered && state.change_ahead == ahead {
                 continue;
             }
             state.change_ahead = ahead;
             let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
-            if state.step(service, eligibility, now.mono) {
+            if state.step(config, service, eligibility, now) || progress == Progress::Stored {
                 moved.places.insert(id);
             }
-            let scene = state.scene(config, eligibility, now.mono);
+            let scene = state.scene(config, eligibility, state.steer(service, &self.intakes), now.mono);
             let chosen = choose(service, audiences[id.position()].trees(), &scene);
             let before = state.chosen.as_ref();
             if !before.is_some_and(|before| before.answers_like(&chosen)) {
@@ -229,7 +209,8 @@ impl Traffic {
             let same =
                 |before: &Choice| (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes);
             if !before.is_some_and(same) {
-                moved.picks.insert(id);
+                let is_divided_alike = is_steered && before.is_some_and(|before| before.divides_like(&chosen));
+                if is_divided_alike { &mut moved.portions } else { &mut moved.picks }.insert(id);
             }
             let note = Note::on(&chosen, eligibility);
             let last_resort = match note == Note::Unfit && chosen.regions().is_empty() {
@@ -242,11 +223,13 @@ impl Traffic {
             (state.note, state.last_resort) = (note, last_resort);
             state.chosen = Some(chosen);
         }
-        self.revision += u64::from(!only_time || !moved.places.is_empty() || !moved.picks.is_empty());
+        let is_new_layout = !only_time || !moved.places.is_empty();
+        self.layout += u64::from(is_new_layout);
+        self.revision += u64::from(is_new_layout || !moved.picks.is_empty() || !moved.portions.is_empty());
         moved
     }
 
-    fn eligibility(&self, senses: &HealthTracker, outside: &Outside, region: RegionId) -> Eligibility {
+    fn eligibility(&self, config: &Config, senses: &HealthTracker, outside: &Outside, region: RegionId) -> Eligibility {
         let state = &senses.regions[region];
         let order = self.overrides.get(&region).map(|order| order.kind);
         Eligibility {
@@ -256,6 +239,10 @@ impl Traffic {
             forced: order == Some(OverrideKind::Force),
             held: order == Some(OverrideKind::Hold),
             quarantined: outside.quarantined.contains(&region),
+            fault: match self.has_floors && state.known_health().is_some_and(Health::is_bad) {
+                true => senses.fault(&config.regions[region].layers),
+                false => Fault::None,
+            },
             could_change_in: senses.could_change_in(region),
         }
     }
@@ -289,6 +276,39 @@ impl Traffic {
     /// Stays the same while health, orders and answers do, until the next reload.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// Stays the same while the regions between which spill can move clients do, until the next reload.
+    pub(crate) fn layout(&self) -> u64 {
+        self.layout
+    }
+
+    /// Whether any service spills.
+    pub(crate) fn spills(&self) -> bool {
+        self.spills
+    }
+
+    /// Sets how many clients each region takes in services that spill. Returns whether that has changed.
+    pub(crate) fn set_intakes(&mut self, intakes: Vec<Intake>) -> bool {
+        self.is_rebalanced |= self.intakes != intakes;
+        self.intakes = intakes;
+        self.is_rebalanced
+    }
+
+    /// The state of a service's ramps, floor and spill.
+    pub(crate) fn steer(&self, config: &Config, service: ServiceId) -> Steer<'_> {
+        self.services[service].steer(&config.services[service], &self.intakes)
+    }
+
+    /// What a service's choice is made from.
+    pub(crate) fn scene<'a>(&'a self, config: &'a Config, service: ServiceId, now: Mono) -> Scene<'a> {
+        self.services[service].scene(config, self.eligibility_in(service), self.steer(config, service), now)
+    }
+
+    /// Whether a region was drained after the last step.
+    pub(crate) fn is_newly_drained(&self, region: RegionId) -> bool {
+        let is_drained = self.overrides.get(&region).is_some_and(|order| order.kind == OverrideKind::Drain);
+        is_drained && self.eligibility_of(region).is_some_and(|it| !it.drained)
     }
 
     /// What a service answers; `None` before the first step.
@@ -561,7 +581,7 @@ impl Traffic {
         let outcome = state.chosen.as_ref()?.outcome(class)?;
         let tree = audience.trees().get(usize::from(class))?;
         let spec = &config.services[service];
-        let scene = state.scene(config, self.eligibility_in(service), now);
+        let scene = self.scene(config, service, now);
         let mut reasons = reasons(spec, tree, &scene, outcome);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
             let Some(place) = senses.places.get(&(service, *region)) else { continue };
@@ -578,8 +598,7 @@ impl Traffic {
 
     /// One rule of a service's current choice, as text.
     pub(crate) fn describe_rule(&self, config: &Config, service: ServiceId, rule: Rule, now: Mono) -> String {
-        let scene = self.services[service].scene(config, self.eligibility_in(service), now);
-        describe_rule(&config.services[service], &scene, rule)
+        describe_rule(&config.services[service], &self.scene(config, service, now), rule)
     }
 
     /// The part of a service's state that is kept in the store.
@@ -589,99 +608,9 @@ impl Traffic {
         let out = out.map(|(region, _)| config.regions.name(*region).to_string());
         let out = out.chain(state.elsewhere.iter().cloned()).collect();
         let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };
-        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone(), names }
-    }
-}
-
-/// What decides about regions for services that have layers of their own: the worse of the region's health and of the
-/// health that the service's own layers give it. Where a service has no address any more, the region counts as
-/// unreachable for it.
-fn own_eligibility(
-    config: &Config,
-    senses: &HealthTracker,
-    outside: &Outside,
-    eligibility: &Named<RegionId, Eligibility>,
-) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
-    let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
-    for (&(service, region), state) in &senses.places {
-        let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
-        let eligibility = &mut eligibility[region];
-        // A region without checks of its own has the health that the service's checks report.
-        let unchecked = config.regions[region].layers.is_empty();
-        // If only one of the two is known, it counts if it is bad.
-        eligibility.known = match (eligibility.known, state.known_health()) {
-            (None, place) if unchecked => place,
-            (Some(region), Some(place)) => Some(region.max(place)),
-            (one, other) => one.or(other).filter(|health| health.is_bad()),
-        };
-        eligibility.unmeasured =
-            (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
-        let span = senses.place_could_change_in(config, service, region);
-        eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
-    }
-    for &(service, region) in &outside.nameless {
-        let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
-        (eligibility.known, eligibility.unmeasured) = (Some(Health::Unreachable), false);
-    }
-    own
-}
-
-impl ServiceState {
-    fn dial_ends(&self) -> bool {
-        self.dial.as_ref().is_some_and(|dial| dial.expires.is_some())
-    }
-
-    fn dial(&self) -> Option<&Dial> {
-        self.dial.as_ref().filter(|dial| !dial.shares.is_empty())
-    }
-
-    /// Starts from the stored state.
-    fn restored(config: &Config, id: ServiceId, memory: ServiceMemory) -> Self {
-        let policy = &config.services[id].regions;
-        let mut state = Self { dial: memory.dial, left: memory.left, ..Self::default() };
-        for name in memory.out {
-            match config.regions.id(&name).filter(|region| policy.contains(region)) {
-                Some(region) => drop(state.members.insert(region, Membership::restored_out())),
-                None => drop(state.elsewhere.insert(name)),
-            }
-        }
-        state
-    }
-
-    /// Decides which regions have their place in the service; returns whether that has changed.
-    fn step(&mut self, service: &Service, eligibility: &Named<RegionId, Eligibility>, now: Mono) -> bool {
-        let mut fully_fit = 0u32;
-        service.regions.iter().for_each(|region| fully_fit += u32::from(eligibility[*region].fully_fit()));
-        let mut moved = false;
-        let members = &mut self.members;
-        for &region in &service.regions {
-            let eligibility = &eligibility[region];
-            let alone = fully_fit == u32::from(eligibility.fully_fit());
-            let member = members.entry(region).or_insert_with(|| Membership::initial(eligibility));
-            let before = member.is_in();
-            member.step(eligibility, service.failback, alone, now);
-            moved |= before != member.is_in();
-        }
-        moved
-    }
-
-    fn scene<'a>(
-        &'a self,
-        config: &'a Config,
-        eligibility: &'a Named<RegionId, Eligibility>,
-        now: Mono,
-    ) -> Scene<'a> {
-        Scene {
-            regions: &config.regions,
-            eligibility,
-            members: &self.members,
-            dial: self.dial(),
-            serving: match &self.chosen {
-                Some(choice) => Serving::Choice(choice),
-                None => Serving::Regions(&self.before),
-            },
-            change_ahead: self.change_ahead,
-            now,
-        }
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let returns = state.returns.iter().map(|(region, last)| (name(region), last)).collect();
+        let readmitted = state.readmitted.iter().copied().map(name).collect();
+        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone(), names, returns, readmitted }
     }
 }

@@ -23,6 +23,7 @@ impl Daemon {
             self.add_last_promotion(database);
             self.choose_candidate(database);
         }
+        self.add_capacity_needs(&mut plan);
         let region = self.setup.config.regions.id(&plan.deactivate);
         let known = region.and_then(|region| self.senses.regions[region].known());
         plan.note_health(known.map_or(Health::Unknown, |known| known.health));

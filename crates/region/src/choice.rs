@@ -154,7 +154,11 @@ impl Pick {
 
     /// Whether this region's records may be answered.
     pub fn has(&self, region: RegionId) -> bool {
-        self.any(|other| other == region)
+        match self {
+            Self::One(shares) => shares.iter().any(|(id, _)| *id == region),
+            Self::All(regions) => regions.contains(&region),
+            nested => nested.any(|other| other == region),
+        }
     }
 
     /// Whether the records of such a region may be answered.

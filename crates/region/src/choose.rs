@@ -11,7 +11,7 @@ use super::returns::step_span;
 use super::{Choice, Eligibility, Membership, Pick, SPILL_ROUND, Steer, Tree};
 
 /// The inputs of a choice.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
     /// All regions; used for their names.
     pub regions: &'a Named<RegionId, Region>,

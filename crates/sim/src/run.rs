@@ -270,7 +270,7 @@ impl Run<'_> {
                     _ => OverrideKind::Hold,
                 },
                 expires: expires(span)?,
-                even_if_empty: false,
+                even_if_empty: false, even_if_overloaded: false,
             },
             ["release", region] => OrderKind::Release { region: (*region).to_owned() },
             ["undial", service] => OrderKind::ReleaseDial { service: (*service).to_owned() },
@@ -300,6 +300,7 @@ impl Run<'_> {
                     percent => percent.parse().map_err(|_| format!("`{percent}` is not a number"))?,
                 },
                 expires: expires(span)?,
+                even_if_overloaded: false,
             },
             ["run", workflow, from, to @ ..] => OrderKind::Run {
                 workflow: (*workflow).to_owned(),
@@ -408,6 +409,7 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         Event::Automation { enabled, reason, .. } => {
             ("automation", format!("{}: {reason}", if *enabled { "on" } else { "off" }))
         }
+        Event::Spill { region, keep, why } => ("spill", format!("{region} keeps {keep}: {why}")),
         Event::DialReleased { service, by: None, reason } => ("released", format!("{service}: {reason}")),
         Event::Released { region, owner: None, reason, .. } => ("released", format!("{region}: {reason}")),
         Event::Adopted { .. }

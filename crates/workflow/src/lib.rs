@@ -68,7 +68,7 @@ pub use model::{
 };
 pub use moves::{Move, Moved, Promotion};
 pub use op::{
-    ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityOp, Collector,
+    ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityNeed, CapacityOp, Collector,
     DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
     LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RejoinOp,
     RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,

@@ -229,8 +229,8 @@ pub enum Spec {
     Capacity {
         /// The region.
         region: Side,
-        /// Percentage of the region's full capacity.
-        percent: u32,
+        /// Percentage of the region's full capacity; `None`: what the expected load needs.
+        percent: Option<u32>,
         /// URL and headers of the hook; `None`: the region's own hook.
         hook: Option<(String, BTreeMap<String, Text>)>,
         /// Further keys, passed on to the hook as they are.

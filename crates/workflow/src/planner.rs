@@ -222,11 +222,16 @@ impl Side {
 fn capacity(
     config: &Config,
     region: RegionId,
-    percent: u32,
+    percent: Option<u32>,
     hook: Option<&(String, BTreeMap<String, Text>)>,
     extra: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Op, Unplannable> {
     let (name, settings) = (config.regions.name(region), &config.regions[region]);
+    // Without a forecast, the region gets its full capacity.
+    let op = |from| {
+        let fixed = CapacityOp::new(name.to_string(), percent.unwrap_or(100), from);
+        Op::Capacity(CapacityOp { by_forecast: percent.is_none(), ..fixed })
+    };
     let (url, headers) = match (hook, &settings.capacity_hook, &settings.kubernetes) {
         (Some((url, headers)), ..) => (url.clone(), headers.clone()),
         (None, Some(hook), _) => {
@@ -240,8 +245,7 @@ fn capacity(
             (url.clone(), headers.collect())
         }
         (None, None, Some(kubernetes)) => {
-            let from = Provider::Kubernetes { kubernetes: workloads(kubernetes, extra)? };
-            return Ok(Op::Capacity(CapacityOp { region: name.to_string(), percent, from }));
+            return Ok(op(Provider::Kubernetes { kubernetes: workloads(kubernetes, extra)? }));
         }
         (None, None, None) => {
             return Err(Unplannable::new(format!("there is no capacity hook for region `{name}`")).help(format!(
@@ -249,9 +253,7 @@ fn capacity(
             )));
         }
     };
-    let (region, capacity, extra) = (name.to_string(), settings.capacity, extra.clone());
-    let from = Provider::Hook(CapacityHook { capacity, url, headers, extra });
-    Ok(Op::Capacity(CapacityOp { region, percent, from }))
+    Ok(op(Provider::Hook(CapacityHook { capacity: settings.capacity, url, headers, extra: extra.clone() })))
 }
 
 /// The workloads of a region's Kubernetes cluster, with the stage's overrides.

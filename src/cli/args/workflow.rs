@@ -94,6 +94,9 @@ pub enum WorkflowCommand {
         /// How long the drill lasts, at most 72h.
         #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "15m")]
         expires: Duration,
+        /// Proceeds even if the tested region may get more load than its capacity.
+        #[arg(long)]
+        even_if_overloaded: bool,
         #[command(flatten)]
         why: Why,
     },

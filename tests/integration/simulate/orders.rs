@@ -67,7 +67,7 @@ impl Say {
         let even_if = EvenIf::default();
         match self.clone() {
             Self::Override(kind, region, span) => {
-                OrderKind::Override { region, kind, expires: ends(span), even_if_empty: false }
+                OrderKind::Override { region, kind, expires: ends(span), even_if_empty: false, even_if_overloaded: false }
             }
             Self::Release(region) => OrderKind::Release { region },
             Self::Dial(service, region, span) => {

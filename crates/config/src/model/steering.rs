@@ -14,3 +14,10 @@ pub struct Steering {
     /// Clients of a region that is above its target load are sent to their next choice.
     pub spill: bool,
 }
+
+impl Steering {
+    /// Whether a ramp, a floor or spill can change the policy's choice.
+    pub fn moves_clients(&self) -> bool {
+        self.ramp.is_some() || self.floor.is_some() || self.spill
+    }
+}

@@ -75,6 +75,8 @@ impl Daemon {
             |region| value(parked, StateKey::Override(region)),
             |service| value(parked, StateKey::Service(service)),
         );
+        self.balancer.reconfigured();
+        self.traffic.set_intakes(self.balancer.intakes(&new));
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.triggers.reconfigure(&self.setup, &setup);
         self.writers.reconfigure(&setup);

@@ -106,7 +106,7 @@ impl Primary {
         let region = region.to_owned();
         let expires = self.now.wall.checked_add(jiff::SignedDuration::from_hours(1)).unwrap();
         let what = match out {
-            true => OrderKind::Override { region, kind: OverrideKind::Drain, expires, even_if_empty: true },
+            true => OrderKind::Override { region, kind: OverrideKind::Drain, expires, even_if_empty: true, even_if_overloaded: false },
             false => OrderKind::Release { region },
         };
         let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };

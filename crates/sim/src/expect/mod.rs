@@ -37,7 +37,7 @@ pub fn test(
     let (mut tested, mut errors) = (Vec::new(), Diagnostics::default());
     for scenario in file::read(source, setup)? {
         let last = scenario.assertions.iter().map(|it| it.until.unwrap_or(it.from)).max().unwrap_or_default();
-        let played = match play(setup, Start::Healthy(now), &scenario.losses, last) {
+        let played = match play(setup, Start::Healthy(now), (&scenario.losses, &Default::default()), last) {
             Ok(played) => played,
             Err(why) => {
                 errors.error(&scenario.name.place, why);

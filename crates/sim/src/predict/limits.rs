@@ -36,6 +36,10 @@ pub(super) fn assumptions(
         loses_members,
         "Lost members refuse connections. Checks of applications that depend on the cluster keep passing.",
     );
+    add(
+        config.services.values().any(|service| service.steering.spill),
+        "The timeline and the answers do not show the spill that follows. The forecast of load considers it.",
+    );
     add(!config.clusters.is_empty(), "A majority of voters elects a new leader at once.");
     add(
         !writers.is_empty(),

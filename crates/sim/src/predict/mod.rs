@@ -13,11 +13,13 @@ mod loss;
 mod members;
 mod report;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp, listed, show_span};
 use pointsman_config::{Config, Failback};
+use pointsman_decide::steering::LossForecast;
 use pointsman_decide::{Daemon, Present, Setup};
 
 use self::damaged::Damaged;
@@ -45,12 +47,12 @@ pub enum Start<'a> {
     Live(&'a Present),
 }
 
-/// Predicts what follows from these losses.
+/// Predicts what follows from these losses. `loads`: the load of regions before, by their names.
 ///
 /// # Errors
 /// Why nothing can be predicted.
-pub fn predict(setup: &Arc<Setup>, start: Start<'_>, losses: &[Loss]) -> Result<Prediction, String> {
-    Ok(report::summarise(&play(setup, start, losses, Duration::ZERO)?, losses))
+pub fn predict(setup: &Arc<Setup>, start: Start<'_>, losses: &[Loss], loads: &BTreeMap<String, f64>) -> Result<Prediction, String> {
+    Ok(report::summarise(&play(setup, start, (losses, loads), Duration::ZERO)?, losses))
 }
 
 /// A simulation that has ended.
@@ -61,6 +63,7 @@ pub(crate) struct Played {
     pub history: History,
     pub not_modelled: Vec<String>,
     pub assumptions: Vec<String>,
+    forecast: Option<LossForecast>,
     /// The simulated time after the loss.
     lasted: Duration,
 }
@@ -75,7 +78,7 @@ impl Played {
 pub(crate) fn play(
     setup: &Arc<Setup>,
     start: Start<'_>,
-    losses: &[Loss],
+    (losses, loads): (&[Loss], &BTreeMap<String, f64>),
     at_least: Duration,
 ) -> Result<Played, String> {
     let config = &*setup.config;
@@ -117,6 +120,10 @@ pub(crate) fn play(
     let leader = run.simulation.sites.iter().position(|site| site.daemon.decides());
     let leader = leader.filter(|_| config.store.etcd.is_some()).map(|site| names[site]);
     let assumptions = limits::assumptions(setup, &run.world, losses, (present.is_some(), leader));
+    let lost = config.regions.ids().filter(|id| losses.contains(&Loss::Region(*id)));
+    let lost: Vec<_> = lost.collect();
+    let has_load = config.regions.values().any(|region| region.load.is_some()) || !loads.is_empty();
+    let forecast = has_load.then(|| daemon.loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
     run.history = Some(History::new(&run.simulation, observer));
     run.world.lose(config, losses, zero);
     (0..names.len()).filter(|site| is_lost(names[*site])).for_each(|site| run.simulation.stop(site));
@@ -133,7 +140,7 @@ pub(crate) fn play(
     not_modelled.extend(std::mem::take(&mut run.world.not_modelled));
     let Run { simulation, history, .. } = run;
     let (history, lasted) = (history.expect("it was set above"), simulation.now.mono.since(zero));
-    Ok(Played { simulation, observer, history, not_modelled, assumptions, lasted })
+    Ok(Played { simulation, observer, history, not_modelled, assumptions, forecast, lasted })
 }
 
 /// The running sites. The first one wins the election: the real leader, or else a site that will be lost, which is the

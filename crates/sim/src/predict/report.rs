@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, RegionId};
+use pointsman_decide::steering::LossForecast;
 use pointsman_region::Choice;
 use serde::{Serialize, Serializer};
 
@@ -26,6 +27,9 @@ pub struct Prediction {
     pub regions: Vec<RegionOutcome>,
     /// The services at the end: first those whose clients fail, then those that have moved.
     pub services: Vec<ServiceOutcome>,
+    /// Where the load of the lost regions goes; `None` if no region has load, or none moves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<LossForecast>,
     /// The workflows that react.
     pub workflows: Vec<WorkflowOutcome>,
     /// When the last cached answer has expired, of all services that move; `None` if none does.
@@ -110,6 +114,7 @@ pub(super) fn summarise(played: &Played, losses: &[Loss]) -> Prediction {
             .collect(),
         last_client_moved: services.iter().filter_map(|service| service.last_client_moved).max(),
         services,
+        forecast: played.forecast.clone(),
         workflows: workflows.collect(),
         simulated: played.lasted,
         assumptions: played.assumptions.clone(),

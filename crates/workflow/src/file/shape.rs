@@ -176,7 +176,7 @@ pub(super) struct Route53 {
 #[derive(Deserialize, Debug)]
 pub(super) struct Capacity {
     pub region: Option<Placed<String>>,
-    pub percent: Option<Placed<u32>>,
+    pub percent: Option<Node>,
     pub hook: Option<Hook>,
 }
 

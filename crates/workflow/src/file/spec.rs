@@ -19,12 +19,11 @@ use pointsman_config::{Alias, Channel, ClusterKind, Config, HeaderValue, Invalid
 use super::shape::{self, Agent};
 use super::template;
 use crate::model::StageRole;
-use crate::{
+use crate::{CapacityOp, 
     ApprovalOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op, PagerdutyService,
     Receiver, Shares, Side, Spec, Text,
 };
 
-const PERCENT_MAX: u32 = 1000;
 const PERSONS_MAX: u32 = 10;
 const ARGUMENTS_MAX: usize = 256;
 const SUCCESS: (u16, u16) = (200, 299);
@@ -61,13 +60,10 @@ impl Reader<'_> {
 
     fn capacity(&mut self, node: &Node) -> Option<Spec> {
         let spec: shape::Capacity = read(node, self.diagnostics)?;
-        let percent = spec.percent.as_ref().map_or(100, |percent| percent.value);
-        if let Some(written) = &spec.percent
-            && !(1..=PERCENT_MAX).contains(&percent)
-        {
-            self.diagnostics
-                .error(&written.place, format!("{percent} is not between 1 and {PERCENT_MAX} percent"));
-        }
+        let percent = match &spec.percent {
+            Some(written) => self.capacity_percent(written)?,
+            None => Some(100),
+        };
         let extra = self.passed_on(node);
         let named = spec.region.as_ref().and_then(|name| self.region(name));
         let by_cluster = node.get("cluster").and_then(|cluster| {
@@ -89,6 +85,24 @@ impl Reader<'_> {
             (hook.url.value, self.headers(&hook.headers))
         });
         Some(Spec::Capacity { region, percent, hook, extra })
+    }
+
+    /// The inner `None` stands for `forecast`.
+    #[allow(clippy::option_option, reason = "the outer one is for errors, as in all readers here")]
+    fn capacity_percent(&mut self, written: &Node) -> Option<Option<u32>> {
+        if matches!(&written.value, Value::Text(text) if text == "forecast") {
+            if self.config.regions.values().filter(|region| region.load.is_some()).count() < 2 {
+                self.diagnostics
+                    .error(&written.place, "`percent: forecast` needs the load of the source and the target region")
+                    .help("give both regions `capacity` and `load` in the configuration, or write a number");
+            }
+            return Some(None);
+        }
+        let (percent, most) = (read::<u32>(written, self.diagnostics)?, CapacityOp::PERCENT_MAX);
+        if !(1..=most).contains(&percent) {
+            self.diagnostics.error(&written.place, format!("{percent} is not between 1 and {most} percent"));
+        }
+        Some(Some(percent))
     }
 
     /// The keys of a capacity spec that Pointsman does not know, for the hook.

@@ -18,7 +18,12 @@ impl Op {
                     Provider::Hook(hook) => format!("by {}", without_query(&hook.url)),
                     Provider::Kubernetes { .. } => "in Kubernetes".to_owned(),
                 };
-                format!("brings {} to {} percent of its capacity, {by}", op.region, op.percent)
+                let why = match (op.by_forecast, op.need) {
+                    (true, Some(need)) => format!(" for an expected load of {:.0}", need.load),
+                    (true, None) => " because the load is not known".to_owned(),
+                    (false, _) => String::new(),
+                };
+                format!("brings {} to {} percent of its capacity{why}, {by}", op.region, op.percent)
             }
             Self::Database(op) => match op.role {
                 DatabaseRole::Writer => {

@@ -134,9 +134,42 @@ pub struct CapacityOp {
     pub region: String,
     /// Percentage of the region's full capacity.
     pub percent: u32,
+    /// `percent` follows the expected load, if that is known at admission.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_forecast: bool,
+    /// The load that the region must expect; `None` if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub need: Option<CapacityNeed>,
     /// The provider of the capacity.
     #[serde(flatten)]
     pub from: Provider,
+}
+
+/// The load that a region must expect after a move, in the unit of its capacity.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct CapacityNeed {
+    /// The whole load.
+    pub load: f64,
+    /// The part of it that is above the region's capacity.
+    pub shortfall: f64,
+}
+
+impl CapacityOp {
+    /// The highest `percent`.
+    pub const PERCENT_MAX: u32 = 1000;
+
+    /// Requests a fixed percentage.
+    pub fn new(region: String, percent: u32, from: Provider) -> Self {
+        Self { region, percent, by_forecast: false, need: None, from }
+    }
+
+    /// Records the expected load. `size`: the multiple of the region's capacity that carries it at the target.
+    pub fn expect(&mut self, need: CapacityNeed, size: f64) {
+        self.need = Some(need);
+        if self.by_forecast {
+            self.percent = ((size * 100.0).ceil() as u32).clamp(1, Self::PERCENT_MAX);
+        }
+    }
 }
 
 /// The provider of a region's capacity.

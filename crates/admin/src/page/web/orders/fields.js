@@ -18,6 +18,7 @@ const OVERRIDES = new Map([
   ["--even-if-unfit", "even_if_unfit"],
   ["--even-if-standby", "even_if_standby"],
   ["--even-if-contradictory", "even_if_contradictory"],
+  ["--even-if-overloaded", "even_if_overloaded"],
 ]);
 
 /** @param {Offer} offer */

@@ -1,0 +1,223 @@
+//! Runs the controller of spill, and answers questions about the forecast.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use pointsman_base::{Mono, RegionId};
+use pointsman_config::Config;
+use pointsman_region::{Intake, Portion, SPILL_ROUND};
+use pointsman_workflow::{CapacityNeed, Op, Plan};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::LossForecast;
+use super::flows::{Departure, Flows, Routes};
+use super::spill::{Member, Spill};
+use crate::{Daemon, Event};
+
+/// The key of the stored state. Each site has its own.
+pub(crate) const KEY: &str = "steering/load";
+
+/// What a site derives from load.
+#[derive(Debug, Default)]
+pub(crate) struct Balancer {
+    stored: Stored,
+    /// The regions with `load` that were fit at the last conclusion.
+    fit: BTreeSet<String>,
+    next_round: Option<Mono>,
+    /// The time of the last conclusion, for plans, which are made without a time.
+    concluded: Mono,
+    /// Finding these visits every service, so they are kept for as long as the number of `Traffic` stays the same.
+    pools: Option<(u64, Vec<BTreeSet<RegionId>>)>,
+    losses: (u64, OnceLock<Vec<BTreeMap<RegionId, Flows>>>),
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Stored {
+    spill: Spill,
+    /// For each region that is out of service: the load of all regions just before it left.
+    before_loss: BTreeMap<String, BTreeMap<String, f64>>,
+}
+
+impl Balancer {
+    /// A value that cannot be read is dropped, because the controller finds the keeps again within minutes.
+    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
+        let stored = state.get(KEY).and_then(|value| Stored::deserialize(value).ok());
+        Self { stored: stored.unwrap_or_default(), ..Self::default() }
+    }
+
+    /// The stored state; `None` if there is nothing to store.
+    pub(crate) fn state(&self) -> Option<Value> {
+        (self.stored != Stored::default()).then(|| serde_json::json!(self.stored))
+    }
+
+    /// Forgets what refers to regions and services by number.
+    pub(crate) fn reconfigured(&mut self) {
+        (self.pools, self.losses) = Default::default();
+    }
+
+    /// The intake of each region; empty if all of them keep all of their clients.
+    pub(crate) fn intakes(&self, config: &Config) -> Vec<Intake> {
+        let intakes: Vec<_> = config.regions.names().map(|name| self.stored.spill.intake(name)).collect();
+        if intakes.iter().all(|intake| intake.keep == Portion::ALL) { Vec::new() } else { intakes }
+    }
+}
+
+impl Daemon {
+    /// Corrects spill if a round is due, or at once if a region has gone out of service. It follows each step of
+    /// `Traffic`. Returns whether another step is needed.
+    pub(crate) fn balance(&mut self, now: Mono) -> bool {
+        let config = Arc::clone(&self.setup.config);
+        self.balancer.concluded = now;
+        if self.balancer.losses.0 != self.traffic.revision() {
+            self.balancer.losses = (self.traffic.revision(), OnceLock::new());
+        }
+        if config.regions.values().all(|region| region.load.is_none()) && self.balancer.stored == Stored::default() {
+            return false;
+        }
+        let before = self.balancer.stored.clone();
+        let gone = self.note_departures(&config, now);
+        let is_due = *self.balancer.next_round.get_or_insert(now + SPILL_ROUND) <= now;
+        // A blind site cannot tell which regions could take clients.
+        if (is_due || !gone.is_empty()) && self.senses.self_check.blind().is_none() {
+            self.control(&config, &gone, now);
+            self.balancer.next_round = Some(now + self.round_span(&config, now));
+        }
+        if self.balancer.stored == before {
+            return false;
+        }
+        match self.balancer.state() {
+            Some(state) => self.outbox.put(KEY.to_owned(), &state),
+            None => self.outbox.remove(KEY.to_owned()),
+        }
+        for (id, name) in config.regions.ids().zip(config.regions.names()) {
+            let keep = self.balancer.stored.spill.intake(name).keep;
+            if keep != before.spill.intake(name).keep {
+                let why = match gone.iter().map(|id| &**config.regions.name(*id)).collect::<Vec<_>>() {
+                    gone if gone.is_empty() => self.describe_load(id, now),
+                    gone => format!("it expects the load of {}", pointsman_base::listed(&gone)),
+                };
+                self.events.push(Event::Spill { region: name.to_owned(), keep, why });
+            }
+        }
+        self.traffic.set_intakes(self.balancer.intakes(&config))
+    }
+
+    /// Returns the regions with `load` that have gone out of service since the last call, and remembers the loads.
+    fn note_departures(&mut self, config: &Config, now: Mono) -> Vec<RegionId> {
+        let measured = || config.regions.iter().filter(|(_, region)| region.load.is_some()).map(|(id, _)| id);
+        let name = |id: RegionId| config.regions.name(id).to_string();
+        let is_fit = |id: &RegionId| self.traffic.eligibility_of(*id).is_some_and(|it| it.fit());
+        let was_fit = std::mem::replace(&mut self.balancer.fit, measured().filter(is_fit).map(name).collect());
+        let gone: Vec<_> = measured().filter(|id| !is_fit(id) && was_fit.contains(&name(*id))).collect();
+        let load = |id: RegionId| match gone.contains(&id) {
+            true => self.readings.before_loss(config, id, now),
+            false => self.readings.fresh(config, id, now).map(|reading| reading.value),
+        };
+        let before_loss = &mut self.balancer.stored.before_loss;
+        for id in &gone {
+            before_loss.insert(name(*id), measured().filter_map(|id| Some((name(id), load(id)?))).collect());
+        }
+        before_loss.retain(|region, _| measured().any(|id| **config.regions.name(id) == **region && !is_fit(&id)));
+        gone
+    }
+
+    fn control(&mut self, config: &Config, gone: &[RegionId], now: Mono) {
+        let routes = || Routes::new(&self.setup, &self.traffic, now);
+        let layout = self.traffic.layout();
+        let pools = match self.balancer.pools.take() {
+            Some((known, pools)) if known == layout => pools,
+            _ if self.traffic.spills() => routes().pools(),
+            _ => Vec::new(),
+        };
+        let mut gains: BTreeMap<RegionId, f64> = BTreeMap::new();
+        if !gone.is_empty() && !pools.is_empty() {
+            for (from, flows) in routes().flows(gone, Departure::Past) {
+                let load = self.readings.before_loss(config, from, now).unwrap_or_default();
+                flows.iter().for_each(|(to, flow)| *gains.entry(*to).or_default() += load * flow.likely);
+            }
+        }
+        let member = |id: &RegionId| {
+            let (region, gain) = (&config.regions[*id], gains.get(id).copied().unwrap_or_default());
+            Some(Member {
+                name: config.regions.name(*id),
+                capacity: region.capacity?.into(),
+                target: region.load.as_ref()?.target,
+                load: self.readings.fresh(config, *id, now).map(|reading| reading.value + gain),
+            })
+        };
+        let spill = &mut self.balancer.stored.spill;
+        spill.retain(|name| config.regions.id(name).is_some_and(|id| pools.iter().any(|pool| pool.contains(&id))));
+        for pool in &pools {
+            let members: Vec<Member<'_>> = pool.iter().filter_map(member).collect();
+            if gone.is_empty() {
+                spill.correct(&members, now);
+            } else if pool.iter().any(|id| gains.get(id).is_some_and(|gain| *gain > 0.0)) {
+                spill.anticipate(&members, now);
+            }
+        }
+        self.balancer.pools = Some((layout, pools));
+    }
+
+    /// A correction must show in the load before the next one is made.
+    fn round_span(&self, config: &Config, now: Mono) -> Duration {
+        let ttls = config.services.values().filter(|it| it.steering.spill).map(|it| it.ttl.min);
+        let ages = config.regions.ids().filter_map(|id| Some(self.readings.fresh(config, id, now)?.age));
+        ttls.chain(ages).fold(SPILL_ROUND, Duration::max)
+    }
+
+    /// The forecast for the loss of each region that has `load` and clients.
+    pub fn loss_forecasts(&self, now: Mono) -> Vec<LossForecast> {
+        let config = &self.setup.config;
+        let losses = self.balancer.losses.1.get_or_init(|| {
+            let measured: Vec<_> = config.regions.iter().filter(|(_, region)| region.load.is_some()).collect();
+            let routes = (!measured.is_empty()).then(|| Routes::new(&self.setup, &self.traffic, now));
+            let each = |routes: Routes<'_>| measured.iter().map(|(id, _)| routes.flows(&[*id], Departure::Loss)).collect();
+            routes.map(each).unwrap_or_default()
+        });
+        let load = |id| self.readings.fresh(config, id, now).map(|reading| reading.value);
+        let forecasts = losses.iter().map(|flows| LossForecast::new(config, flows, &load));
+        forecasts.filter(|forecast| !forecast.destinations.is_empty()).collect()
+    }
+
+    /// The forecast for the loss of these regions together, with these loads by region; `None` if no load would move.
+    pub fn loss_forecast(&self, lost: &[RegionId], loads: &BTreeMap<String, f64>, now: Mono) -> Option<LossForecast> {
+        let config = &self.setup.config;
+        let flows = Routes::new(&self.setup, &self.traffic, now).flows(lost, Departure::Loss);
+        let forecast = LossForecast::new(config, &flows, &|id| loads.get(&**config.regions.name(id)).copied());
+        (!forecast.destinations.is_empty()).then_some(forecast)
+    }
+
+    /// The fresh load of each region, by its name.
+    pub(crate) fn loads(&self, now: Mono) -> BTreeMap<String, f64> {
+        let config = &self.setup.config;
+        let load = |id| Some((config.regions.name(id).to_string(), self.readings.fresh(config, id, now)?.value));
+        config.regions.ids().filter_map(load).collect()
+    }
+
+    /// Tells the `capacity` stages for a plan's target region how much load to expect. A workflow moves its services to
+    /// one region, so the whole load of the source region is expected there.
+    pub(crate) fn add_capacity_needs(&self, plan: &mut Plan) {
+        let (config, present) = (&self.setup.config, self.loads(self.balancer.concluded));
+        let Some(target) = config.regions.get(&plan.activate) else { return };
+        let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else { return };
+        let loads = self.balancer.stored.before_loss.get(&plan.deactivate).unwrap_or(&present);
+        let Some((from, to)) = loads.get(&plan.deactivate).zip(loads.get(&plan.activate)) else { return };
+        let load = (from + to).max(present.get(&plan.activate).copied().unwrap_or_default());
+        let need = CapacityNeed { load, shortfall: (load - capacity).max(0.0) };
+        for stage in &mut plan.stages {
+            if let Op::Capacity(op) = stage.op.inner_mut()
+                && op.region == plan.activate
+            {
+                op.expect(need, load / (capacity * settings.target));
+            }
+        }
+    }
+
+    /// The portion of its clients that a region keeps because of its load, and whether its load is stale.
+    pub(super) fn intake(&self, region: RegionId) -> Intake {
+        self.balancer.stored.spill.intake(self.setup.config.regions.name(region))
+    }
+}

@@ -1,0 +1,72 @@
+//! The guard against drains and drills that would overload a region. It applies only to regions with `load`.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Mono, RegionId, listed};
+use pointsman_workflow::{Op, Plan};
+
+use super::LossForecast;
+use super::flows::{Departure, Routes};
+use crate::Guard;
+use crate::load::show_load;
+use crate::objection::{Objection, Obstacle};
+use crate::state_view::StateView;
+
+impl StateView<'_> {
+    pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {
+        let config = &self.setup.config;
+        config.regions[region].load.as_ref()?;
+        // Drains since the last conclusion count too, and their load has not moved yet.
+        let is_leaving = |id: &RegionId| *id == region || self.traffic.is_newly_drained(*id);
+        let gone: Vec<RegionId> = config.regions.ids().filter(is_leaving).collect();
+        let flows = Routes::new(self.setup, self.traffic, now).flows(&gone, Departure::Drain);
+        let targets = flows.get(&region)?.keys().copied().filter(|id| config.regions[*id].load.is_some());
+        let targets: Vec<RegionId> = targets.collect();
+        let forecast = LossForecast::new(config, &flows, &|id| self.load(id, now));
+        if forecast.overloads() {
+            let (lost, to) = (listed(&forecast.lost), forecast.describe_destinations());
+            return Some(objection(format!("without {lost} there would be {to}: {}", forecast.verdict())));
+        }
+        targets.first().and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
+    }
+
+    /// `percent`: the percentage of all clients that the drill moves; `None` for a whole drill.
+    pub(crate) fn against_overload_by_drill(&self, plan: &Plan, percent: Option<u32>, now: Mono) -> Option<Objection> {
+        let regions = &self.setup.config.regions;
+        let measured = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
+        let (from, to) = (measured(&plan.deactivate)?, measured(&plan.activate)?);
+        let Some((leaving, own)) = self.load(from, now).zip(self.load(to, now)) else {
+            return self.against_unknown_load([from, to].into_iter(), now);
+        };
+        let (mut remaining, mut scale): (Option<&BTreeMap<String, u32>>, u32) = (None, 100);
+        for stage in &plan.stages {
+            match stage.op.inner() {
+                Op::Dial(dial) => remaining = Some(&dial.shares),
+                Op::Capacity(op) if op.region == plan.activate => scale = scale.max(op.percent),
+                _ => {}
+            }
+        }
+        let remaining = remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
+        let fraction = percent.map_or(1.0, |percent| f64::from(percent) / f64::from(percent + remaining));
+        let (load, capacity) = (own + leaving * fraction, f64::from(regions[to].capacity?) * f64::from(scale) / 100.0);
+        (load > capacity).then(|| {
+            let (load, capacity) = (show_load(load), show_load(capacity));
+            objection(format!("the drill could bring {} to a load of {load}, above its capacity of {capacity}", plan.activate))
+        })
+    }
+
+    fn against_unknown_load(&self, regions: impl Iterator<Item = RegionId>, now: Mono) -> Option<Objection> {
+        let unknown = regions.filter(|id| self.load(*id, now).is_none());
+        let unknown: Vec<&str> = unknown.map(|id| &**self.setup.config.regions.name(id)).collect();
+        (!unknown.is_empty())
+            .then(|| objection(format!("the load of {} is not known, so a region may be overloaded", listed(&unknown))))
+    }
+
+    fn load(&self, region: RegionId, now: Mono) -> Option<f64> {
+        self.readings.fresh(&self.setup.config, region, now).map(|reading| reading.value)
+    }
+}
+
+fn objection(why: String) -> Objection {
+    Objection::new(Obstacle::Guard(Guard::Overloaded), why)
+}

@@ -1,0 +1,16 @@
+//! Steering by load: the controller of spill, and the forecast of where a region's load would go.
+//!
+//! `flows` derives from the policies where clients can go, `spill` turns load into the portion of clients that each
+//! region keeps, `forecast` adds up the load after a loss, and `daemon` connects them with the rest of the state. Load
+//! only ever changes portions and refuses orders; it never changes health and never starts a workflow.
+
+mod daemon;
+mod flows;
+mod forecast;
+mod guard;
+mod spill;
+mod view;
+
+pub(crate) use daemon::{Balancer, KEY};
+pub use forecast::{Destination, LossForecast, Range};
+pub use view::SteeringView;

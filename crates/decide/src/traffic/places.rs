@@ -1,0 +1,48 @@
+//! The eligibility of regions for services that have checks of their own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pointsman_base::{Health, Named, RegionId, ServiceId};
+use pointsman_config::Config;
+use pointsman_region::{Eligibility, Fault};
+
+use crate::HealthTracker;
+
+/// What decides about regions for services that have layers of their own: the worse of the region's health and of the
+/// health that the service's own layers give it. Where a service has no address any more, the region counts as
+/// unreachable for it.
+pub(super) fn own_eligibility(
+    config: &Config,
+    senses: &HealthTracker,
+    nameless: &BTreeSet<(ServiceId, RegionId)>,
+    eligibility: &Named<RegionId, Eligibility>,
+) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
+    let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
+    for (&(service, region), state) in &senses.places {
+        let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
+        let eligibility = &mut eligibility[region];
+        // A region without checks of its own has the health that the service's checks report.
+        let unchecked = config.regions[region].layers.is_empty();
+        // If only one of the two is known, it counts if it is bad.
+        eligibility.known = match (eligibility.known, state.known_health()) {
+            (None, place) if unchecked => place,
+            (Some(region), Some(place)) => Some(region.max(place)),
+            (one, other) => one.or(other).filter(|health| health.is_bad()),
+        };
+        eligibility.unmeasured =
+            (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
+        let span = senses.place_could_change_in(config, service, region);
+        eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
+        if config.services[service].steering.floor.is_some() && eligibility.known.is_some_and(Health::is_bad) {
+            let layers = std::iter::once(&config.regions[region].layers).chain(config.services[service].layers.get(&region));
+            eligibility.fault = layers.map(|layers| senses.fault(layers)).max().unwrap_or_default();
+        }
+    }
+    for &(service, region) in nameless {
+        let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
+        (eligibility.known, eligibility.unmeasured) = (Some(Health::Unreachable), false);
+        eligibility.fault = Fault::Other;
+    }
+    own
+}
