@@ -58,6 +58,13 @@ groups:
           summary: "Check {{ $labels.check }} has had no usable result for ten intervals"
           description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
+      - alert: PointsmanLoadStale
+        expr: pointsman_region_load_stale == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The load of {{ $labels.region }} is stale at {{ $labels.instance }}"
+          description: "Spill is frozen for this region, and a drain cannot be measured. Its health is not affected."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanloadstale"
       - alert: PointsmanProbesWait
         expr: increase(pointsman_probe_limit_hits_total[5m]) > 0
         for: 5m

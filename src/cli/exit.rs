@@ -16,6 +16,8 @@ pub(super) enum Exit {
     No(String),
     /// Something that the command needs is missing: exit code 3.
     Missing(String),
+    /// The command has waited in vain for the effect of its order: exit code 4.
+    TimedOut(String),
     /// One of these, with more facts.
     Detailed(Box<Self>, Box<Details>),
 }
@@ -51,7 +53,7 @@ impl Exit {
     /// The message, for a command that continues.
     pub(super) fn message(&self) -> &str {
         match self {
-            Self::No(message) | Self::Missing(message) => message,
+            Self::No(message) | Self::Missing(message) | Self::TimedOut(message) => message,
             Self::Detailed(exit, _) => exit.message(),
         }
     }
@@ -75,6 +77,7 @@ impl Exit {
         match self {
             Self::No(message) => (1, pasted(common, &message), None),
             Self::Missing(message) => (3, message, None),
+            Self::TimedOut(message) => (4, message, None),
             Self::Detailed(exit, details) => {
                 let (code, message, _) = exit.into_parts(common);
                 (code, message, Some(*details))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{CheckId, GroupId, legible, nearest};
+use pointsman_base::{CheckId, GroupId, RegionId, legible, nearest};
 use pointsman_cluster::{
     Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge,
 };
@@ -16,18 +16,19 @@ use pointsman_sys as sys;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
-use super::client;
 use super::exit::{Done, Exit};
 use super::text::{Paint, colour, complain, paint, painted, print, print_json, table};
+use super::{client, probe_load};
 
 /// How long the cleanups at the end may take.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
 
-/// A check or a group of voters to probe.
+/// A check, a group of voters, or the load of a region.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wanted {
     Check(CheckId),
     Group(GroupId),
+    Load(RegionId),
 }
 
 /// Result of a probe, ordered so that the greatest one decides the exit code.
@@ -59,6 +60,7 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
             Wanted::Check(id) if config.checks[id].kind.is_passive() => reported_verdict(common, &config, id),
             Wanted::Check(id) => runtime.block_on(check(&net, &config, id)),
             Wanted::Group(id) => runtime.block_on(group(&net, &config, id)),
+            Wanted::Load(id) => load(&config, id, probe_load::measure(common, &runtime, &net, &config, id)),
         };
         worst = worst.max(end);
         match common.output {
@@ -103,6 +105,8 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
             .filter(|(id, _)| below(config.groups.name(*id)))
             .map(|(id, _)| Wanted::Group(id)),
     );
+    let loads = config.regions.ids().filter(|id| config.regions[*id].load.is_some());
+    found.extend(loads.filter(|id| below(&probe_load::name(config, *id))).map(Wanted::Load));
     if !found.is_empty() {
         return Ok(found);
     }
@@ -131,18 +135,9 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
         Finding::Fail(_) => (End::Failed, Paint::Bad),
         Finding::Unknown(_) | Finding::Hold(_) => (End::Unmeasured, Paint::Warn),
     };
-    let mut text = format!("{name}\n");
-    for Note { at, phase, description: words } in &notes {
-        // Further lines of a note are indented below its first one.
-        let words = words.replace('\n', &format!("\n{:24}", ""));
-        text.push_str(&format!("  {:>9}  {phase:<10} {words}\n", show(*at)));
-    }
     let word = paint(finding.as_str(), colours, colour(false));
-    text.push_str(&format!("  {word}: {}\n", finding.describe()));
-    let phases: Vec<Value> = notes
-        .iter()
-        .map(|note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}))
-        .collect();
+    let (text, phases) = phases(&notes);
+    let text = format!("{name}\n{text}  {word}: {}\n", finding.describe());
     let object = json!({
         "check": name,
         "kind": spec.kind.as_str(),
@@ -152,6 +147,33 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
         "phases": phases,
     });
     (end, text, object)
+}
+
+/// The notes of a probe, as lines and as JSON.
+fn phases(notes: &[Note]) -> (String, Vec<Value>) {
+    let mut text = String::new();
+    for Note { at, phase, description: words } in notes {
+        // Further lines of a note are indented below its first one.
+        let words = words.replace('\n', &format!("\n{:24}", ""));
+        text.push_str(&format!("  {:>9}  {phase:<10} {words}\n", show(*at)));
+    }
+    let objects = notes
+        .iter()
+        .map(|note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}));
+    (text, objects.collect())
+}
+
+// ── the load of a region ──
+
+fn load(config: &Config, region: RegionId, measured: probe_load::Measured) -> (End, String, Value) {
+    let probe_load::Measured { value, description, notes } = measured;
+    let (end, word, colours) = match value {
+        Some(_) => (End::Passed, "load", Paint::Good),
+        None => (End::Unmeasured, "unknown", Paint::Warn),
+    };
+    let (name, (text, phases)) = (probe_load::name(config, region), phases(&notes));
+    let text = format!("{name}\n{text}  {}: {description}\n", paint(word, colours, colour(false)));
+    (end, text, json!({"load": name, "value": value, "words": description, "phases": phases}))
 }
 
 // ── checks that wait for reports ──

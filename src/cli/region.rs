@@ -8,16 +8,21 @@ use pointsman_decide::{OrderKind, WayOut};
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionView, State};
 
-use super::args::{Common, Region, RegionOverride, Why};
+use super::args::{Common, DrainWait, Region, RegionOverride, Why};
 use super::exit::{Done, Exit};
 use super::text::complain;
-use super::{client, order};
+use super::{client, drain_wait, order};
 
 const POLL_EVERY: Duration = Duration::from_millis(300);
 
 pub(super) fn run(common: &Common, region: Region) -> Done {
+    let mut waits = None;
     let (kind, target) = match region {
-        Region::Drain { target, moves } => {
+        Region::Drain { target, moves, wait: DrainWait { wait, timeout } } => {
+            if let Some(percent) = wait {
+                drain_wait::require_load(common, &target.region)?;
+                waits = Some((target.region.clone(), percent, timeout));
+            }
             if moves {
                 move_out(common, &target.region, &target.why)?;
             }
@@ -30,12 +35,13 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
     };
     let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
-    order::give_or_preview(
-        common,
-        why,
-        dry_run,
-        OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty },
-    )
+    let what = OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty };
+    match waits {
+        Some((region, percent, timeout)) => {
+            drain_wait::run(common, &region, &order::ask(common, why, what)?, percent, timeout)
+        }
+        None => order::give_or_preview(common, why, dry_run, what),
+    }
 }
 
 /// Returns once nothing is left to move. Reports its progress on standard error.

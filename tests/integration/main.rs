@@ -11,6 +11,7 @@ mod diff;
 mod engine;
 mod fuzz;
 mod layers;
+mod load;
 mod manual;
 mod diagnostics;
 mod oracle;

@@ -116,6 +116,22 @@ tests:
               description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
 
+  - name: stale load warns at the site that lacks it
+    interval: 15s
+    input_series:
+      - {series: 'pointsman_region_load_stale{instance="fra1:8053",region="eu-west"}', values: '0 0 0 1'}
+      - {series: 'pointsman_region_load_stale{instance="ams1:8053",region="eu-west"}', values: '0 0 0 0'}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: PointsmanLoadStale, exp_alerts: []}
+      - eval_time: 45s
+        alertname: PointsmanLoadStale
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "fra1:8053", region: eu-west}
+            exp_annotations:
+              summary: "The load of eu-west is stale at fra1:8053"
+              description: "Spill is frozen for this region, and a drain cannot be measured. Its health is not affected."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanloadstale"
+
   - name: a held region warns after a quarter of an hour
     interval: 1m
     input_series:

@@ -43,6 +43,7 @@ mod included;
 mod history;
 mod keys;
 mod kubernetes;
+mod load;
 mod octodns;
 mod operations;
 mod orders;

@@ -32,6 +32,7 @@ const INDEX: &str = "pointsman\n\
     /v1/executions/ID/report  its incident report\n\
     /v1/obligations           open obligations, such as an old writer to fence\n\
     /v1/leave/REGION          what stays in a region when it is drained, and the orders that move it\n\
+    /v1/load/REGION           the load of a region; a reporter posts it here, with its token\n\
     /v1/page/overview         problems and totals, as the status page shows them\n\
     /v1/openapi.json          the OpenAPI document\n\
     /v1/alone                 200 while this site cannot reach the sites' etcd, and so promotes no server\n\

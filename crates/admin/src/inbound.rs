@@ -34,7 +34,7 @@ pub(super) struct Refused {
     status: StatusCode,
     /// The reason as a metric label.
     pub label: &'static str,
-    message: String,
+    pub message: String,
 }
 
 impl Refused {

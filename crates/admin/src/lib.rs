@@ -12,6 +12,7 @@ mod api;
 mod history;
 mod inbound;
 mod limit;
+mod load;
 mod metrics;
 mod openapi;
 mod operate;

@@ -12,7 +12,7 @@ use super::access::Permission::{self, Login, OfOrder, OwnToken, Public};
 use super::access::{self, Gate, Listener};
 use super::route::{Content, Route, get, post};
 use super::shared::Shared;
-use super::{api, history, inbound, openapi, operate, order, page, preview, reload, start};
+use super::{api, history, inbound, load, openapi, operate, order, page, preview, reload, start};
 
 /// Routes with this permission are also on `listen.http`, by default without a login.
 const READ: Permission = Permission::Action(Action::Read);
@@ -44,9 +44,11 @@ fn table() -> Vec<Route> {
         get("/v1/executions/{id}/report", READ, api::report, "The report on an execution"),
         get("/v1/obligations", READ, api::obligations, "Open obligations"),
         get("/v1/leave/{region}", READ, api::leave, "What a drain leaves in a region"),
+        get("/v1/load/{region}", READ, load::show, "The load of a region, and how it leaves during a drain"),
         get("/v1/workflows/{name}/obstacles", READ, api::obstacles, "What would block a run").query::<api::Ends>(),
 
         post("/v1/push/{name}", OwnToken, inbound::push, "Reports the result of a `push` check").takes(Content::Json).returns(SAID),
+        post("/v1/load/{region}", OwnToken, load::push, "Reports the load of a region").takes(Content::Json).returns(SAID),
         post("/v1/alertmanager/{name}", OwnToken, inbound::alertmanager, "Alertmanager's webhook").takes(Content::Json).returns(SAID),
         post("/v1/workflows/{name}/run", OwnToken, start::run, "A workflow's webhook").takes(Content::Json).returns(SAID),
 

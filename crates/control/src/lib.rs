@@ -47,6 +47,7 @@ mod run;
 mod schedules;
 mod shared_keys;
 mod signatures;
+mod stale_load;
 mod unmeasured;
 mod updates;
 mod zone_files;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_decide::load::stored_drain;
 use pointsman_decide::{Report, report, report_begins};
 use pointsman_store::{self as store, Reader};
 use pointsman_workflow::ExecutionView;
@@ -36,7 +37,9 @@ pub fn report_on_disk(directory: &Path, which: Option<&str>, now: Now) -> Result
         |view: &ExecutionView| which.is_none_or(|which| view.id.0 == which || view.workflow == which);
     let view = views.into_iter().rev().find(is_meant).ok_or("the journal has no such execution")?;
     let journal = Reader::open(directory).map_err(|why| why.to_string())?;
-    report_on(view, Some(&journal))
+    let state = journal.state().map_err(|why| why.to_string())?.into_iter();
+    let state = state.filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)));
+    Ok(Report { drain: stored_drain(&state.collect(), &view), ..report_on(view, Some(&journal))? })
 }
 
 /// The records from this moment on, in order, and perhaps some before it.

@@ -29,6 +29,7 @@ use super::handle::{ControlMessage, Handle, MESSAGES_MAX, TraceEvent};
 use super::notices::Notices;
 use super::pending_upgrade::Waiting;
 use super::signatures::Signatures;
+use super::stale_load::StaleLoad;
 use super::telemetry::Durations;
 use super::unmeasured::Unmeasured;
 use super::{aliases, keys, ready, schedules, updates};
@@ -175,6 +176,7 @@ struct Control {
     fences: Fences,
     signatures: Signatures,
     unmeasured: Unmeasured,
+    stale_load: StaleLoad,
     /// Compiles many updates at once, outside the loop.
     amending: JoinSet<Amended>,
     /// Where the DNS server hands over dynamic updates.

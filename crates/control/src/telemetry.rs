@@ -2,6 +2,7 @@
 //! scrape, from the current state.
 
 mod events;
+mod load;
 mod scrape;
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
@@ -15,6 +16,7 @@ pub const DURATION_BUCKETS: [f64; 12] =
 
 /// Registers the help text of each metric.
 pub(super) fn describe() {
+    load::describe();
     describe_gauge!("pointsman_build_info", "Always 1; the version is in the label.");
     describe_gauge!("pointsman_mode", "1 for the mode that is configured: observe, answer or act.");
     describe_gauge!("pointsman_serving", "1 while DNS is served.");

@@ -69,6 +69,7 @@ impl Daemon {
         }
         self.report_answers(&moved, now);
         self.report_duties();
+        self.measure_drains(now);
         self.report_store_health();
         self.aliases.keep(&mut self.outbox);
         let shared = self.shared_work(now);

@@ -59,7 +59,7 @@ use super::dial_book::{DialBook, StoredDial};
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
-use super::load::Readings;
+use super::load::{Drains, Readings};
 use super::notices::Notices;
 use super::order::Off;
 use super::oversight::Oversight;
@@ -149,6 +149,7 @@ pub struct Daemon {
     pub(super) setup: Arc<Setup>,
     pub(super) senses: HealthTracker,
     pub(super) readings: Readings,
+    pub(super) drains: Drains,
     pub(super) positions: Positions,
     pub(super) nodes: Nodes,
     pub(super) oversight: Oversight,
@@ -231,6 +232,7 @@ impl Daemon {
         let answers = Answers::restored(&state);
         let off = value(&state, StateKey::Automation);
         let positions = Positions::restored(&state);
+        let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
         let dials = local_dials(&state);
         let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
@@ -251,6 +253,7 @@ impl Daemon {
             kept_places: kept_places(&senses),
             senses,
             readings: Readings::default(),
+            drains,
             writers,
             nodes,
             oversight,

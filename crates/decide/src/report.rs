@@ -10,6 +10,7 @@ use pointsman_workflow::{Act, Cause, ExecutionView, LOST_TRANSACTIONS, Moved, Or
 use serde::{Deserialize, Serialize};
 
 use super::Event;
+use super::load::Drain;
 
 /// How far before the start of an execution its cause is searched for.
 const BEFORE: Duration = Duration::from_secs(15 * 60);
@@ -38,6 +39,9 @@ pub struct Report {
     /// What the agents have measured: how long there was no writer, what was lost.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub measured: BTreeMap<String, String>,
+    /// How load has left the source region; `None` if that was not measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
     /// What happened, the oldest first.
     pub steps: Vec<TimelineEntry>,
 }
@@ -109,7 +113,7 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
     let counted = execution.losses.iter().map(|loss| loss.transactions).max();
     let counted = counted.filter(|count| *count > 0 || execution.losses.iter().all(|loss| !loss.at_least));
     measured.extend(counted.map(|count| (LOST_TRANSACTIONS.to_owned(), count.to_string())));
-    Report { execution, broke, known, moved, ttl, measured, steps }
+    Report { execution, broke, known, moved, ttl, measured, drain: None, steps }
 }
 
 struct Timeline<'e> {

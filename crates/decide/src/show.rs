@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, Generation, Health, Mono, Now, Prefix, ServiceId, listed, show_span};
+use pointsman_base::{
+    Diagnostics, Generation, Health, Mono, Now, Prefix, RegionId, ServiceId, listed, show_span,
+};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Duty;
 use pointsman_table::{Answers, Found, Image, Node, Table};
@@ -14,6 +16,7 @@ use pointsman_workflow::{Call, ExecutionView, ObligationView};
 use serde_json::Value;
 
 use super::daemon::Daemon;
+use super::load::{LoadView, Readings};
 use super::text::moment;
 use super::trigger::TriggerState;
 use super::watch::Watch;
@@ -31,8 +34,13 @@ impl Daemon {
     }
 
     /// The load that regions have reported.
-    pub fn readings(&self) -> &super::load::Readings {
+    pub fn readings(&self) -> &Readings {
         &self.readings
+    }
+
+    /// The load of a region; `None` if it has no `load`.
+    pub fn load_view(&self, region: RegionId, now: Mono) -> Option<LoadView> {
+        LoadView::of(&self.setup.config, region, &self.readings, &self.drains, now)
     }
 
     /// What services answer, and why.
@@ -223,6 +231,7 @@ impl Daemon {
         };
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
         for (id, region) in config.regions.ids().zip(&mut regions) {
+            region.load = self.load_view(id, now.mono);
             region.together =
                 self.sites.as_ref().filter(|sites| config.sites.len() > 1 && sites.cut_off().is_none()).map(
                     |_| {

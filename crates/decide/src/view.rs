@@ -14,6 +14,7 @@ use pointsman_sign::ZoneView;
 use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
+use super::load::LoadView;
 use super::oversight::{AlertView, ProtectionView};
 use super::{AliasView, HealthTracker, Setup, StoreUsage, Traffic};
 
@@ -246,6 +247,9 @@ pub struct RegionView {
     pub measured: bool,
     /// Obligations that must be fulfilled before it serves.
     pub obligations: Vec<String>,
+    /// Its load; `None` if it has no `load`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<LoadView>,
     /// Its checks, bottom-up.
     pub checks: Vec<CheckView>,
 }
@@ -449,6 +453,7 @@ pub fn regions(
             together: None,
             measured: state.measured(),
             obligations,
+            load: None,
             checks: check_views(config, senses, &config.regions[region].layers, now),
         }
     };

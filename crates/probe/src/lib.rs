@@ -14,6 +14,7 @@ mod http;
 mod icmp;
 mod inbox;
 mod kubernetes;
+mod load;
 mod prometheus;
 mod report;
 mod schedule;
@@ -22,6 +23,7 @@ mod timetable;
 mod tls;
 
 pub use checks::{check, check_with_notes};
-pub use inbox::{Inbox, Notification, PushReport, PushStatus, Refusal};
+pub use inbox::{Inbox, LoadReport, Notification, PushReport, PushStatus, Refusal};
+pub use load::load;
 pub use report::Report;
 pub use schedule::Probes;

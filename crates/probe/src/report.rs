@@ -1,13 +1,15 @@
 //! The results that probes and the inbox send to the controller.
 
 use pointsman_cluster::Round;
-use pointsman_health::Sample;
+use pointsman_health::{LoadSample, Sample};
 
 /// The result of probing one target.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum Report {
     /// The result of one check.
     Sample(Sample),
     /// The answers of one group's voters.
     Round(Round),
+    /// The load of one region.
+    Load(LoadSample),
 }

@@ -8,17 +8,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use metrics::{Gauge, counter, gauge};
-use pointsman_base::{CheckId, GroupId, Mono};
+use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 use pointsman_cluster::{Facts, Linearizable, NodeView, Round};
-use pointsman_config::{CheckKind, Config, Schedule};
+use pointsman_config::{CheckKind, Config, LoadSource, PrometheusLoad, Schedule};
 use pointsman_health::{EarlyProbe, Finding, Sample, Target as Probed};
-use pointsman_io::{Clock, Net, show};
+use pointsman_io::{Clock, Contact, Net, show};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{Id, JoinHandle, JoinSet};
 
 use super::timetable::{Pace, Phase, Slot, Timetable};
-use super::{Inbox, Report, checks, cluster};
+use super::{Inbox, Report, checks, cluster, load};
 
 /// Capacity of the channel for reports.
 const REPORTS_MAX: usize = 4096;
@@ -130,6 +130,7 @@ struct Target {
 enum TargetKind {
     Check(CheckId),
     Group(GroupId, Arc<Mutex<LinearizableState>>),
+    Load(RegionId, Schedule),
 }
 
 /// State of a group's linearizable probe, which has its own time budget and pace.
@@ -205,7 +206,11 @@ impl Running {
                 weight: group.members.len(),
             }
         });
-        let targets: Vec<Target> = checks.chain(groups).collect();
+        let loads = config.regions.ids().filter_map(|id| {
+            let schedule = queried_load(config, id)?.schedule;
+            Some(Target { what: TargetKind::Load(id, schedule), timeout: schedule.timeout, weight: 1 })
+        });
+        let targets: Vec<Target> = checks.chain(groups).chain(loads).collect();
         let phases = targets.iter().map(|target| {
             let phase = carried.phases.get_mut(&describe(config, &target.what)).and_then(Vec::pop);
             (pace(config, &target.what), phase)
@@ -263,15 +268,16 @@ impl Running {
 
     fn hasten(&mut self, early_probes: Vec<EarlyProbe>) {
         for EarlyProbe { target, at } in early_probes {
-            // The targets are sorted: checks by id, then groups by id.
+            // The targets are sorted: checks by id, then groups by id, then loads.
             let slot = match target {
                 Probed::Check(wanted) => self.targets.binary_search_by(|of| match of.what {
                     TargetKind::Check(check) => check.cmp(&wanted),
-                    TargetKind::Group(..) => std::cmp::Ordering::Greater,
+                    TargetKind::Group(..) | TargetKind::Load(..) => std::cmp::Ordering::Greater,
                 }),
                 Probed::Group(wanted) => self.targets.binary_search_by(|of| match of.what {
                     TargetKind::Check(_) => std::cmp::Ordering::Less,
                     TargetKind::Group(group, _) => group.cmp(&wanted),
+                    TargetKind::Load(..) => std::cmp::Ordering::Greater,
                 }),
             };
             if let Ok(slot) = slot {
@@ -337,6 +343,11 @@ impl Running {
             TargetKind::Group(id, linear) => self.probing.spawn(async move {
                 let round = round(&net, &config, id, &linear, timeout).await;
                 deliver(&reports, Report::Round(round)).await;
+                None
+            }),
+            TargetKind::Load(id, _) => self.probing.spawn(async move {
+                let (sample, _) = load::load(&net, &config, id, Contact::new).await?;
+                deliver(&reports, Report::Load(sample)).await;
                 None
             }),
         };
@@ -459,6 +470,14 @@ fn schedule(config: &Config, what: &TargetKind) -> Schedule {
     match what {
         TargetKind::Check(id) => config.checks[*id].schedule,
         TargetKind::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
+        TargetKind::Load(_, schedule) => *schedule,
+    }
+}
+
+fn queried_load(config: &Config, region: RegionId) -> Option<&PrometheusLoad> {
+    match &config.regions[region].load.as_ref()?.source {
+        LoadSource::Prometheus(source) => Some(source),
+        LoadSource::Push { .. } => None,
     }
 }
 
@@ -470,7 +489,7 @@ fn pace(config: &Config, what: &TargetKind) -> Pace {
         {
             (schedule.timeout / 2, schedule.fall.min(PARALLEL_PROBES_MAX))
         }
-        TargetKind::Check(_) => (Duration::ZERO, 1),
+        TargetKind::Check(_) | TargetKind::Load(..) => (Duration::ZERO, 1),
         // A round waits for the slowest member. A second round may start meanwhile, so that a decisive one is not
         // delayed.
         TargetKind::Group(..) => (Duration::ZERO, 2),
@@ -483,6 +502,7 @@ fn describe(config: &Config, what: &TargetKind) -> String {
     match what {
         TargetKind::Check(id) => format!("{:?}", config.checks[*id].kind),
         TargetKind::Group(id, _) => describe_group(config, *id),
+        TargetKind::Load(id, _) => format!("{:?}", queried_load(config, *id)),
     }
 }
 

@@ -26,6 +26,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman history --since 2h --service storefront",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\"",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\" --dry-run",
+    "pointsman region drain eu-west --expires 2h --reason \"kernel update\" --wait=95% --timeout 30m",
     "pointsman region force eu-west --expires 1h --reason \"faulty checks\"",
     "pointsman region hold eu-west --expires 1d --reason \"disks must be replaced first\"",
     "pointsman region release eu-west --reason \"the disks are new\"",

@@ -3,6 +3,7 @@
 mod agent;
 mod api;
 mod change;
+mod drain;
 mod examples;
 mod guard;
 mod history;
@@ -18,6 +19,7 @@ mod workflow;
 pub use agent::AgentCommand;
 pub use api::{ApiCommand, TokenArguments};
 pub use change::{DiffArguments, FailOn, ReloadArguments};
+pub use drain::DrainWait;
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
 pub use keys::{KeyRole, KeysCommand};
@@ -168,7 +170,7 @@ pub enum Command {
     Probe {
         /// Checks by their names in `status` (eu-west/service/http), prefixes of such names (eu-west, eu-west/service),
         /// or clusters. For a cluster, every voter is probed. For checks that only receive reports (push,
-        /// alertmanager), the running daemon's verdict is shown.
+        /// alertmanager), the running daemon's verdict is shown. REGION/load measures the load of a region.
         #[arg(required = true, value_name = "CHECK")]
         names: Vec<String>,
     },
@@ -365,12 +367,15 @@ pub struct Query {
 pub enum Region {
     /// Takes traffic off the region, even if it is healthy. Lists the writers and services that stay until a workflow
     /// moves them.
+    #[command(after_help = drain::EXIT_CODES)]
     Drain {
         #[command(flatten)]
         target: RegionOverride,
         /// First runs the workflows that move database writers and their services out of the region.
         #[arg(long = "move", conflicts_with_all = ["dry_run", "idempotency_key"])]
         moves: bool,
+        #[command(flatten)]
+        wait: DrainWait,
     },
     /// Keeps traffic on the region, whatever its health.
     Force(RegionOverride),

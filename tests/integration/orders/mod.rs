@@ -4,4 +4,4 @@
 mod keys;
 mod previews;
 mod questions;
-mod sites;
+pub(crate) mod sites;

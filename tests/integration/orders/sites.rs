@@ -123,7 +123,7 @@ impl Sites {
         sites
     }
 
-    fn of(setups: Vec<Arc<Setup>>) -> Self {
+    pub fn of(setups: Vec<Arc<Setup>>) -> Self {
         let start = |setup: &Arc<Setup>| {
             let restored = Restored { epoch: 1, engine: Engine::new(1), ..Restored::nothing() };
             Daemon::new(Arc::clone(setup), restored, None, fastrand::Rng::with_seed(1))

@@ -50,6 +50,25 @@ fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
 }
 
 #[test]
+fn a_drain_is_awaited_over_the_api() {
+    let site = Site::start("api-drain", &[("alice", OPERATOR)], "");
+    site.edit("regions: {eu: {", "regions: {eu: {capacity: 9, load: {push: {token: {file: alice.token}}}, ");
+    site.reload();
+    let push = |body: &str| {
+        let is_accepted =
+            || site.connect().ask("POST /v1/load/eu", &site.bearer("alice"), body).status == 200;
+        until("the report to be accepted", PATIENCE, is_accepted);
+    };
+    let drain = ["region", "drain", "eu", "--expires", "1h", "--reason", "test", "--wait", "--timeout"];
+    let drain = |timeout| site.remote(&site.api, "alice", &[&drain[..], &[timeout]].concat());
+    push(r#"{"load": 8}"#);
+    assert_eq!(drain("1s").code, Some(4));
+    push(r#"{"load": 0}"#);
+    let done = drain("30s");
+    assert!(done.succeeded() && done.out.contains("100 % of the load of 8 has left"), "{done}");
+}
+
+#[test]
 fn an_order_without_an_answer_is_not_sent_again() {
     let site = Site::start("api-once", &[("alice", OPERATOR)], "");
     let files = PemFiles { certificate: site.path("api.pem").into(), key: site.path("api.pem").into() };

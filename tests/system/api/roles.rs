@@ -17,6 +17,7 @@ const PERMISSIONS: &[(&str, &str)] = &[
     ("GET /readyz", "none"),
     ("GET /v1/alone", "none"),
     ("POST /v1/push/{name}", "own_token"),
+    ("POST /v1/load/{region}", "own_token"),
     ("POST /v1/alertmanager/{name}", "own_token"),
     ("POST /v1/workflows/{name}/run", "own_token"),
     ("GET /v1/whoami", "login"),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Timestamp, legible_lines, rounded_span};
 use pointsman_decide::Report;
+use pointsman_decide::load::Drain;
 use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS, State};
 
 /// The key figures of an execution, as labels and values.
@@ -31,6 +32,7 @@ pub fn figures(report: &Report) -> Vec<(&'static str, String)> {
             .map_or_else(String::new, |ttl| format!("; resolvers may keep old answers for {ttl} s (TTL)"));
         figures.push(("clients were moved", format!("{}, {whole} after the beginning{kept}", moment(moved))));
     }
+    figures.extend(report.drain.iter().flat_map(Drain::figures));
     for (key, value) in &report.measured {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("time without a writer", "s"),

@@ -26,15 +26,16 @@ use crate::telemetry::Durations;
 impl Control {
     pub(super) fn report(&mut self, report: Report, now: Now) {
         let config = Arc::clone(&self.daemon.setup().config);
-        let traced = self.listener.is_some().then(|| match &report {
-            Report::Sample(sample) => TraceEvent::Sample {
+        let traced = self.listener.as_ref().and_then(|_| match &report {
+            Report::Sample(sample) => Some(TraceEvent::Sample {
                 check: config.checks.name(sample.check).to_string(),
                 finding: sample.finding.clone(),
-            },
+            }),
             Report::Round(round) => {
                 let voters = round.views.iter().map(NodeView::as_str).collect();
-                TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters }
+                Some(TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters })
             }
+            Report::Load(_) => None,
         });
         match report {
             Report::Sample(sample) => {
@@ -45,6 +46,7 @@ impl Control {
                 self.durations.round(&round);
                 self.daemon.round(round, now);
             }
+            Report::Load(sample) => self.daemon.load(sample, now),
         }
         if let Some((listener, traced)) = self.listener.as_ref().zip(traced) {
             // An error means that the listener has gone.
@@ -246,6 +248,7 @@ impl Control {
         let setup = Arc::clone(self.daemon.setup());
         self.signatures.renew(&setup, self.daemon.image(), now.wall);
         self.unmeasured.log_changes(&self.daemon, now.mono);
+        self.stale_load.log_changes(&self.daemon, now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
             || self.daemon.owed_state().clone(),

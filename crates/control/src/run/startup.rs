@@ -24,6 +24,7 @@ use crate::fences::Fences;
 use crate::notices::Notices;
 use crate::restore::{self, INSTANCE, Opened};
 use crate::signatures::Signatures;
+use crate::stale_load::StaleLoad;
 use crate::telemetry::Durations;
 use crate::unmeasured::Unmeasured;
 use crate::{signatures, telemetry};
@@ -121,6 +122,7 @@ impl Control {
             calls: Calls::new(Agents::new(net).guarded(guards)),
             signatures,
             unmeasured: Unmeasured::default(),
+            stale_load: StaleLoad::default(),
             amending: JoinSet::new(),
             updates,
             store,

@@ -3,7 +3,7 @@
 use metrics::{Gauge, counter, gauge, histogram};
 use pointsman_base::{CheckId, GroupId, Health, Named};
 use pointsman_cluster::Round;
-use pointsman_config::{CheckKind, Config};
+use pointsman_config::{CheckKind, Config, LoadSource};
 use pointsman_decide::{Daemon, Event, Setup};
 use pointsman_health::Sample;
 use pointsman_workflow::{Outcome, State};
@@ -45,6 +45,10 @@ pub(crate) fn start_counters(setup: &Setup) {
             let check = config.checks.name(id).to_string();
             counter!("pointsman_push_reports_total", "check" => check, "says" => says).increment(0);
         }
+    }
+    let mut loads = config.regions.values().filter_map(|region| region.load.as_ref());
+    if loads.any(|load| matches!(load.source, LoadSource::Push { .. })) {
+        refused("load", &["busy", "too_soon", "unexpected"]);
     }
     for name in config.alertmanagers.keys() {
         refused("alertmanager", &["unexpected"]);

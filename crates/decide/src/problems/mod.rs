@@ -3,6 +3,7 @@
 //! The rules read only views, so that the command line can apply them to the status of any release.
 
 mod entry;
+mod load_rules;
 mod problem;
 mod routing;
 mod rules;

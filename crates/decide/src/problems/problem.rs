@@ -40,6 +40,8 @@ pub enum ProblemKind {
     RegionHealth,
     /// A region is drained, forced, held or quarantined.
     RegionDuty,
+    /// A region has reported no load within its `stale_after`.
+    StaleLoad,
     /// Services have a [`Condition`] that is a problem.
     Services,
     /// This site does not serve DNS, or is blind.

@@ -189,6 +189,7 @@ mod tests {
 
     fn region(name: &str, health: Health, last_known: Option<Health>, duty: Duty) -> RegionView {
         RegionView {
+            load: None,
             name: name.to_owned(),
             location: None,
             health,

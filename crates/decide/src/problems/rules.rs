@@ -14,7 +14,7 @@ use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
-use super::service_rules;
+use super::{load_rules, service_rules};
 use crate::command::suggested;
 use crate::oversight::AlertKind;
 use crate::view::{GroupView, RegionView, SiteView, Status};
@@ -29,6 +29,7 @@ pub fn problems(
 ) -> Vec<Problem> {
     let mut found: Vec<_> = status.regions.iter().filter_map(|region| health(region, status.at)).collect();
     found.extend(status.regions.iter().filter_map(|region| duty(region, status.at)));
+    found.extend(status.regions.iter().filter_map(load_rules::stale));
     found.extend(service_rules::services(services));
     found.extend(this_site(status));
     found.extend(store(status));

@@ -1,5 +1,5 @@
-//! Receives what others push: reports of targets about themselves, and alerts. Both become samples
-//! like those of probes.
+//! Receives what others push: reports of targets about themselves, alerts, and the load of regions. All become
+//! samples like those of probes.
 //!
 //! A report becomes a sample when it arrives, so `rise` and `fall` count reports. The timetable also checks each
 //! reporter at the check's interval, which yields a sample only if the last report has expired:
@@ -19,11 +19,13 @@
 //! Reports do not survive a restart of the daemon.
 
 mod alerts;
+mod load;
 mod refused;
 mod reporter;
 mod push;
 
 pub use alerts::Notification;
+pub use load::LoadReport;
 pub use push::{PushReport, PushStatus};
 pub use reporter::Refusal;
 
@@ -38,6 +40,7 @@ use pointsman_health::{Finding, Sample};
 use tokio::sync::mpsc;
 
 use self::alerts::Alerts;
+use self::load::LoadReporters;
 use self::reporter::{Memory, Reporter, Validity};
 use super::Report;
 
@@ -53,6 +56,7 @@ struct InboxState {
     reporters: BTreeMap<String, Reporter>,
     /// By the name in a notification's URL.
     alertmanagers: BTreeMap<String, AlertmanagerFeed>,
+    loads: LoadReporters,
     /// The source of each check.
     checks: BTreeMap<CheckId, CheckSource>,
     /// When the last report from each region arrived.
@@ -96,6 +100,7 @@ impl Inbox {
         let mut state = self.state();
         state.reports = Some(reports.downgrade());
         state.open_alerts(config, now);
+        state.loads = LoadReporters::of(config);
         let before = std::mem::take(&mut state.reporters);
         let mut before: BTreeMap<_, _> =
             before.into_iter().map(|(name, reporter)| (name, reporter.known)).collect();
@@ -132,14 +137,11 @@ impl Inbox {
     /// The report is not accepted.
     pub fn report(&self, name: &str, token: &SecretRef, said: PushReport, now: Mono) -> Result<(), Refusal> {
         let mut state = self.state();
-        let reports = state.reports.as_ref().and_then(mpsc::WeakSender::upgrade).ok_or(Refusal::Closed)?;
+        let reports = state.sender()?;
         let reporter = state.reporters.get_mut(name).filter(|reporter| reporter.rule.token == *token);
         let reporter = reporter.ok_or(Refusal::Unexpected)?;
         reporter.may_report(&said, now)?;
-        let place = reports.try_reserve().map_err(|why| match why {
-            mpsc::error::TrySendError::Full(()) => Refusal::Busy,
-            mpsc::error::TrySendError::Closed(()) => Refusal::Closed,
-        })?;
+        let place = reserve(&reports)?;
         let shown = reporter.shown.clone();
         counter!("pointsman_push_reports_total", "check" => shown, "says" => said.says.as_str()).increment(1);
         let (check, region, finding) = (reporter.check, reporter.region, reporter.take(&said, now));
@@ -153,6 +155,39 @@ impl Inbox {
     pub fn refused(&self, name: &str, words: &str, now: Mono) {
         if let Some(reporter) = self.state().reporters.get_mut(name) {
             reporter.known.refused.note(words, now);
+        }
+    }
+
+    /// The token that a report of this region's load must present; `None` if none is expected.
+    pub fn token_of_load(&self, region: &str) -> Option<SecretRef> {
+        self.state().loads.token_of(region)
+    }
+
+    /// Accepts a report of a region's load that presented this token.
+    ///
+    /// # Errors
+    /// The report is not accepted.
+    pub fn report_load(
+        &self,
+        region: &str,
+        token: &SecretRef,
+        report: LoadReport,
+        now: Mono,
+    ) -> Result<(), Refusal> {
+        // One lock covers the region's id and the channel, so both belong to the same configuration.
+        let mut state = self.state();
+        let reports = state.sender()?;
+        let place = reserve(&reports)?;
+        place.send(Report::Load(state.loads.accept(region, token, report, now)?));
+        Ok(())
+    }
+
+    /// Records that a report of a region's load was refused, so that its status can show why load is missing.
+    pub fn load_refused(&self, region: &str, why: &str, now: Mono) {
+        let mut state = self.state();
+        if let (Ok(reports), Some(sample)) = (state.sender(), state.loads.refuse(region, why, now)) {
+            // If the queue is full, the next refusal is shown instead.
+            let _ = reports.try_send(Report::Load(sample));
         }
     }
 
@@ -243,6 +278,10 @@ impl Inbox {
 }
 
 impl InboxState {
+    fn sender(&self) -> Result<mpsc::Sender<Report>, Refusal> {
+        self.reports.as_ref().and_then(mpsc::WeakSender::upgrade).ok_or(Refusal::Closed)
+    }
+
     fn open_alerts(&mut self, config: &Config, now: Mono) {
         self.checks.clear();
         let mut before = std::mem::take(&mut self.alertmanagers);
@@ -276,6 +315,13 @@ impl InboxState {
         let newest = others.map(|(_, at)| now.since(*at)).min()?;
         Some(newest <= silent.rule.ttl)
     }
+}
+
+fn reserve(reports: &mpsc::Sender<Report>) -> Result<mpsc::Permit<'_, Report>, Refusal> {
+    reports.try_reserve().map_err(|why| match why {
+        mpsc::error::TrySendError::Full(()) => Refusal::Busy,
+        mpsc::error::TrySendError::Closed(()) => Refusal::Closed,
+    })
 }
 
 fn sample(check: CheckId, finding: Finding, heard: bool, took: Duration) -> Sample {

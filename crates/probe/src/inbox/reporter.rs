@@ -146,7 +146,7 @@ impl Reporter {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
     /// No report is expected under that name, or not any more.
-    #[error("no check expects reports under that name")]
+    #[error("no reports are expected under that name")]
     Unexpected,
     /// The daemon is stopping, or hands over to another process.
     #[error("this daemon is stopping, or handing over to a new process; send the request again")]

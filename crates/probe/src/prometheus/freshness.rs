@@ -27,6 +27,20 @@ pub(super) fn outdated(query: &str, labels: &BTreeSet<&str>, bound: Duration) ->
     (!each.is_empty()).then(|| each.into_iter().collect::<Vec<_>>().join(" or "))
 }
 
+/// Builds a query that returns, for each selector of `query`, the age of its newest sample in seconds. A range whose
+/// series have all ended gives +Inf. `None` if the query reads no current samples.
+pub(super) fn ages(query: &str) -> Option<String> {
+    let current = selectors(query).into_iter().filter(|selector| selector.shift.is_empty());
+    let each = current.enumerate().map(|(nth, Selector { series, range, .. })| {
+        let ended = range.map(|range| format!(" or count(count_over_time({series}[{range}])) * Inf"));
+        let age = format!("(time() - max(timestamp({series}))){}", ended.unwrap_or_default());
+        // `or` keeps only the first of several series with the same labels.
+        format!(r#"label_replace({age}, "selector", "{nth}", "selector", "")"#)
+    });
+    let each: Vec<String> = each.collect();
+    (!each.is_empty()).then(|| each.join(" or "))
+}
+
 /// Writes a label name as PromQL lists it, in quotes if necessary.
 fn label(name: &str) -> String {
     match name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_') {

@@ -5,6 +5,7 @@
 //! was removed, a renamed rule and a typo look the same, so the operator configures what it means.
 
 mod freshness;
+pub(super) mod load;
 mod selectors;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +14,11 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use pointsman_base::show_span;
-use pointsman_config::{Beyond, NoData, PrometheusCheck, SeriesRule};
+use pointsman_config::{Access, Beyond, NoData, PrometheusCheck, SeriesRule};
 use pointsman_health::Finding;
 use pointsman_io::http::{Answer, Request, exchange};
 use pointsman_io::{Clock, Contact, Net, TrustFiles};
+use reqwest::Url;
 use serde::Deserialize;
 
 use self::freshness::outdated;
@@ -38,11 +40,12 @@ pub(super) async fn probe(net: &Net, check: &PrometheusCheck, contact: &mut Cont
 
 /// Judges the value; an error means that there is none to judge.
 async fn examine(net: &Net, check: &PrometheusCheck, contact: &mut Contact) -> Result<Finding, String> {
-    let found = read(&ask(net, check, &check.query, contact).await?, check, now())?;
+    let server = Server { url: &check.url, access: &check.access };
+    let found = read(&ask(net, server, &check.query, contact).await?, check.stale_after, now())?;
     let question = check.stale_after.and_then(|bound| outdated(&check.query, &found.labels(), bound));
     let Some(question) = question else { return judge(check, found) };
     // If this second query is refused, that says nothing about the target and does not invalidate the first answer.
-    let old = read(&ask(net, check, &question, contact).await?, check, now());
+    let old = read(&ask(net, server, &question, contact).await?, check.stale_after, now());
     judge(check, found.without(old, check.stale_after.unwrap_or_default())?)
 }
 
@@ -50,24 +53,26 @@ fn now() -> f64 {
     Clock.now().wall.as_millisecond() as f64 / 1000.0
 }
 
-async fn ask(
-    net: &Net,
-    check: &PrometheusCheck,
-    query: &str,
-    contact: &mut Contact,
-) -> Result<Answer, String> {
-    let mut url = check.url.clone();
+/// A Prometheus server, and how to log in to it.
+#[derive(Clone, Copy)]
+struct Server<'a> {
+    url: &'a Url,
+    access: &'a Access,
+}
+
+async fn ask(net: &Net, server: Server<'_>, query: &str, contact: &mut Contact) -> Result<Answer, String> {
+    let mut url = server.url.clone();
     let path = format!("{}/api/v1/query", url.path().trim_end_matches('/'));
     url.set_path(&path);
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
-    if let Some(credential) = &check.access.credential {
+    if let Some(credential) = &server.access.credential {
         let (name, value) =
             credential_header(credential, contact).await.map_err(|failure| failure.description)?;
         debug_assert_eq!(name, AUTHORIZATION);
         headers.insert(name, value);
     }
-    let trust = TrustFiles { ca: check.access.ca.clone(), identity: check.access.identity.clone() };
+    let trust = TrustFiles { ca: server.access.ca.clone(), identity: server.access.identity.clone() };
     let body = format!("query={}", form_encoded(query));
     let request = Request {
         headers,
@@ -154,7 +159,7 @@ impl Found {
 }
 
 /// Reads an answer; the error says what is wrong with it.
-fn read(answer: &Answer, check: &PrometheusCheck, now: f64) -> Result<Found, String> {
+fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Found, String> {
     let status = answer.status.as_u16();
     let body =
         serde_json::from_slice::<Body>(&answer.body).map_err(|_| match (answer.cut, answer.status) {
@@ -178,7 +183,7 @@ fn read(answer: &Answer, check: &PrometheusCheck, now: f64) -> Result<Found, Str
         _ => return Err("the query gives a text, not a value".to_owned()),
     };
     let series = series.map_err(|_| "the answer is not Prometheus's")?;
-    let bound = check.stale_after.unwrap_or(ANSWER_AGE_MAX);
+    let bound = stale_after.unwrap_or(ANSWER_AGE_MAX);
     if let Some(age) =
         series.iter().filter_map(|series| Some(now - series.value.as_ref()?.0)).reduce(f64::max)
         && age > bound.as_secs_f64()
@@ -247,8 +252,6 @@ fn excerpt(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use pointsman_config::Access;
-
     use super::*;
 
     fn check(beyond: Beyond, series: SeriesRule, no_data: NoData) -> PrometheusCheck {
@@ -274,7 +277,7 @@ mod tests {
 
     fn said(beyond: Beyond, series: SeriesRule, no_data: NoData, status: u16, body: &str) -> String {
         let check = check(beyond, series, no_data);
-        let found = read(&answer(status, body), &check, 1000.0);
+        let found = read(&answer(status, body), check.stale_after, 1000.0);
         let finding = found.and_then(|found| judge(&check, found)).unwrap_or_else(Finding::Unknown);
         format!("{}: {}", finding.as_str(), finding.describe())
     }
@@ -355,7 +358,7 @@ mod tests {
     #[test]
     fn series_that_have_ended_do_not_count() {
         let any = check(ABOVE, SeriesRule::Any, NoData::Fail);
-        let read = |body: &str| read(&answer(200, body), &any, 1000.0);
+        let read = |body: &str| read(&answer(200, body), any.stale_after, 1000.0);
         let said = |values: &[&str], old: Result<Found, String>| {
             let found = read(&vector(values)).unwrap().without(old, Duration::from_secs(10));
             let finding = found.and_then(|found| judge(&any, found)).unwrap_or_else(Finding::Unknown);

@@ -81,6 +81,9 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
             "last_known": view.last_known,
             "duty_why": view.duty_why,
             "together": view.together,
+            "load": view.load.as_ref().map(|load| {
+                json!({"view": load, "drain": load.drain.as_ref().map(ToString::to_string)})
+            }),
             "problems": actionable(viewer, found.iter().copied(), &snapshot.offers),
             "commands": region_commands(view, snapshot.status.at),
             "checks": Page::at(offset, ROWS_MAX, checks),

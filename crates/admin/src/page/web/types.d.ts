@@ -132,11 +132,21 @@ type Found = {
   clusters: Page<ClusterRow>;
   executions: Page<ExecutionRow>;
 };
+type Load = {
+  state: "fresh" | "waiting" | "stale";
+  value: number | null;
+  capacity: number;
+  utilisation: number | null;
+  target: number;
+  age: number | null;
+  error?: string;
+};
 type RegionItem = {
   region: RegionRow;
   last_known: Health | null;
   duty_why: string | null;
   together: string | null;
+  load: { view: Load; drain: string | null } | null;
   problems: Problem[];
   commands: string[];
   offers: Offer[];

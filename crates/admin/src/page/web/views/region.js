@@ -7,8 +7,25 @@ import { columns, empty, facts, heading, more, pager, panel } from "../parts/lay
 import { problemPanel } from "../parts/problems.js";
 import { ofRegion } from "../parts/states.js";
 import { checkTable, serviceTable } from "../parts/tables.js";
-import { lasting, number, plain, prose } from "../parts/text.js";
+import { lasting, number, plain, prose, span } from "../parts/text.js";
 import { timelineList } from "../parts/timeline.js";
+
+/** @param {number} fraction */
+const percent = (fraction) => `${Math.round(fraction * 100)} %`;
+
+/** @param {Load} load @param {string | null} drain */
+function loadPanel({ state, value, capacity, utilisation, target, age, error }, drain) {
+  const details = facts([
+    ["Load", value === null ? `unknown (${state})` : number(value)],
+    ["Capacity", number(capacity)],
+    ["Utilisation", utilisation !== null && percent(utilisation)],
+    ["Target", percent(target)],
+    ["Measured", age !== null && `${span(age * 1000)} ago`],
+    ["Last error", error && prose(error)],
+    ["Drain", drain && prose(drain)],
+  ]);
+  return panel("Load", null, details);
+}
 
 /** @param {RegionItem} item @param {Context} context */
 export function region(item, { address, now }) {
@@ -36,6 +53,7 @@ export function region(item, { address, now }) {
   ]);
   const side = [
     panel("Details", null, details),
+    item.load && loadPanel(item.load.view, item.load.drain),
     actionPanel(commands),
     panel("Timeline", more(timeline, toList("timeline", filter)), timelineList(timeline.rows, now)),
   ];
