@@ -989,7 +989,10 @@ services:
     all_down: serve_all         # no region is fit: serve_all (default), serve_first, nodata or servfail
     failback:                   # when a recovered region serves again: auto, or `manual` (see petstore)
       auto:                     # the default with switched_by: health; not with workflow
-        after: 1m               # healthy for this long without a break; required with `auto`; default: 1m
+        after: 1m               # healthy for this long without a break; default: 1m
+        after_max: 30m          # the wait doubles up to this while the region keeps failing; default: it does
+                                # not grow; at most 24h
+        over: 10m               # clients return gradually during this time; default: 0s, at once; at most 24h
     objectives:                 # `check` rejects a configuration that cannot meet them
       rto: 10m                  # time from a failure until all clients that honour TTLs have left;
                                 # default: none
@@ -1008,6 +1011,10 @@ services:
       all: [eu-west, us-east]   # all fit regions together; no weighted or sticky policy inside
     answers: {eu-west: {a: [192.0.2.40]}, us-east: {kubernetes: {service: static}}}
     all_down: servfail          # or nodata: no records
+    serve_at_least: 50%         # while less of the regions' capacity is in service, regions that only reply
+                                # with errors are answered again; default: none (docs/how-to/steer-by-load.md)
+    spill: true                 # clients of a region above its `load` target get their next choice; needs
+                                # `load` in each region; default: false
   mirrors:
     names: [mirrors.gtm.example.com]
     policy:

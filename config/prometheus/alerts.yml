@@ -58,6 +58,29 @@ groups:
           summary: "Check {{ $labels.check }} has had no usable result for ten intervals"
           description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
+      - alert: PointsmanFloorInUse
+        expr: pointsman_region_readmitted_services > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients are sent to {{ $labels.region }} although its checks fail"
+          description: "Too many regions reply with errors, so serve_at_least has re-admitted this one. Either the health endpoint or the service is broken."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanfloorinuse"
+      - alert: PointsmanRegionOverloaded
+        expr: pointsman_region_utilisation_ratio > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The load of {{ $labels.region }} is above its capacity"
+          description: "Its clients may get slow responses or errors. Spill is off, or has nowhere to send them."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionoverloaded"
+      - alert: PointsmanCapacityShortfall
+        expr: pointsman_forecast_shortfall > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of {{ $labels.lost }} could overload another region"
+          description: "Clients are not affected now. In the worst case, its load would not fit into the regions that the policies choose."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancapacityshortfall"
       - alert: PointsmanLoadStale
         expr: pointsman_region_load_stale == 1
         labels: {severity: warning}

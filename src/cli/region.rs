@@ -17,8 +17,9 @@ const POLL_EVERY: Duration = Duration::from_millis(300);
 
 pub(super) fn run(common: &Common, region: Region) -> Done {
     let mut waits = None;
+    let even_if_overloaded = matches!(region, Region::Drain { even_if_overloaded: true, .. });
     let (kind, target) = match region {
-        Region::Drain { target, moves, wait: DrainWait { wait, timeout } } => {
+        Region::Drain { target, moves, wait: DrainWait { wait, timeout }, .. } => {
             if let Some(percent) = wait {
                 drain_wait::require_load(common, &target.region)?;
                 waits = Some((target.region.clone(), percent, timeout));
@@ -35,7 +36,7 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
     };
     let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
-    let what = OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty };
+    let what = OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty, even_if_overloaded };
     match waits {
         Some((region, percent, timeout)) => {
             drain_wait::run(common, &region, &order::ask(common, why, what)?, percent, timeout)

@@ -1,13 +1,14 @@
-//! The table of `status` that shows the load of regions.
+//! The tables of `status` that show the load of regions, and the forecast.
 
 use pointsman_decide::load::{LoadState, show_load};
+use pointsman_decide::steering::SteeringView;
 use pointsman_decide::view::Status;
 
 use super::text::{Paint, Table, painted};
 
 /// `None` if no region has `load`.
 pub(super) fn table(status: &Status) -> Option<Table> {
-    let loads = status.regions.iter().filter_map(|region| Some((&region.name, region.load.as_ref()?)));
+    let loads = status.regions.iter().filter_map(|region| Some((region, region.load.as_ref()?)));
     let percent = |fraction: f64| format!("{:.0} %", 100.0 * fraction);
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let rows = loads.map(|(region, load)| {
@@ -21,10 +22,11 @@ pub(super) fn table(status: &Status) -> Option<Table> {
             Some(utilisation) if utilisation > load.target => Paint::Warn,
             _ => Paint::Plain,
         };
+        let steering = region.steering.iter().flat_map(SteeringView::describe);
         let error = load.error.iter().map(|error| format!("last error: {error}"));
-        let remarks: Vec<_> = load.drain.iter().map(ToString::to_string).chain(error).collect();
+        let remarks: Vec<_> = steering.chain(load.drain.iter().map(ToString::to_string)).chain(error).collect();
         vec![
-            region.as_str().into(),
+            region.name.as_str().into(),
             value,
             load.capacity.to_string().into(),
             painted(or_dash(load.utilisation.map(percent)), colour),
@@ -36,4 +38,15 @@ pub(super) fn table(status: &Status) -> Option<Table> {
     let rows: Vec<_> = rows.collect();
     let header = &["REGION", "LOAD", "CAPACITY", "UTILISATION", "TARGET", "AGE", "REMARKS"];
     (!rows.is_empty()).then(|| Table::new(header, rows))
+}
+
+/// `None` if the load of no region would move.
+pub(super) fn forecasts(status: &Status) -> Option<Table> {
+    let rows = status.regions.iter().filter_map(|region| {
+        let forecast = region.forecast.as_ref()?;
+        let verdict = painted(forecast.verdict(), if forecast.overloads() { Paint::Warn } else { Paint::Plain });
+        Some(vec![region.name.as_str().into(), verdict, forecast.describe_destinations().into()])
+    });
+    let rows: Vec<_> = rows.collect();
+    (!rows.is_empty()).then(|| Table::new(&["IF LOST", "FORECAST", "LOAD AFTERWARDS"], rows))
 }

@@ -27,6 +27,7 @@ pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table
     let tables = [
         (!status.regions.is_empty()).then(|| ("Regions", regions(status))),
         super::status_load::table(status).map(|table| ("Load", table)),
+        super::status_load::forecasts(status).map(|table| ("Forecast", table)),
         (!status.sites.is_empty()).then(|| ("Sites", sites(status))),
         all_checks(status).next().map(|_| ("Checks", checks(status, in_full))),
         (!status.groups.is_empty()).then(|| ("Clusters", groups(status))),

@@ -1,6 +1,6 @@
 //! Unbound as a real recursive resolver to which the zone is delegated.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -24,8 +24,14 @@ impl Unbound {
 
     /// Starts an Unbound without DNSSEC validation. `None`: not installed.
     pub fn start(zone: &str, authority: SocketAddr) -> Option<Self> {
+        Self::asking_from(Ipv4Addr::LOCALHOST, zone, authority)
+    }
+
+    /// The same, with its queries coming from this address.
+    pub fn asking_from(source: Ipv4Addr, zone: &str, authority: SocketAddr) -> Option<Self> {
         let at = format!("{}@{}", authority.ip(), authority.port());
-        let stub = format!("stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
+        let source = if source == Ipv4Addr::LOCALHOST { String::new() } else { format!("server:\n  outgoing-interface: {source}\n") };
+        let stub = format!("{source}stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
         // Without the validator, since the zone is not signed.
         Self::start_with("iterator", &stub)
     }

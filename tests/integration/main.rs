@@ -24,6 +24,7 @@ mod reference;
 mod returns;
 mod simulate;
 mod sizes;
+mod steering;
 mod updates;
 mod version;
 mod views;

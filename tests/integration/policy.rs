@@ -233,7 +233,7 @@ fn weighty(tree: &Tree) -> Vec<RegionId> {
     match tree {
         Tree::Region(region) => vec![*region],
         Tree::First(parts) | Tree::All(parts) => parts.iter().flat_map(weighty).collect(),
-        Tree::Several { of, .. } => weighty(of),
+        Tree::Several { of, .. } | Tree::Rule(of) => weighty(of),
         Tree::Lot(parts) => {
             parts.iter().filter(|(weight, _)| *weight > 0).flat_map(|(_, part)| weighty(part)).collect()
         }

@@ -116,6 +116,41 @@ tests:
               description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
 
+  - name: steering alerts when a floor is in use, and when load stays too high
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_region_readmitted_services{instance="fra1:8053",region="eu-west"}', values: '0 2+0x20'}
+      - {series: 'pointsman_region_utilisation_ratio{instance="fra1:8053",region="eu-west"}', values: '0 2+0x20'}
+      - {series: 'pointsman_forecast_shortfall{instance="fra1:8053",lost="eu-west"}', values: '0 2+0x20'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanFloorInUse, exp_alerts: []}
+      - eval_time: 2m
+        alertname: PointsmanFloorInUse
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "fra1:8053", region: eu-west}
+            exp_annotations:
+              summary: "Clients are sent to eu-west although its checks fail"
+              description: "Too many regions reply with errors, so serve_at_least has re-admitted this one. Either the health endpoint or the service is broken."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanfloorinuse"
+      - {eval_time: 5m, alertname: PointsmanRegionOverloaded, exp_alerts: []}
+      - eval_time: 7m
+        alertname: PointsmanRegionOverloaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "fra1:8053", region: eu-west}
+            exp_annotations:
+              summary: "The load of eu-west is above its capacity"
+              description: "Its clients may get slow responses or errors. Spill is off, or has nowhere to send them."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionoverloaded"
+      - {eval_time: 15m, alertname: PointsmanCapacityShortfall, exp_alerts: []}
+      - eval_time: 17m
+        alertname: PointsmanCapacityShortfall
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "fra1:8053", lost: eu-west}
+            exp_annotations:
+              summary: "The loss of eu-west could overload another region"
+              description: "Clients are not affected now. In the worst case, its load would not fit into the regions that the policies choose."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancapacityshortfall"
+
   - name: stale load warns at the site that lacks it
     interval: 15s
     input_series:

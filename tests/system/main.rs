@@ -66,6 +66,7 @@ mod seconds;
 mod sites;
 mod sockets;
 mod starts;
+mod steering;
 mod streams;
 mod top;
 mod traces;

@@ -4,6 +4,7 @@
 mod events;
 mod load;
 mod scrape;
+mod steering;
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
@@ -17,6 +18,7 @@ pub const DURATION_BUCKETS: [f64; 12] =
 /// Registers the help text of each metric.
 pub(super) fn describe() {
     load::describe();
+    steering::describe();
     describe_gauge!("pointsman_build_info", "Always 1; the version is in the label.");
     describe_gauge!("pointsman_mode", "1 for the mode that is configured: observe, answer or act.");
     describe_gauge!("pointsman_serving", "1 while DNS is served.");

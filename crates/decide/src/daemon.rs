@@ -230,7 +230,7 @@ impl Daemon {
             value::<ServiceMemory>(&state, StateKey::Service(service))
         });
         let balancer = Balancer::restored(&state);
-        traffic.set_intakes(balancer.intakes(config));
+        traffic.set_allowances(balancer.allowances(config));
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
         let arming = Arming::new(&state, head);
         let answers = Answers::restored(&state);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{
     Diagnostics, Generation, Health, Mono, Now, Prefix, RegionId, ServiceId, listed, show_span,
 };
-use pointsman_config::{Config, SwitchedBy};
+use pointsman_config::{Config, StickyPrefix, SwitchedBy};
 use pointsman_region::Duty;
 use pointsman_table::{Answers, Found, Image, Node, Table};
 use pointsman_update::Format;
@@ -230,7 +230,10 @@ impl Daemon {
             here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
         };
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
+        let (mut steering, mut forecasts) = (self.steering_views().into_iter(), self.loss_forecasts(now.mono));
         for (id, region) in config.regions.ids().zip(&mut regions) {
+            region.steering = steering.next();
+            region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();
             region.load = self.load_view(id, now.mono);
             region.together =
                 self.sites.as_ref().filter(|sites| config.sites.len() > 1 && sites.cut_off().is_none()).map(
@@ -307,7 +310,14 @@ impl Daemon {
     }
 
     fn service_view(&self, id: ServiceId, client: Option<&Prefix>, now: Now) -> view::ServiceView {
-        let view = view::service(&self.setup, &self.senses, &self.traffic, id, client, now);
+        let mut view = view::service(&self.setup, &self.senses, &self.traffic, id, client, now);
+        self.explain_steering(id, &mut view.regions, now);
+        if let Some((client, shown)) = client.zip(view.client.as_mut())
+            && let Some(rank) = self.explain_rank(id, client)
+        {
+            shown.branch.push(rank);
+            shown.scope = shown.scope.max(StickyPrefix::default().bits(client));
+        }
         view::ServiceView { ttl: self.answer_ttl(id), ..view }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{
-    Audience, Choice, Dial, Duty, Eligibility, Fault, Intake, Membership, Note, Override, OverrideKind, Progress, Reason,
+    Audience, Choice, Dial, Duty, Eligibility, Fault, Allowance, Membership, Note, Override, OverrideKind, Progress, Reason,
     Rule, Scene, Steer, choose, describe_rule, last_resort, reasons,
 };
 
@@ -41,8 +41,8 @@ pub struct Traffic {
     has_floors: bool,
     spills: bool,
     /// How many clients each region takes in services that spill; empty if all take all.
-    intakes: Vec<Intake>,
-    /// The intakes have changed since the last step.
+    allowances: Vec<Allowance>,
+    /// The allowances have changed since the last step.
     is_rebalanced: bool,
 }
 
@@ -109,7 +109,7 @@ impl Traffic {
             layout: 0,
             has_floors: config.services.values().any(|service| service.steering.floor.is_some()),
             spills: config.services.values().any(|service| service.steering.spill),
-            intakes: Vec::new(),
+            allowances: Vec::new(),
             is_rebalanced: false,
         }
     }
@@ -200,7 +200,7 @@ impl Traffic {
             if state.step(config, service, eligibility, now) || progress == Progress::Stored {
                 moved.places.insert(id);
             }
-            let scene = state.scene(config, eligibility, state.steer(service, &self.intakes), now.mono);
+            let scene = state.scene(config, eligibility, state.steer(service, &self.allowances), now.mono);
             let chosen = choose(service, audiences[id.position()].trees(), &scene);
             let before = state.chosen.as_ref();
             if !before.is_some_and(|before| before.answers_like(&chosen)) {
@@ -289,15 +289,15 @@ impl Traffic {
     }
 
     /// Sets how many clients each region takes in services that spill. Returns whether that has changed.
-    pub(crate) fn set_intakes(&mut self, intakes: Vec<Intake>) -> bool {
-        self.is_rebalanced |= self.intakes != intakes;
-        self.intakes = intakes;
+    pub(crate) fn set_allowances(&mut self, allowances: Vec<Allowance>) -> bool {
+        self.is_rebalanced |= self.allowances != allowances;
+        self.allowances = allowances;
         self.is_rebalanced
     }
 
     /// The state of a service's ramps, floor and spill.
     pub(crate) fn steer(&self, config: &Config, service: ServiceId) -> Steer<'_> {
-        self.services[service].steer(&config.services[service], &self.intakes)
+        self.services[service].steer(&config.services[service], &self.allowances)
     }
 
     /// What a service's choice is made from.
@@ -305,10 +305,10 @@ impl Traffic {
         self.services[service].scene(config, self.eligibility_in(service), self.steer(config, service), now)
     }
 
-    /// Whether a region was drained after the last step.
-    pub(crate) fn is_newly_drained(&self, region: RegionId) -> bool {
-        let is_drained = self.overrides.get(&region).is_some_and(|order| order.kind == OverrideKind::Drain);
-        is_drained && self.eligibility_of(region).is_some_and(|it| !it.drained)
+    /// Whether any service that follows health answers a region.
+    pub(crate) fn is_answered(&self, config: &Config, region: RegionId) -> bool {
+        let mut following = self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
+        following.any(|(_, state)| state.chosen.as_ref().is_some_and(|choice| choice.has(region)))
     }
 
     /// What a service answers; `None` before the first step.

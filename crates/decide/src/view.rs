@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::load::LoadView;
 use super::oversight::{AlertView, ProtectionView};
+use super::steering::{LossForecast, SteeringView};
 use super::{AliasView, HealthTracker, Setup, StoreUsage, Traffic};
 
 /// The daemon's whole state at one moment.
@@ -250,6 +251,12 @@ pub struct RegionView {
     /// Its load; `None` if it has no `load`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<LoadView>,
+    /// What ramp, floor and spill do to it; `None` if no service uses them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steering: Option<SteeringView>,
+    /// What would happen to its load if it were lost; `None` if it has no `load`, or that would not move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<LossForecast>,
     /// Its checks, bottom-up.
     pub checks: Vec<CheckView>,
 }
@@ -454,6 +461,8 @@ pub fn regions(
             measured: state.measured(),
             obligations,
             load: None,
+            steering: None,
+            forecast: None,
             checks: check_views(config, senses, &config.regions[region].layers, now),
         }
     };

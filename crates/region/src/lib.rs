@@ -46,5 +46,5 @@ pub use portion::Portion;
 pub use probe_targets::{JITTER, ProbeTargets, TargetOwner, late_domains};
 pub use returns::{Progress, Return, Returns};
 pub use self_check::{Blindness, Doubt, Intake, ProbeEcho, RoundDoubt, SelfCheckState, Source};
-pub use steer::{Intake, SPILL_ROUND, Steer};
+pub use steer::{Allowance, SPILL_ROUND, Steer};
 pub use tree::Tree;

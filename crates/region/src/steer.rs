@@ -22,7 +22,7 @@ pub const SPILL_ROUND: Duration = Duration::from_secs(30);
 
 /// How many clients a region takes because of its load.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Intake {
+pub struct Allowance {
     /// The clients that it takes.
     pub keep: Portion,
     /// Its `keep` when the load of all regions was last known. Only the clients above it may go to a stale region.
@@ -31,7 +31,7 @@ pub struct Intake {
     pub is_stale: bool,
 }
 
-impl Intake {
+impl Allowance {
     /// A region that takes all clients.
     pub const OPEN: Self = Self { keep: Portion::ALL, keep_before_stale: Portion::ALL, is_stale: false };
 }
@@ -44,16 +44,16 @@ pub struct Steer<'a> {
     /// The regions that the floor has re-admitted.
     pub readmitted: &'a [RegionId],
     /// By the region's position; empty if the service does not spill.
-    pub intakes: &'a [Intake],
+    pub allowances: &'a [Allowance],
 }
 
 impl Steer<'_> {
     /// The policy and health alone decide.
-    pub const NONE: Steer<'static> = Steer { returns: &Returns::NONE, readmitted: &[], intakes: &[] };
+    pub const NONE: Steer<'static> = Steer { returns: &Returns::NONE, readmitted: &[], allowances: &[] };
 
-    /// The intake of a region.
-    pub fn intake(&self, region: RegionId) -> Intake {
-        self.intakes.get(region.position()).copied().unwrap_or(Intake::OPEN)
+    /// The allowance of a region.
+    pub fn allowance(&self, region: RegionId) -> Allowance {
+        self.allowances.get(region.position()).copied().unwrap_or(Allowance::OPEN)
     }
 
     /// Divides the clients of a pick by rank, if one of its regions does not take them all. `may` and `stays` are
@@ -65,7 +65,7 @@ impl Steer<'_> {
         may: &impl Fn(RegionId) -> bool,
         stays: &impl Fn(RegionId) -> bool,
     ) -> Pick {
-        if self.intakes.is_empty() && !self.returns.any_ramps() {
+        if self.allowances.is_empty() && !self.returns.any_ramps() {
             return home;
         }
         let mut parts: Vec<(Portion, Pick)> = Vec::new();
@@ -110,10 +110,10 @@ impl Steer<'_> {
         let mut stale_from = Portion::NONE;
         let mut is_refused = false;
         ramped.each_region(&mut |region| {
-            let intake = self.intake(region);
-            if rank >= intake.keep {
+            let allowance = self.allowance(region);
+            if rank >= allowance.keep {
                 is_refused = true;
-                stale_from = stale_from.max(intake.keep_before_stale);
+                stale_from = stale_from.max(allowance.keep_before_stale);
             }
         });
         if !is_refused {
@@ -122,9 +122,9 @@ impl Steer<'_> {
         limits.note(stale_from);
         let reach = tree.spill_reach(&ramped);
         let takes = |region| {
-            let intake = self.intake(region);
-            let is_welcome = || reach.contains(&region) && stays(region) && (!intake.is_stale || rank >= stale_from);
-            has_returned(region) && rank < intake.keep && (ramped.has(region) || is_welcome())
+            let allowance = self.allowance(region);
+            let is_welcome = || reach.contains(&region) && stays(region) && (!allowance.is_stale || rank >= stale_from);
+            has_returned(region) && rank < allowance.keep && (ramped.has(region) || is_welcome())
         };
         let Some(spilled) = tree.prefer(&takes, stays) else { return ramped };
         spilled.each_region(&mut |region| self.note_limits(region, limits));
@@ -133,7 +133,7 @@ impl Steer<'_> {
 
     fn note_limits(&self, region: RegionId, limits: &mut Limits) {
         limits.note(self.returns.portion(region));
-        limits.note(self.intake(region).keep);
+        limits.note(self.allowance(region).keep);
     }
 }
 

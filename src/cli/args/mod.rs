@@ -374,6 +374,9 @@ pub enum Region {
         /// First runs the workflows that move database writers and their services out of the region.
         #[arg(long = "move", conflicts_with_all = ["dry_run", "idempotency_key"])]
         moves: bool,
+        /// Proceeds even if another region may get more load than its capacity.
+        #[arg(long)]
+        even_if_overloaded: bool,
         #[command(flatten)]
         wait: DrainWait,
     },

@@ -51,6 +51,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     sites(daemon);
     regions(daemon, config);
     super::load::refresh(daemon, running.now.mono);
+    super::steering::refresh(daemon, running.now.mono);
     places(daemon, config);
     checks(daemon, config, running);
     groups(daemon, config);

@@ -76,7 +76,7 @@ impl Daemon {
             |service| value(parked, StateKey::Service(service)),
         );
         self.balancer.reconfigured();
-        self.traffic.set_intakes(self.balancer.intakes(&new));
+        self.traffic.set_allowances(self.balancer.allowances(&new));
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.triggers.reconfigure(&self.setup, &setup);
         self.writers.reconfigure(&setup);

@@ -40,7 +40,7 @@ impl Readings {
     }
 
     /// The load that a region had before a loss that was detected just now.
-    pub(super) fn before_loss(&self, config: &Config, region: RegionId, now: Mono) -> Option<f64> {
+    pub(crate) fn before_loss(&self, config: &Config, region: RegionId, now: Mono) -> Option<f64> {
         let stale_after = config.regions[region].load.as_ref()?.stale_after;
         let reported = self.0.get(&**config.regions.name(region))?;
         let readings = reported.earlier.iter().chain([&reported.newest]).flatten();

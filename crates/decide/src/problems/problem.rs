@@ -42,6 +42,10 @@ pub enum ProblemKind {
     RegionDuty,
     /// A region has reported no load within its `stale_after`.
     StaleLoad,
+    /// A ramp, a floor or spill changes which clients a region gets.
+    Steered,
+    /// The load of a region would not fit elsewhere.
+    Shortfall,
     /// Services have a [`Condition`] that is a problem.
     Services,
     /// This site does not serve DNS, or is blind.

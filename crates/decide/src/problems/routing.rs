@@ -190,6 +190,8 @@ mod tests {
     fn region(name: &str, health: Health, last_known: Option<Health>, duty: Duty) -> RegionView {
         RegionView {
             load: None,
+            steering: None,
+            forecast: None,
             name: name.to_owned(),
             location: None,
             health,

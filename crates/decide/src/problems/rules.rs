@@ -29,7 +29,9 @@ pub fn problems(
 ) -> Vec<Problem> {
     let mut found: Vec<_> = status.regions.iter().filter_map(|region| health(region, status.at)).collect();
     found.extend(status.regions.iter().filter_map(|region| duty(region, status.at)));
-    found.extend(status.regions.iter().filter_map(load_rules::stale));
+    for rule in [load_rules::stale, load_rules::steered, load_rules::shortfall] {
+        found.extend(status.regions.iter().filter_map(rule));
+    }
     found.extend(service_rules::services(services));
     found.extend(this_site(status));
     found.extend(store(status));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
-use pointsman_region::{Intake, Portion, SPILL_ROUND};
+use pointsman_region::{Allowance, Portion, SPILL_ROUND};
 use pointsman_workflow::{CapacityNeed, Op, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -58,10 +58,10 @@ impl Balancer {
         (self.pools, self.losses) = Default::default();
     }
 
-    /// The intake of each region; empty if all of them keep all of their clients.
-    pub(crate) fn intakes(&self, config: &Config) -> Vec<Intake> {
-        let intakes: Vec<_> = config.regions.names().map(|name| self.stored.spill.intake(name)).collect();
-        if intakes.iter().all(|intake| intake.keep == Portion::ALL) { Vec::new() } else { intakes }
+    /// The allowance of each region; empty if all of them keep all of their clients.
+    pub(crate) fn allowances(&self, config: &Config) -> Vec<Allowance> {
+        let allowances: Vec<_> = config.regions.names().map(|name| self.stored.spill.allowance(name)).collect();
+        if allowances.iter().all(|allowance| allowance.keep == Portion::ALL) { Vec::new() } else { allowances }
     }
 }
 
@@ -79,12 +79,16 @@ impl Daemon {
         }
         let before = self.balancer.stored.clone();
         let gone = self.note_departures(&config, now);
+        let is_forced = |name: &str| config.regions.id(name).and_then(|id| self.traffic.eligibility_of(id)).is_some_and(|it| it.forced);
+        // A forced region keeps its clients, so its keep has no effect.
+        let forced: Vec<&str> = config.regions.names().filter(|name| is_forced(name)).collect();
         let is_due = *self.balancer.next_round.get_or_insert(now + SPILL_ROUND) <= now;
         // A blind site cannot tell which regions could take clients.
         if (is_due || !gone.is_empty()) && self.senses.self_check.blind().is_none() {
             self.control(&config, &gone, now);
             self.balancer.next_round = Some(now + self.round_span(&config, now));
         }
+        self.balancer.stored.spill.retain(|name| !forced.contains(&name));
         if self.balancer.stored == before {
             return false;
         }
@@ -93,8 +97,8 @@ impl Daemon {
             None => self.outbox.remove(KEY.to_owned()),
         }
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
-            let keep = self.balancer.stored.spill.intake(name).keep;
-            if keep != before.spill.intake(name).keep {
+            let keep = self.balancer.stored.spill.allowance(name).keep;
+            if keep != before.spill.allowance(name).keep {
                 let why = match gone.iter().map(|id| &**config.regions.name(*id)).collect::<Vec<_>>() {
                     gone if gone.is_empty() => self.describe_load(id, now),
                     gone => format!("it expects the load of {}", pointsman_base::listed(&gone)),
@@ -102,7 +106,7 @@ impl Daemon {
                 self.events.push(Event::Spill { region: name.to_owned(), keep, why });
             }
         }
-        self.traffic.set_intakes(self.balancer.intakes(&config))
+        self.traffic.set_allowances(self.balancer.allowances(&config))
     }
 
     /// Returns the regions with `load` that have gone out of service since the last call, and remembers the loads.
@@ -217,7 +221,7 @@ impl Daemon {
     }
 
     /// The portion of its clients that a region keeps because of its load, and whether its load is stale.
-    pub(super) fn intake(&self, region: RegionId) -> Intake {
-        self.balancer.stored.spill.intake(self.setup.config.regions.name(region))
+    pub(super) fn allowance(&self, region: RegionId) -> Allowance {
+        self.balancer.stored.spill.allowance(self.setup.config.regions.name(region))
     }
 }

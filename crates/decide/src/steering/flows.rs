@@ -32,7 +32,7 @@ pub(super) type Flows = BTreeMap<RegionId, Flow>;
 pub(super) enum Departure {
     /// They will fail, and workflows will move the services that they switch.
     Loss,
-    /// They will be drained, which does not move the services that workflows switch.
+    /// They are being drained, which does not move the services that workflows switch.
     Drain,
     /// They have just left the answers.
     Past,
@@ -97,7 +97,7 @@ impl<'a> Routes<'a> {
     /// For each class of clients: its pick without spill, and the regions among which spill can place it.
     fn reaches(&self, id: ServiceId, scene: Scene<'_>) -> Vec<(Pick, BTreeSet<RegionId>)> {
         let service = &self.setup.config.services[id];
-        let scene = Scene { steer: Steer { intakes: &[], ..scene.steer }, ..scene };
+        let scene = Scene { steer: Steer { allowances: &[], ..scene.steer }, ..scene };
         let choice = choose(service, self.trees(id), &scene);
         let takes = |home: &Pick, region: &RegionId| {
             let is_member = scene.members.get(region).is_none_or(Membership::is_in);
@@ -121,19 +121,24 @@ impl<'a> Routes<'a> {
         for &id in &self.services {
             let (service, present) = (&self.setup.config.services[id], self.scene(id));
             let Some(chosen) = self.traffic.choice(id) else { continue };
-            let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
-            let serves = departure == Departure::Past;
-            for region in gone.iter().filter(|region| service.regions.contains(region)) {
-                let known = Some(if serves { Health::Healthy } else { Health::Unreachable });
-                let (drained, forced, quarantined) = (false, false, false);
-                eligibility[*region] = Eligibility { known, drained, forced, quarantined, ..eligibility[*region] };
-                members.insert(*region, if serves { Membership::In } else { Membership::restored_out() });
-            }
             let readmitted: Vec<_> = present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
             let steer = Steer { readmitted: &readmitted, ..present.steer };
+            let assume = |known: Health, member: Membership| {
+                let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
+                for region in gone.iter().filter(|region| service.regions.contains(region)) {
+                    let (known, drained, forced, quarantined) = (Some(known), false, false, false);
+                    eligibility[*region] = Eligibility { known, drained, forced, quarantined, ..eligibility[*region] };
+                    members.insert(*region, member.clone());
+                }
+                (eligibility, members)
+            };
+            let (eligibility, members) = assume(Health::Healthy, Membership::In);
+            let with = Scene { eligibility: &eligibility, members: &members, steer, ..present };
+            let before = (departure != Departure::Loss).then(|| choose(service, self.trees(id), &with));
+            let (eligibility, members) = assume(Health::Unreachable, Membership::restored_out());
             let assumed = Scene { eligibility: &eligibility, members: &members, steer, ..present };
-            let other = choose(service, self.trees(id), &assumed);
-            let (before, after) = if serves { (&other, chosen) } else { (chosen, &other) };
+            let after = (departure != Departure::Past).then(|| choose(service, self.trees(id), &assumed));
+            let [before, after] = [&before, &after].map(|choice| choice.as_ref().unwrap_or(chosen));
             let is_left = |region: &RegionId| !gone.contains(region) && eligibility[*region].fit();
             let targets: Vec<RegionId> = match (service.switched_by, departure) {
                 (SwitchedBy::Workflow, Departure::Loss) => service.regions.iter().copied().filter(is_left).collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Mono, RegionId, listed};
+use pointsman_region::OverrideKind;
 use pointsman_workflow::{Op, Plan};
 
 use super::LossForecast;
@@ -16,8 +17,15 @@ impl StateView<'_> {
     pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {
         let config = &self.setup.config;
         config.regions[region].load.as_ref()?;
-        // Drains since the last conclusion count too, and their load has not moved yet.
-        let is_leaving = |id: &RegionId| *id == region || self.traffic.is_newly_drained(*id);
+        if !self.traffic.is_answered(config, region) || self.load(region, now) == Some(0.0) {
+            return None;
+        }
+        // The load of a region that was drained a moment ago has not arrived anywhere yet.
+        let is_draining = |id: RegionId| {
+            let is_drained = self.traffic.override_of(id).is_some_and(|order| order.kind == OverrideKind::Drain);
+            is_drained && self.load(id, now).is_some()
+        };
+        let is_leaving = |id: &RegionId| *id == region || is_draining(*id);
         let gone: Vec<RegionId> = config.regions.ids().filter(is_leaving).collect();
         let flows = Routes::new(self.setup, self.traffic, now).flows(&gone, Departure::Drain);
         let targets = flows.get(&region)?.keys().copied().filter(|id| config.regions[*id].load.is_some());

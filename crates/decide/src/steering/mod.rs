@@ -5,6 +5,7 @@
 //! only ever changes portions and refuses orders; it never changes health and never starts a workflow.
 
 mod daemon;
+mod explain;
 mod flows;
 mod forecast;
 mod guard;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_region::{Intake, Portion};
+use pointsman_region::{Allowance, Portion};
 use serde::{Deserialize, Serialize};
 
 /// The part of the error that one round corrects.
@@ -30,7 +30,7 @@ pub(super) struct Spill(BTreeMap<String, Keep>);
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 struct Keep {
     keep: f64,
-    /// See [`Intake::keep_before_stale`].
+    /// See [`Allowance::keep_before_stale`].
     before_stale: f64,
     #[serde(skip)]
     stale_since: Option<Mono>,
@@ -52,9 +52,9 @@ pub(super) struct Member<'a> {
 }
 
 impl Spill {
-    pub(super) fn intake(&self, region: &str) -> Intake {
+    pub(super) fn allowance(&self, region: &str) -> Allowance {
         let Keep { keep, before_stale, stale_since } = self.of(region);
-        Intake {
+        Allowance {
             keep: Portion::of(keep.max(KEEP_MIN)),
             keep_before_stale: Portion::of(before_stale),
             is_stale: stale_since.is_some(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, Service};
 use pointsman_region::{
-    Choice, Dial, Eligibility, Floor, Intake, Membership, Note, Progress, Return, Returns, Scene, Serving, Steer,
+    Choice, Dial, Eligibility, Floor, Allowance, Membership, Note, Progress, Return, Returns, Scene, Serving, Steer,
 };
 use serde::{Deserialize, Serialize};
 
@@ -128,10 +128,10 @@ impl ServiceState {
         moved
     }
 
-    /// `intakes`: those of all regions, whether or not the service spills.
-    pub fn steer<'a>(&'a self, service: &Service, intakes: &'a [Intake]) -> Steer<'a> {
-        let intakes = if service.steering.spill { intakes } else { &[] };
-        Steer { returns: &self.returns, readmitted: &self.readmitted, intakes }
+    /// `allowances`: those of all regions, whether or not the service spills.
+    pub fn steer<'a>(&'a self, service: &Service, allowances: &'a [Allowance]) -> Steer<'a> {
+        let allowances = if service.steering.spill { allowances } else { &[] };
+        Steer { returns: &self.returns, readmitted: &self.readmitted, allowances }
     }
 
     pub fn scene<'a>(

@@ -82,7 +82,8 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
             "duty_why": view.duty_why,
             "together": view.together,
             "load": view.load.as_ref().map(|load| {
-                json!({"view": load, "drain": load.drain.as_ref().map(ToString::to_string)})
+                let forecast = view.forecast.as_ref().map(|it| format!("{}: {}", it.describe_destinations(), it.verdict()));
+                json!({"view": load, "drain": load.drain.as_ref().map(ToString::to_string), "forecast": forecast})
             }),
             "problems": actionable(viewer, found.iter().copied(), &snapshot.offers),
             "commands": region_commands(view, snapshot.status.at),

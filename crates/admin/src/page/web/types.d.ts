@@ -146,7 +146,7 @@ type RegionItem = {
   last_known: Health | null;
   duty_why: string | null;
   together: string | null;
-  load: { view: Load; drain: string | null } | null;
+  load: { view: Load; drain: string | null; forecast: string | null } | null;
   problems: Problem[];
   commands: string[];
   offers: Offer[];

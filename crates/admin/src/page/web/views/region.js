@@ -13,8 +13,8 @@ import { timelineList } from "../parts/timeline.js";
 /** @param {number} fraction */
 const percent = (fraction) => `${Math.round(fraction * 100)} %`;
 
-/** @param {Load} load @param {string | null} drain */
-function loadPanel({ state, value, capacity, utilisation, target, age, error }, drain) {
+/** @param {Load} load @param {string | null} drain @param {string | null} forecast */
+function loadPanel({ state, value, capacity, utilisation, target, age, error }, drain, forecast) {
   const details = facts([
     ["Load", value === null ? `unknown (${state})` : number(value)],
     ["Capacity", number(capacity)],
@@ -23,6 +23,7 @@ function loadPanel({ state, value, capacity, utilisation, target, age, error }, 
     ["Measured", age !== null && `${span(age * 1000)} ago`],
     ["Last error", error && prose(error)],
     ["Drain", drain && prose(drain)],
+    ["If it is lost", forecast && prose(forecast)],
   ]);
   return panel("Load", null, details);
 }
@@ -53,7 +54,7 @@ export function region(item, { address, now }) {
   ]);
   const side = [
     panel("Details", null, details),
-    item.load && loadPanel(item.load.view, item.load.drain),
+    item.load && loadPanel(item.load.view, item.load.drain, item.load.forecast),
     actionPanel(commands),
     panel("Timeline", more(timeline, toList("timeline", filter)), timelineList(timeline.rows, now)),
   ];

@@ -1,0 +1,74 @@
+//! `serve_at_least` re-admits regions that only reply with errors, and no others.
+
+use std::collections::BTreeMap;
+
+use pointsman_decide::OrderKind;
+use pointsman_region::OverrideKind;
+use pointsman_test_support::times;
+
+use super::site::{Site, State, assert_has, setup};
+
+const ALL: &str = "{all: [a, b, c, d, e, f]}";
+const FLOOR: &str = "serve_at_least: 50%";
+
+#[test]
+fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
+    let mut site = Site::new(&setup("ABCDEF", ALL, FLOOR));
+    site.turn("abc", State::Errors);
+    assert_eq!(site.answered(), "def");
+    site.turn("de", State::Errors);
+    assert_eq!(site.answered(), "def", "the regions that have the clients keep them");
+    assert_has(&site.explained(10), "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %");
+    assert_eq!(site.daemon.status(true, site.now).regions[3].health.as_str(), "unreachable");
+    site.restart();
+    assert_eq!(site.answered(), "def", "before the first probe");
+    site.states.insert('d', State::Refuses);
+    site.tick();
+    assert_eq!(site.answered(), "aef", "one refusal is enough");
+    site.turn("ae", State::Healthy);
+    assert_eq!(site.answered(), "aef", "while they wait for failback");
+
+    let mut without = Site::new(&setup("ABCDEF", ALL, ""));
+    without.turn("abcde", State::Errors);
+    assert_eq!(without.answered(), "f");
+}
+
+#[test]
+fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
+    const STATES: [State; 7] = [
+        State::Healthy,
+        State::Errors,
+        State::Errors,
+        State::Errors,
+        State::Refuses,
+        State::ErrorsWithoutQuorum,
+        State::Dead,
+    ];
+    let setup = setup("ABCDEF", ALL, &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"));
+    for seed in 0..times(100) {
+        let (mut rng, mut site) = (fastrand::Rng::with_seed(seed.into()), Site::new(&setup));
+        let mut orders: BTreeMap<char, OverrideKind> = BTreeMap::new();
+        for _ in 0..30 {
+            let region = rng.char('a'..='f');
+            match rng.u8(..10) {
+                0 if orders.remove(&region).is_some() => site.order(OrderKind::Release { region: region.to_string() }).unwrap(),
+                0 => {
+                    let kind = if rng.bool() { OverrideKind::Drain } else { OverrideKind::Hold };
+                    site.order(site.overriding(region, kind)).unwrap();
+                    orders.insert(region, kind);
+                }
+                1 => site.restart(),
+                _ => drop(site.states.insert(region, STATES[rng.usize(..STATES.len())])),
+            }
+            site.run(10);
+            let (answered, state) = (site.answered(), |region: &char| *site.states.get(region).unwrap_or(&State::Healthy));
+            let context = format!("seed {seed}: {answered} of {:?}, {orders:?}", site.states);
+            let is_eligible = |region: &char| state(region) == State::Errors && !orders.contains_key(region);
+            let may_serve = |region: &char| state(region) == State::Healthy && orders.get(region) != Some(&OverrideKind::Drain);
+            assert!(answered.chars().all(|region| is_eligible(&region) || may_serve(&region)), "{context}");
+            assert!(answered.len() >= 3 || ('a'..='f').filter(is_eligible).all(|it| answered.contains(it)), "{context}");
+            let serving = site.daemon.steering_views().iter().map(|view| view.readmissions).sum::<usize>();
+            assert!(serving <= 3, "{context}");
+        }
+    }
+}
