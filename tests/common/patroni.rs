@@ -99,7 +99,8 @@ postgresql:
 /// PostgreSQL starts a session of its own, so that killing a process group misses it. It dies with a PID namespace
 /// instead, whose first process must still get the signal of its parent's death after it has changed its user.
 fn unshared(unshare: &mut Command, patroni: &Path, own: &Path) {
-    unshare.args(["--pid", "--fork", "--kill-child=KILL", "--mount-proc", "setpriv"]);
+    // With `--ipc`, the shared memory of a killed server is freed.
+    unshare.args(["--ipc", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "setpriv"]);
     unshare.args([&format!("--reuid={USER}"), "--clear-groups", "--pdeathsig=KILL"]).arg(patroni);
     unshare.arg(own.join("patroni.yml"));
 }

@@ -314,6 +314,7 @@ impl Postgres {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
         }
+        remove_shared_memory(&self.data);
         let _ = std::fs::remove_file(self.data.join("postmaster.pid"));
         // The port is free only once the child processes have ended too.
         until("the server's processes to go", Duration::from_secs(20), || {
@@ -438,6 +439,30 @@ impl Drop for Postgres {
     fn drop(&mut self) {
         self.block_promotion(false);
         self.kill();
+        // A server that another program has started may have been killed too.
+        remove_shared_memory(&self.data);
+    }
+}
+
+/// The ID of the System V shared memory segment that the server of a data directory has created, if it still exists.
+pub fn shared_memory(data: &Path) -> Option<String> {
+    let file = std::fs::read_to_string(data.join("postmaster.pid")).ok()?;
+    let (pid, id) = (file.lines().next()?, file.lines().nth(6)?.split_whitespace().nth(1)?);
+    // IDs are reused, so the creator must match too.
+    (segment_creator(id)? == pid).then(|| id.to_owned())
+}
+
+/// The process that has created a shared memory segment; `None` if there is no such segment.
+pub fn segment_creator(id: &str) -> Option<String> {
+    let segments = std::fs::read_to_string("/proc/sysvipc/shm").ok()?;
+    let segment = segments.lines().find(|line| line.split_whitespace().nth(1) == Some(id))?;
+    segment.split_whitespace().nth(4).map(str::to_owned)
+}
+
+/// A killed server leaves its segment behind, and no server starts once the machine has 4,096 of them.
+fn remove_shared_memory(data: &Path) {
+    if let Some(id) = shared_memory(data) {
+        let _ = Command::new("ipcrm").args(["-m", &id]).output();
     }
 }
 

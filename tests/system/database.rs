@@ -19,7 +19,7 @@ use pointsman_workflow::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::common::postgres::{Postgres, Write};
+use crate::common::postgres::{Postgres, Write, segment_creator, shared_memory};
 use crate::common::servers::Server;
 use crate::common::{now, until, until_async};
 
@@ -1109,4 +1109,17 @@ async fn an_attempt_ends_in_time_whatever_hangs() {
     }
     pair.west.resume();
     pair.east.resume();
+}
+
+#[test]
+fn a_killed_test_server_leaves_no_shared_memory_behind() {
+    let Some(mut server) = Postgres::primary("leak") else { return };
+    let first = shared_memory(server.data()).unwrap();
+    server.kill();
+    server.start();
+    let second = shared_memory(server.data()).unwrap();
+    drop(server);
+    until("the segments to go", Duration::from_secs(10), || {
+        segment_creator(&first).is_none() && segment_creator(&second).is_none()
+    });
 }
