@@ -410,6 +410,23 @@ fn is_signed(server: SocketAddr) -> bool {
 /// Signing a large zone takes a while. A successor does it while the old process still has the store, and the
 /// old process has nothing to sign again if the upgrade fails.
 #[test]
+fn an_upgrade_follows_a_symbolic_link_that_was_changed() {
+    let mut world = World::start("upgrade-link");
+    world.daemon.stop();
+    let (link, old) = (program(&world.daemon), world.daemon.directory().join("pointsman-1"));
+    std::fs::rename(&link, &old).unwrap();
+    std::os::unix::fs::symlink(&old, &link).unwrap();
+    world.daemon.start_by(Command::new(&link));
+    world.group = Pid::from_raw(world.daemon.pid() as i32).unwrap();
+    for new in [std::path::Path::new(BINARY), &old] {
+        std::fs::remove_file(&link).unwrap();
+        std::os::unix::fs::symlink(new, &link).unwrap();
+        let running = format!("/proc/{}/exe", successor_of(&world.upgrade()).as_raw_nonzero());
+        assert_eq!(std::fs::read_link(running).unwrap(), new.canonicalize().unwrap());
+    }
+}
+
+#[test]
 fn a_successor_signs_zones_before_the_handover() {
     let world = World::start_with("upgrade-signed", ", dnssec: {parent: {servers: []}}");
     let signed = || world.daemon.log().matches("dnssec.signed").count();

@@ -69,7 +69,8 @@ impl Succession {
     /// # Errors
     /// The path of the running program is unknown.
     pub fn of_this_process(sockets: Vec<OwnedFd>) -> io::Result<Self> {
-        let program = std::env::current_exe()?;
+        let running = std::env::current_exe()?;
+        let program = path_as_started(&running).unwrap_or(running);
         Ok(Self { program, arguments: std::env::args_os().skip(1).collect(), sockets })
     }
 
@@ -102,6 +103,21 @@ impl Succession {
         }
         Ok(successor)
     }
+}
+
+/// The path by which the `running` program was started, with its symbolic links, so that an upgrade follows a link that
+/// is changed later. `None` if the first argument does not lead to that program.
+fn path_as_started(running: &Path) -> Option<PathBuf> {
+    let name = PathBuf::from(std::env::args_os().next()?);
+    let candidates = match name.components().count() {
+        1 => {
+            std::env::split_paths(&std::env::var_os("PATH")?).map(|directory| directory.join(&name)).collect()
+        }
+        _ => vec![name],
+    };
+    let mut paths = candidates.into_iter().filter_map(|path| std::path::absolute(path).ok());
+    // A link in /proc keeps pointing at the old file after that was replaced.
+    paths.find(|path| !path.starts_with("/proc") && path.canonicalize().is_ok_and(|target| target == running))
 }
 
 impl fmt::Debug for Succession {
