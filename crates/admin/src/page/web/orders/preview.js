@@ -9,7 +9,7 @@ export const callout = (tone, title, ...content) =>
   html("div", { class: `callout ${tone}` }, html("b", {}, title), content);
 
 /** A message of the daemon. @param {string} text */
-export const message = (text) => html("p", {}, prose(text.charAt(0).toUpperCase() + text.slice(1)));
+export const message = (text) => html("p", {}, prose(text));
 
 /** What an operator agrees to. The texts of guards are left out, because they contain times. @param {Preview} preview */
 export const essence = ({ refusal, guards, answers, notes, names_changed }) =>
