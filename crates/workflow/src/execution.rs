@@ -275,7 +275,8 @@ impl Execution {
             return;
         }
         for stage in self.stages.iter().filter(|stage| self.is_in_active_part(stage)) {
-            let Some(deadline) = stage.deadline().filter(|_| stage.can_expire()) else { continue };
+            let expires = stage.can_expire() && !stage.timeout_would_overrule();
+            let Some(deadline) = stage.deadline().filter(|_| expires) else { continue };
             if context.now >= deadline {
                 next.records.push(Record::Expired(Expired { of: self.subject(stage) }));
             } else {

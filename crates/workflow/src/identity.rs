@@ -80,6 +80,15 @@ impl Identity {
     }
 }
 
+/// What tells two approvals in a journal apart: the user ID unless it is root's, and otherwise the whole text. All
+/// releases count by this rule, so it must not change.
+pub(super) fn approver_key(owner: &str) -> &str {
+    match owner.rfind(" (uid ") {
+        Some(uid) if !owner.ends_with(" (uid 0)") => &owner[uid..],
+        _ => owner,
+    }
+}
+
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

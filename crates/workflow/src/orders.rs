@@ -4,6 +4,7 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::cause::{By, OrderVerb};
 use super::execution::{Ending, Execution, Hold};
+use super::identity::approver_key;
 use super::record::{Order, Subject};
 use super::stage::{Illegal, Phase, Settled, Stage};
 use super::{DatabaseOp, DatabaseRole, Identity, Op, Owed};
@@ -211,7 +212,8 @@ impl Stage {
     /// Notes an approval, and returns whether more persons have to approve.
     fn needs_more(&mut self, by: &By) -> bool {
         let Op::Approval(approval) = &self.plan.op else { return false };
-        if !self.has_approved(by) {
+        // Replay must count as the release that wrote the journal did. `has_approved` is stricter, and guards new orders.
+        if !self.approvers.iter().any(|approver| approver_key(&approver.who) == approver_key(&by.who)) {
             self.approvers.push(by.clone());
         }
         let missing = (approval.persons as usize).saturating_sub(self.approvers.len());
@@ -250,7 +252,7 @@ impl Stage {
                 self.phase = Phase::Backoff { until: now };
             }
             (OrderVerb::Decline, _) => {
-                self.approved = false;
+                (self.approved, self.was_declined) = (false, true);
                 self.questions += 1;
                 self.description = format!("declined by {by}");
                 self.phase = Phase::Declined;

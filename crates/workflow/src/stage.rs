@@ -101,6 +101,8 @@ pub(super) struct Stage {
     pub approved: bool,
     /// Who has approved it so far, where several persons have to.
     pub approvers: Vec<By>,
+    /// Whether an operator has declined any of its questions.
+    pub was_declined: bool,
     /// The agent's last question.
     pub asked: String,
     /// How often it has asked or was declined. Each time its question gets a new ID.
@@ -147,6 +149,7 @@ impl Stage {
             inconclusive_checks: 0,
             approved: false,
             approvers: Vec::new(),
+            was_declined: false,
             asked: String::new(),
             questions: 0,
             hazards: Some(Vec::new()),
@@ -459,6 +462,14 @@ impl Stage {
             Phase::Asking { .. } => matches!(self.plan.op, Op::Approval(_)),
             _ => false,
         }
+    }
+
+    /// Whether a timeout would count as an approval although an operator has declined. No such timeout is recorded, but
+    /// the journal of an earlier release can hold one.
+    pub fn timeout_would_overrule(&self) -> bool {
+        self.was_declined
+            && self.plan.policy.on_failure == OnFailure::Continue
+            && matches!(self.plan.op, Op::Approval(_))
     }
 
     /// Applies the stage's timeout.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Now, Timestamp, listed, stable_hash};
+use pointsman_workflow::{By, OrderVerb};
 
 use super::{Handed, Ticket, expiry, restriction, take_where};
 use crate::idempotency::Claim;
@@ -55,13 +56,22 @@ impl Daemon {
                 let leader = sites.leader().unwrap_or_else(|| "the leader site".to_owned());
                 Err(format!("only {leader} reads the fencing tokens of the databases: give this order there"))
             }
-            (None, None) => match sites.outdated_leader().zip(restriction(order, claim)) {
-                Some((leader, (ignored, instead))) => Err(format!(
+            (None, None) => match (sites.outdated_leader(), restriction(order, claim)) {
+                (Some(leader), Some((ignored, instead))) => Err(format!(
                     "the leader site {leader} runs a release that is too old to check {ignored}, so nothing was done: upgrade {leader}, or {instead}"
                 )),
-                None => Ok(true),
+                (Some(_), None) => self.check_approver(order).map(|()| true),
+                (None, _) => Ok(true),
             },
         }
+    }
+
+    /// A leader of an earlier release would count a person again who has already approved with a credential.
+    fn check_approver(&self, order: &Order) -> Result<(), String> {
+        let OrderKind::Steer { of, word: OrderVerb::Approve, .. } = &order.what else { return Ok(()) };
+        let by = By { who: order.owner.clone(), why: order.reason.clone() };
+        let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
+        self.engine.check_order(None, approval).map(drop).map_err(|why| why.to_string())
     }
 
     /// Keeps an order that was carried out here until the store has it. Returns what the operator must know.
