@@ -49,12 +49,11 @@ pub(super) fn get<T: DeserializeOwned>(
 }
 
 /// Gives an order, and returns the daemon's answer.
-pub(super) fn order(common: &Common, request: &OrderRequest) -> Result<String, Exit> {
+pub(super) fn order(common: &Common, request: &OrderRequest) -> Result<OrderAnswer, Exit> {
     if matches!(request.order.what, OrderKind::Adopt | OrderKind::AdoptCopy { .. }) {
         remote::ensure_one_site(&common.remote)?;
     }
-    let answer: OrderAnswer = ask(common, Method::POST, "/v1/orders", &[], Some(request))?;
-    Ok(answer.said)
+    ask(common, Method::POST, "/v1/orders", &[], Some(request))
 }
 
 /// Asks what an order would change.

@@ -3,12 +3,22 @@
 //! The texts go to standard error, because scripts read the daemon's reply from standard output. They do not depend on
 //! the state of the execution: a site that is not the leader may not have seen the order's effect yet.
 
-use pointsman_workflow::{ExecutionView, OrderVerb, Subject};
+use pointsman_workflow::{Decision, ExecutionView, OrderVerb, Subject};
 
 use super::args::{Common, Output};
 use super::client;
 use super::paste::pasted;
 use super::text::complain;
+
+/// What an operator has to decide, each with the commands to do it.
+pub(super) fn decisions(view: &ExecutionView) -> String {
+    let decision = |decision: &Decision| {
+        let about = decision.stage.as_deref().unwrap_or("the whole execution");
+        let commands: String = decision.commands.iter().map(|command| format!("    {command}\n")).collect();
+        format!("  {about} is {}\n{commands}", decision.describe().replace('\n', "\n  "))
+    };
+    view.decisions.iter().map(decision).collect()
+}
 
 /// After `workflow run`. `reply` begins with the ID of the new execution.
 pub(super) fn after_run(common: &Common, reply: &str) {

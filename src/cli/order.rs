@@ -4,10 +4,12 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
 
+use pointsman_admin::OrderAnswer;
 use pointsman_base::Timestamp;
 use pointsman_decide::{EvenIf, Order, OrderKind, OrderRequest};
 use pointsman_io::Clock;
 use pointsman_workflow::quoted;
+use serde_json::{Value, json};
 
 use super::args::{
     self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, DryRun, OWNER_VARIABLE,
@@ -15,6 +17,9 @@ use super::args::{
 };
 use super::exit::{Done, Exit};
 use super::{client, text};
+
+const REPEATED: &str = "nothing was done, because the order was given before with this idempotency key. This is the \
+                        first answer; `pointsman status` shows what is in force now:";
 
 pub(super) fn dial(
     service: String,
@@ -37,8 +42,28 @@ pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done
 
 /// Gives an order, and prints the daemon's answer.
 pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
-    text::print_message(common.output, &ask(common, why, what)?);
+    print_answer(common, &send(common, why, what)?, json!({}));
     Ok(())
+}
+
+/// Prints the daemon's answer. `fields`: further fields of its JSON.
+pub(super) fn print_answer(common: &Common, answer: &OrderAnswer, mut fields: Value) {
+    match common.output {
+        Output::Json => {
+            fields["message"] = answer.said.as_str().into();
+            if answer.repeated {
+                fields["repeated"] = true.into();
+            }
+            text::print_json(&fields);
+        }
+        Output::Text => {
+            // Standard output stays that of the first time, because scripts read it.
+            if answer.repeated {
+                text::complain(&paste(common, REPEATED));
+            }
+            text::print(&format!("{}\n", answer.said));
+        }
+    }
 }
 
 /// Gives an order, or with `--dry-run` prints what it would change.
@@ -54,7 +79,7 @@ pub(super) fn give_or_preview(
     let preview = client::preview(common, &request(common, why, what))?;
     let refused = |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
     match (common.output, preview.refusal.as_ref().map(refused)) {
-        (Output::Json, Some(exit)) => return Err(exit.with_field("preview", serde_json::json!(preview))),
+        (Output::Json, Some(exit)) => return Err(exit.with_field("preview", json!(preview))),
         (Output::Json, None) => text::print_json(&preview),
         (Output::Text, refused) => {
             text::print(&preview.to_string());
@@ -67,27 +92,32 @@ pub(super) fn give_or_preview(
 
 fn request(common: &Common, why: Why, what: OrderKind) -> OrderRequest {
     let order = Order { owner: client::owner(common, why.owner), reason: why.reason, what };
-    OrderRequest { order, idempotency_key: why.idempotency_key }
+    OrderRequest { order, idempotency_key: why.idempotency_key, received: None }
 }
 
 /// An earlier release would carry out the order, and ignore the option.
 fn require_support(common: &Common) -> Done {
-    client::get::<serde_json::Value>(common, "/v1/orders/features", &[]).map(drop)
+    client::get::<Value>(common, "/v1/orders/features", &[]).map(drop)
+}
+
+/// Gives an order, and returns the text of the daemon's answer.
+pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
+    send(common, why, what).map(|answer| answer.said)
 }
 
 /// Gives an order, and returns the daemon's answer.
-pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
+pub(super) fn send(common: &Common, why: Why, what: OrderKind) -> Result<OrderAnswer, Exit> {
     let options = options(common);
     let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
     let pasted = |said: &str| pasted(said, &options, owner.as_deref());
     if matches!(what, OrderKind::Steer { question: Some(_), .. }) || why.idempotency_key.is_some() {
         require_support(common)?;
     }
-    let said = client::order(common, &request(common, why, what)).map_err(|exit| match exit {
+    let answer = client::order(common, &request(common, why, what)).map_err(|exit| match exit {
         Exit::No(said) => Exit::No(pasted(&said)),
         other => other,
     })?;
-    Ok(pasted(&said))
+    Ok(OrderAnswer { said: pasted(&answer.said), ..answer })
 }
 
 /// Completes the commands in a text so that they can be pasted into a shell.

@@ -13,6 +13,8 @@ use pointsman_workflow::ExecutionView;
 use super::args::{Common, Output};
 use super::client;
 use super::exit::{Done, Exit};
+use super::next_steps::decisions;
+use super::paste::pasted;
 use super::text::{complain, print, print_json, print_message, table};
 
 pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>) -> Done {
@@ -27,7 +29,7 @@ pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>)
     } else if common.output == Output::Json {
         print_json(&report);
     } else {
-        print(&text(&report));
+        print(&text(common, &report));
     }
     Ok(())
 }
@@ -55,12 +57,15 @@ fn from_journal(common: &Common, execution: Option<&str>) -> Option<Report> {
     Some(report)
 }
 
-fn text(report: &Report) -> String {
+fn text(common: &Common, report: &Report) -> String {
     let mut out = format!("{}\nbecause {}\n\n", title(&report.execution), report.execution.cause);
     let figures = figures(report);
     let width = figures.iter().map(|(what, _)| what.len()).max().unwrap_or_default();
     for (what, value) in figures {
         let _ = writeln!(out, "  {what:width$}  {value}");
+    }
+    if !report.execution.decisions.is_empty() {
+        let _ = write!(out, "\nIt waits for an operator:\n{}", pasted(common, &decisions(&report.execution)));
     }
     out.push('\n');
     let rows: Vec<_> = report

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::args::{Common, Guarded, Output, Resolution, Steered, Why, WorkflowCommand};
 use super::exit::{Done, Exit};
+use super::next_steps::decisions;
 use super::paste::pasted;
 use super::text::{Paint, ago, colour, complain, painted, print, print_json, table};
 use super::{client, next_steps, order};
@@ -70,12 +71,9 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 
 /// Starts an execution, and prints and returns the daemon's reply.
 fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
-    let reply = order::ask(common, why, what)?;
-    match common.output {
-        Output::Json => print_json(&json!({"execution": next_steps::execution_id(&reply), "message": reply})),
-        Output::Text => print(&format!("{reply}\n")),
-    }
-    Ok(reply)
+    let answer = order::send(common, why, what)?;
+    order::print_answer(common, &answer, json!({"execution": next_steps::execution_id(&answer.said)}));
+    Ok(answer.said)
 }
 
 /// Checks workflow files one by one, with the code that also loads them.
@@ -243,16 +241,6 @@ fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
         }
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
-}
-
-/// What an operator has to decide, each with the commands to do it.
-fn decisions(view: &ExecutionView) -> String {
-    let decision = |decision: &Decision| {
-        let about = decision.stage.as_deref().unwrap_or("the whole execution");
-        let commands: String = decision.commands.iter().map(|command| format!("    {command}\n")).collect();
-        format!("  {about} is {}\n{commands}", decision.what)
-    };
-    view.decisions.iter().map(decision).collect()
 }
 
 /// Why an execution is in its state, unless its open decisions say so already.
@@ -434,7 +422,12 @@ fn only_candidate(common: &Common, word: OrderVerb) -> Result<ExecutionId, Exit>
         OrderVerb::Pause | OrderVerb::Cancel => true,
         word => view.decisions.iter().any(|decision| decision.choices.contains(&word)),
     };
-    let meant: Vec<_> = executions.iter().filter(|view| !view.state.is_over()).filter(takes).collect();
+    let open = executions.iter().filter(|view| !view.state.is_over());
+    let mut meant: Vec<_> = open.clone().filter(takes).collect();
+    if meant.is_empty() && word == OrderVerb::Skip {
+        // The daemon explains why a stage that waits cannot be skipped.
+        meant = open.filter(|view| view.decisions.iter().any(|decision| decision.stage.is_some())).collect();
+    }
     match meant.as_slice() {
         [one] => Ok(one.id.clone()),
         [] => Err(Exit::No(format!(

@@ -77,7 +77,7 @@ pub(super) async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<imp
 
 pub(super) async fn upgrade(State(reloader): State<Arc<Reloader>>, Query(asked): Query<Upgrade>) -> Response {
     match reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)).await {
-        Ok(Ok(said)) => Json(OrderAnswer { said }).into_response(),
+        Ok(Ok(said)) => Json(OrderAnswer { said, repeated: false }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
     }

@@ -6,8 +6,10 @@ use axum::Json;
 use axum::extract::{Extension, FromRequest, Request, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use pointsman_config::Action;
 use pointsman_control::Handle;
 use pointsman_decide::{IdempotencyKey, OrderKind, OrderRequest, Reach};
+use pointsman_io::Clock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -24,6 +26,9 @@ const ORDER_WAIT: Duration = Duration::from_secs(30);
 pub struct OrderAnswer {
     /// Description of the result for the operator.
     pub said: String,
+    /// The order was given before with the same idempotency key. Nothing was done, and `said` is the first answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
 }
 
 /// The order in a request's body, with the caller as its owner. The caller may give it.
@@ -50,6 +55,7 @@ impl FromRequest<Shared> for Authorised {
             caller.owner(Some(&request.order.owner)).map_err(IntoResponse::into_response)?;
         if let Caller::Remote(_) = caller {
             authorise(&shared.handle, &caller, &request.order.what).await?;
+            authorise_shortening(&shared.handle, &caller, &request).await?;
         }
         Ok(Self(request))
     }
@@ -88,6 +94,28 @@ async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result
     allows(&reach).map_err(IntoResponse::into_response)
 }
 
+/// An override replaces an earlier one of its kind. If it ends sooner, the caller also needs `release`.
+async fn authorise_shortening(
+    handle: &Handle,
+    caller: &Caller,
+    request: &OrderRequest,
+) -> Result<(), Response> {
+    let OrderKind::Override { region, .. } = &request.order.what else { return Ok(()) };
+    let Err(denied) = caller.may(Action::Release, &Reach::of_region(region)) else { return Ok(()) };
+    let request = request.clone();
+    let query =
+        handle.query(move |daemon, running| daemon.shortened_override(&request, running.now).cloned());
+    match within(query).await.map_err(IntoResponse::into_response)? {
+        Some(current) => {
+            let need = format!(
+                "the order would shorten the override of {region} ({current}), which needs `release`"
+            );
+            Err(denied.after(&need).into_response())
+        }
+        None => Ok(()),
+    }
+}
+
 pub(super) async fn give(
     State(handle): State<Handle>,
     Extension(caller): Extension<Caller>,
@@ -103,8 +131,16 @@ pub(super) async fn give(
 
 /// Gives an order, and waits until it is written.
 pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -> Response {
-    match tokio::time::timeout(ORDER_WAIT, handle.order(order)).await {
-        Ok(Ok(Ok(said))) => Json(OrderAnswer { said }).into_response(),
+    let request = OrderRequest { received: Some(Clock.now().wall), ..order.into() };
+    match tokio::time::timeout(ORDER_WAIT, handle.order(request.clone())).await {
+        Ok(Ok(Ok(said))) => match was_repetition(handle, request).await {
+            Ok(repeated) => Json(OrderAnswer { said, repeated }).into_response(),
+            // An unmarked answer could mislead the client, which can safely ask again.
+            Err(_) => problem(
+                StatusCode::GATEWAY_TIMEOUT,
+                "the order was carried out, now or earlier, but the daemon no longer responds; `pointsman status` shows whether it is in force",
+            ),
+        },
         Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),
         Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
         Err(_) => problem(
@@ -112,4 +148,11 @@ pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -
             "the order was accepted but is not stored yet, because the store hangs; `pointsman status` shows whether it is in force",
         ),
     }
+}
+
+async fn was_repetition(handle: &Handle, request: OrderRequest) -> Result<bool, Problem> {
+    if request.idempotency_key.is_none() {
+        return Ok(false);
+    }
+    within(handle.query(move |daemon, running| daemon.was_repetition(&request, running.now))).await
 }

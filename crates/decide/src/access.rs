@@ -8,11 +8,12 @@ use std::fmt;
 
 use pointsman_base::{Now, listed};
 use pointsman_config::{Action, ApiRole, Scope};
-use pointsman_region::OverrideKind;
+use pointsman_region::{Override, OverrideKind};
 use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, OrderVerb, Subject};
 
 use super::daemon::Daemon;
 use super::order::{Guard, OrderKind};
+use super::request::OrderRequest;
 
 /// The things that a request can affect.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,6 +32,13 @@ impl Reach {
     pub fn of_workflow(name: &str) -> Self {
         let mut reach = Self::NOTHING;
         reach.workflows.add(name);
+        reach
+    }
+
+    /// A region, with all its services.
+    pub fn of_region(name: &str) -> Self {
+        let mut reach = Self { services: Scope::All, ..Self::NOTHING };
+        reach.regions.add(name);
         reach
     }
 
@@ -100,9 +108,7 @@ impl Daemon {
     pub fn reach_of(&self, what: &OrderKind, now: Now) -> Result<Reach, String> {
         match what {
             OrderKind::Override { region, .. } | OrderKind::Release { region } => {
-                let mut reach = Reach { services: Scope::All, ..Reach::NOTHING };
-                reach.regions.add(region);
-                Ok(reach)
+                Ok(Reach::of_region(region))
             }
             OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
                 let mut reach = Reach::NOTHING;
@@ -134,6 +140,16 @@ impl Daemon {
             | OrderKind::Update { .. }
             | OrderKind::ShareKeys { .. } => Ok(Reach::EVERYTHING),
         }
+    }
+
+    /// The override that a request would end earlier than planned. That is a release, only a later one.
+    ///
+    /// The owner does not matter, because an operator could first extend an override, and so become its owner.
+    pub fn shortened_override(&self, request: &OrderRequest, now: Now) -> Option<&Override> {
+        let OrderKind::Override { region, kind, expires, .. } = &request.order.what else { return None };
+        let current = self.traffic.override_of(self.setup.config.regions.id(region)?)?;
+        let is_shortened = current.kind == *kind && *expires < current.expires.at;
+        (is_shortened && self.would_repeat(request, now) != Ok(true)).then_some(current)
     }
 
     /// A dial also takes clients from the regions that it does not name, so it reaches all regions of its service.
@@ -184,7 +200,7 @@ impl Daemon {
 
     /// The things that an order for this execution can affect.
     pub(crate) fn reach_of_view(&self, view: &ExecutionView) -> Reach {
-        let mut reach = Reach::of_workflow(&view.workflow);
+        let mut reach = Reach::of_workflow(self.workflow_of(view));
         reach.regions.add(&view.activate);
         reach.regions.add(&view.deactivate);
         for each in &view.moves {

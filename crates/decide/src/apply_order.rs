@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Expiry, Now, ServiceId, Token, legible_lines, listed, no_such};
+use pointsman_base::{Expiry, Now, ServiceId, Token, listed, no_such};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Dial, Override, OverrideKind};
 use pointsman_update::Sender;
@@ -27,14 +27,12 @@ impl Daemon {
     /// # Errors
     /// Why the order is refused, and what would be accepted.
     pub fn order(&mut self, request: impl Into<OrderRequest>, now: Now) -> Result<OrderResult, String> {
-        let OrderRequest { order, idempotency_key } = request.into();
-        if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
+        let request: OrderRequest = request.into();
+        if request.order.reason.trim().is_empty() || request.order.owner.trim().is_empty() {
             return Err("an order needs an owner and a reason".to_owned());
         }
-        // Both are shown in terminals, logs and notifications.
-        let (owner, reason) = (legible_lines(&order.owner).into(), legible_lines(&order.reason).into());
-        let order = Order { owner, reason, ..order };
-        let claim = idempotency_key.map(|key| self.claim(&key, &order, now)).transpose()?;
+        let request = request.legible();
+        let (claim, order) = (self.claim(&request, now)?, request.order);
         // Only a leader of this release knows every key that was used, and only this site knows its own.
         let is_outdated = self.sites.as_ref().and_then(Sites::outdated_leader).is_some();
         if let Some(claim) = claim.as_ref().filter(|claim| is_outdated || self.answers.has_local(claim))

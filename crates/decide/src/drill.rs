@@ -177,6 +177,15 @@ impl Daemon {
         })
     }
 
+    /// The configured workflow that an execution runs or drills.
+    pub(super) fn workflow_of<'a>(&self, view: &'a ExecutionView) -> &'a str {
+        // The name of a real workflow can have the suffix too.
+        let is_configured = self.setup.workflows.iter().any(|workflow| workflow.name == view.workflow);
+        let is_drill =
+            !is_configured && view.stages.iter().map(|stage| stage.name.as_str()).eq([SEND, WATCH]);
+        view.workflow.strip_suffix(DRILL).filter(|_| is_drill).unwrap_or(&view.workflow)
+    }
+
     /// Why clients of a service cannot try another region; `None` if they can.
     fn may_not_drill(&self, name: &str, to: &str) -> Option<String> {
         let config = &self.setup.config;

@@ -68,18 +68,14 @@ impl Daemon {
 
     /// # Errors
     /// The order would be refused before the guards see it.
-    fn would_repeat(
-        &self,
-        OrderRequest { order, idempotency_key }: &OrderRequest,
-        now: Now,
-    ) -> Result<bool, String> {
-        let claim = idempotency_key.as_ref().map(|key| self.claim(key, order, now)).transpose()?;
+    pub(super) fn would_repeat(&self, request: &OrderRequest, now: Now) -> Result<bool, String> {
+        let claim = self.claim(request, now)?;
         if let Some(claim) = &claim
             && self.is_repeated(claim, now)?
         {
             return Ok(true);
         }
-        self.needs_leader(order, claim.as_ref()).map(|_| false)
+        self.needs_leader(&request.order, claim.as_ref()).map(|_| false)
     }
 
     fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) {

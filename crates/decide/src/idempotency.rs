@@ -36,6 +36,9 @@ pub(crate) struct Claim {
     /// The state key of the answer.
     pub(crate) key: String,
     fingerprint: Fingerprint,
+    /// Identifies the request; see [`OrderRequest::received`](super::OrderRequest::received).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    received: Option<Timestamp>,
 }
 
 /// What distinguishes two orders.
@@ -54,6 +57,9 @@ pub(crate) struct Answered {
     fingerprint: Fingerprint,
     at: Timestamp,
     answer: FirstAnswer,
+    /// Identifies the request that was carried out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    received: Option<Timestamp>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -96,7 +102,7 @@ impl Answers {
 }
 
 impl Claim {
-    pub(crate) fn new(key: &IdempotencyKey, order: &Order, now: Timestamp) -> Self {
+    fn new(key: &IdempotencyKey, order: &Order, received: Option<Timestamp>, now: Timestamp) -> Self {
         let mut timeless = order.clone();
         let expires = match &mut timeless.what {
             OrderKind::Override { expires, .. }
@@ -109,7 +115,11 @@ impl Claim {
             digest: format!("{:016x}", stable_hash(serde_json::json!(timeless).to_string().as_bytes())),
             expires: expires.map(|at| (at, at.duration_since(now).as_secs())),
         };
-        Self { key: format!("{PREFIX}{:016x}/{key}", stable_hash(order.owner.as_bytes())), fingerprint }
+        Self {
+            key: format!("{PREFIX}{:016x}/{key}", stable_hash(order.owner.as_bytes())),
+            fingerprint,
+            received,
+        }
     }
 
     /// # Errors
@@ -128,7 +138,7 @@ impl Claim {
     }
 
     fn answered(&self, answer: FirstAnswer, at: Timestamp) -> Answered {
-        Answered { fingerprint: self.fingerprint.clone(), at, answer }
+        Answered { fingerprint: self.fingerprint.clone(), at, answer, received: self.received }
     }
 }
 

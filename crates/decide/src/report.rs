@@ -10,6 +10,7 @@ use pointsman_workflow::{Act, Cause, ExecutionView, LOST_TRANSACTIONS, Moved, Or
 use serde::{Deserialize, Serialize};
 
 use super::Event;
+use super::history::Remark;
 
 /// How far before the start of an execution its cause is searched for.
 const BEFORE: Duration = Duration::from_secs(15 * 60);
@@ -73,6 +74,11 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Writte
         match Record::read(kind, body) {
             Some(Ok(record)) => timeline.record(at, &record),
             Some(Err(_)) => {}
+            None if kind == Remark::STEERED => {
+                if let Ok(Remark::Steered { order }) = serde_json::from_str(body) {
+                    timeline.record(at, &Record::Order(order));
+                }
+            }
             None => {
                 if let Ok(event) = serde_json::from_str::<Event>(body) {
                     timeline.event(at, &event);

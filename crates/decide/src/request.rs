@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use pointsman_base::{Timestamp, legible_lines};
 use serde::{Deserialize, Serialize};
 
 use super::{Order, OrderKind};
@@ -19,11 +20,24 @@ pub struct OrderRequest {
     /// If the owner has given the order with this key before, the first answer is returned and nothing is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idempotency_key: Option<IdempotencyKey>,
+    /// When this site has received the request. It tells the request that has used a key from its repetitions.
+    #[serde(skip)]
+    pub received: Option<Timestamp>,
+}
+
+impl OrderRequest {
+    /// The request with an owner and a reason that are safe to show in terminals, logs and notifications.
+    pub(crate) fn legible(&self) -> Self {
+        let mut request = self.clone();
+        request.order.owner = legible_lines(&self.order.owner).into();
+        request.order.reason = legible_lines(&self.order.reason).into();
+        request
+    }
 }
 
 impl From<Order> for OrderRequest {
     fn from(order: Order) -> Self {
-        Self { order, idempotency_key: None }
+        Self { order, idempotency_key: None, received: None }
     }
 }
 

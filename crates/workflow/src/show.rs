@@ -108,6 +108,7 @@ impl Execution {
                 commands,
                 hazards: Vec::new(),
                 question: None,
+                declined_question: None,
             }
         });
         let ending = self.ending.is_some() || self.main_is_over();
@@ -135,6 +136,7 @@ impl Execution {
                 commands,
                 hazards: hazards.unwrap_or_default(),
                 question: self.question(stage),
+                declined_question: (stage.phase == Phase::Declined).then(|| stage.asked.clone()),
             }
         });
         whole.into_iter().chain(stages).collect()

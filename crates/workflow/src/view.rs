@@ -126,6 +126,19 @@ pub struct Decision {
     /// Identifies the question, if the stage can be approved or declined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<QuestionId>,
+    /// The text of a question that was declined, and can still be approved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declined_question: Option<String>,
+}
+
+impl Decision {
+    /// All that an operator must read before deciding: `what`, and a declined question on a line of its own.
+    pub fn describe(&self) -> String {
+        match &self.declined_question {
+            Some(question) => format!("{}\nIts question: {question}", self.what),
+            None => self.what.clone(),
+        }
+    }
 }
 
 /// The state of a stage.

@@ -99,6 +99,27 @@ fn a_key_counts_at_every_site_and_under_the_next_leader() {
 }
 
 #[test]
+fn of_equal_requests_that_arrive_together_all_but_one_are_repetitions() {
+    for what in [run(), dial("www", "us")] {
+        for (mut sites, at) in
+            [(Sites::single("", 0), [0, 0, 0]), (Sites::pair(0), [1, 0, 1]), (Sites::pair(0), [1, 1, 1])]
+        {
+            let requests = [0, 1, 2].map(|nth| {
+                let received = Some(sites.now.after(Duration::from_nanos(nth)).wall);
+                pointsman_decide::OrderRequest { received, ..request(ALICE, KEY, &what) }
+            });
+            at.iter().zip(&requests).for_each(|(site, request)| sites.submit(*site, request.clone()));
+            assert!(sites.answers().iter().all(Result::is_ok));
+            let marked = at
+                .iter()
+                .zip(&requests)
+                .filter(|(site, it)| sites.daemons[**site].was_repetition(it, sites.now));
+            assert_eq!(marked.count(), 2, "{what} at {at:?}");
+        }
+    }
+}
+
+#[test]
 fn the_limit_on_a_shared_write_never_separates_a_key_from_its_effect() {
     let mut sites = Sites::pair(40);
     for nth in 0..40 {

@@ -32,6 +32,75 @@ fn two_persons_are_two_humans() {
 }
 
 #[test]
+fn one_person_counts_once_also_in_two_orders_that_arrive_together() {
+    let mut sites = asking(Sites::single("", 0));
+    for owner in [ALICE, "alice (uid 1000)"] {
+        sites.submit(0, request(owner, None, &sites.answering("approve", None)));
+    }
+    assert!(sites.answers()[1].as_ref().is_err_and(|why| why.contains("has approved `ask` already")));
+    assert_eq!(state(&sites), State::Paused);
+}
+
+#[test]
+fn a_journal_in_which_an_old_leader_has_counted_one_person_twice_is_replayed() {
+    let mut sites = asking(Sites::single("", 0));
+    for owner in [ALICE, "carol (uid 1000)"] {
+        sites.give(0, owner, None, &sites.answering("approve", None)).unwrap();
+    }
+    sites.writes.retain(|write| !write.entries.iter().any(|entry| entry.kind == "workflow.settled"));
+    sites.rewrite_journal("carol", "alice");
+    assert_eq!(state(&sites), State::Succeeded);
+}
+
+#[test]
+fn an_old_leader_gets_no_second_approval_of_one_person() {
+    let mut sites = asking(Sites::pair(0));
+    sites.give(1, ALICE, None, &sites.answering("approve", None)).unwrap();
+    sites.age_reports();
+    let refusal = sites.give(1, "alice (uid 1000)", None, &sites.answering("approve", None)).unwrap_err();
+    assert!(refusal.contains("has approved `ask` already"), "{refusal}");
+    assert_eq!(sites.handed.len(), 1, "an old leader would accept it");
+}
+
+#[test]
+fn silence_approves_nothing_after_a_decline() {
+    for (word, owners) in [("retry", &[ALICE, BOB][..]), ("approve", &[ALICE])] {
+        let mut sites = asking(Sites::approving_by_silence());
+        sites.give(0, ALICE, None, &sites.answering("decline", None)).unwrap();
+        sites.give(0, BOB, None, &sites.answering(word, None)).unwrap();
+        sites.pass(90);
+        sites.restart_after(usize::MAX);
+        sites.pass(90);
+        assert_eq!((state(&sites), &*sites.regions(0)["shop"]), (State::Paused, "eu"), "{word}");
+        for owner in owners {
+            sites.give(0, owner, None, &sites.answering("approve", None)).unwrap();
+        }
+        assert_eq!(state(&sites), State::Succeeded);
+    }
+}
+
+#[test]
+fn a_journal_in_which_a_declined_approval_has_timed_out_is_replayed() {
+    let mut sites = asking(Sites::approving_by_silence());
+    for word in ["retry", "approve"] {
+        sites.give(0, BOB, None, &sites.answering(word, None)).unwrap();
+    }
+    sites.give(0, ALICE, None, &sites.answering("retry", None)).unwrap();
+    sites.pass(90);
+    sites.writes.retain(|write| !write.entries.iter().any(|entry| entry.kind == "workflow.settled"));
+    sites.rewrite_journal("\"approve\"", "\"decline\"");
+    assert_eq!(state(&sites), State::SucceededWithExceptions);
+}
+
+#[test]
+fn a_declined_stage_shows_its_question() {
+    let mut sites = asking(Sites::single("", 0));
+    sites.give(0, ALICE, None, &sites.answering("decline", None)).unwrap();
+    assert_eq!(sites.decision(0).declined_question.as_deref(), Some("Move the shop? 2 persons must approve"));
+    assert!(sites.messages[1].contains("\nIts question: Move the shop?"), "{:?}", sites.messages);
+}
+
+#[test]
 fn an_answer_to_an_earlier_question_does_not_count() {
     let mut sites = asking(Sites::pair(0));
     let first = sites.question(0);

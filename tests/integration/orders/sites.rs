@@ -51,7 +51,7 @@ pub struct Sites {
 }
 
 /// `www` follows health and returns to a region only by an order; `shop` follows the workflow.
-fn setup(site: &str, top: &str, more_services: usize) -> Arc<Setup> {
+fn setup(site: &str, top: &str, more_services: usize, workflow: &str) -> Arc<Setup> {
     let service = |name: &str, options: &str| {
         format!(
             "  {name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu, us]}}, {options}, \
@@ -77,7 +77,7 @@ fn setup(site: &str, top: &str, more_services: usize) -> Arc<Setup> {
     let directory = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("pointsman.yaml"), text).unwrap();
-    std::fs::write(directory.join("move.yaml"), WORKFLOW).unwrap();
+    std::fs::write(directory.join("move.yaml"), workflow).unwrap();
     std::fs::write(directory.join("gtm.zone"), ZONE).unwrap();
     let loaded = pointsman_sys::load(&directory.join("pointsman.yaml"));
     std::fs::remove_dir_all(&directory).unwrap();
@@ -108,15 +108,30 @@ pub fn release(region: &str) -> Value {
 impl Sites {
     /// One site with its own store. `top`: more lines of the configuration.
     pub fn single(top: &str, more_services: usize) -> Self {
-        let mut sites = Self::of(vec![setup("a", top, more_services)]);
+        let mut sites = Self::of(vec![setup("a", top, more_services, WORKFLOW)]);
         sites.pass(5);
         sites
+    }
+
+    /// One site whose approval counts as given after a minute.
+    pub fn approving_by_silence() -> Self {
+        let workflow = WORKFLOW.replace("timeout: 10m", "timeout: 1m, on_failure: continue");
+        let mut sites = Self::of(vec![setup("a", "", 0, &workflow)]);
+        sites.pass(5);
+        sites
+    }
+
+    /// Edits the journal of a single site, as if another release had written it, and restarts the site.
+    pub fn rewrite_journal(&mut self, from: &str, to: &str) {
+        let entries = self.writes.iter_mut().flat_map(|write| &mut write.entries);
+        entries.for_each(|entry| entry.body = entry.body.replace(from, to));
+        self.restart_after(usize::MAX);
     }
 
     /// Two sites that share a store. The first one leads.
     pub fn pair(more_services: usize) -> Self {
         let top = "sites: [a, b]\nstore: {etcd: {endpoints: [\"http://127.0.0.1:2379\"]}}\n";
-        let mut sites = Self::of(NAMES.map(|name| setup(name, top, more_services)).into());
+        let mut sites = Self::of(NAMES.map(|name| setup(name, top, more_services, WORKFLOW)).into());
         sites.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
         sites.lead(0, 1);
         sites.pass(5);

@@ -28,6 +28,7 @@ drain = m.OverrideOrder(m.Override(region="ap", kind=m.OverrideKind.DRAIN, expir
 assert "alice (credential alice)" in give(drain).said
 dial = m.DialOrder(m.Dial(service="shop", shares=m.DialShares.from_dict({"us": 1})))
 assert "is dialled" in give(dial, idempotency_key="one").said
+assert give(dial, idempotency_key="one").repeated is True
 assert give(m.ReleaseOrder(m.Release(region="ap"))).status == 403
 stage = m.StageSubject(m.Stage(execution="none", stage="ask"))
 assert give(m.SteerOrder(m.Steer(of=stage, word=m.SteerWord.APPROVE))).status == 409

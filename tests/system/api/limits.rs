@@ -22,6 +22,17 @@ fn failed_logins_are_limited_and_lock_nobody_out() {
 }
 
 #[test]
+fn a_visit_to_the_console_before_signing_in_is_not_logged() {
+    let site = Site::start("api-visit", &ALICE, "");
+    let wrong = format!("authorization: Bearer pointsman_{}\r\n", "0".repeat(64));
+    for (path, headers, lines) in [("page/overview", "", 0), ("page/overview", &*wrong, 1), ("status", "", 2)]
+    {
+        assert_eq!(site.connect().ask(&format!("GET /v1/{path}"), headers, "").status, 401);
+        assert_eq!(site.daemon.log().matches("api.denied").count(), lines, "{path}");
+    }
+}
+
+#[test]
 fn oversized_and_slow_requests_are_refused_and_delay_nobody() {
     let site = Site::start("api-slow", &ALICE, "");
     let post = |headers: &str, length: usize| {

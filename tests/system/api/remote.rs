@@ -38,6 +38,12 @@ fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     run("phone", &approve);
     assert_eq!(run("phone", &[&approve[..], &["--owner", "bob"]].concat()).code, Some(1));
     assert!(!site.daemon.executions()[0].decisions.is_empty(), "one person counts once");
+    let skip = site.daemon.cli(&["workflow", "skip", "--reason", "test"]);
+    assert!(skip.code == Some(1) && skip.err.contains("one person cannot skip it"), "{skip}");
+    let report = run("alice", &["workflow", "report"]);
+    assert!(report.out.contains("1 more must approve") && report.out.contains(&question), "{report}");
+    assert!(run("alice", &["workflow", "report", "--html", &site.path("report.html")]).succeeded());
+    assert!(std::fs::read_to_string(site.path("report.html")).unwrap().contains("1 more must approve"));
     let second = run("bob", &approve);
     assert!(second.succeeded(), "{second}");
     until("the move", PATIENCE, || site.daemon.addresses(SHOP) == ["192.0.2.2"]);

@@ -244,6 +244,64 @@ fn limits_apply_to_everything_that_an_order_reaches() {
 }
 
 #[test]
+fn shortening_an_override_needs_release() {
+    let roles = [
+        ("alice", "{allow: [drain, force, release]}"),
+        ("bob", "{allow: [drain, force]}"),
+        ("west", "{allow: [drain, force, release], regions: [eu]}"),
+    ];
+    let site = Site::start("api-shorten", &roles, "");
+    let now = Clock.now();
+    for (region, kind) in [("ap", "drain"), ("eu", "force")] {
+        let order = |role: &str, hours: u64, key: Option<String>| {
+            let expires = now.after(std::time::Duration::from_secs(hours * 3600)).wall;
+            let what = json!({"override": {"region": region, "kind": kind, "expires": expires}});
+            let body = json!({"reason": "test", "what": what, "idempotency_key": key});
+            site.connect().ask("POST /v1/orders", &site.bearer(role), &body.to_string())
+        };
+        let key = || Some(kind.to_owned());
+        assert_eq!(order("bob", 2, key()).json()["repeated"], Value::Null);
+        assert_eq!(order("alice", 3, None).status, 200);
+        let denied = order("bob", 1, None);
+        assert!(denied.status == 403 && denied.body.contains("would shorten"), "{denied:?}");
+        assert_eq!(order("bob", 2, key()).json()["repeated"], true, "a repetition shortens nothing");
+        assert_eq!(order("bob", 4, None).status, 200);
+        assert_eq!(order("bob", 1, None).status, 403, "becoming the owner does not help");
+        assert_eq!(order("west", 2, None).status, if region == "eu" { 200 } else { 403 });
+        assert_eq!(order("alice", 1, None).status, 200);
+    }
+}
+
+#[test]
+fn a_role_for_a_workflow_steers_its_drill() {
+    let roles = [
+        ("mover", "{allow: [drill, steer], workflows: [move]}"),
+        ("others", "{allow: [run, steer], workflows: [other-drill]}"),
+        ("namesake", "{allow: [steer], workflows: [other]}"),
+    ];
+    let mut site = Site::prepare("api-drill", &roles, "");
+    let other = std::fs::read_to_string(site.path("other.yaml")).unwrap();
+    site.daemon.write("real.yaml", &other.replace("other", "other-drill"));
+    site.edit("{file: other.yaml}", "{file: other.yaml}, {file: real.yaml}");
+    site.daemon.start();
+    until("the checks to pass", PATIENCE, || {
+        ["eu", "us"].iter().all(|it| site.daemon.health(it) == "healthy")
+    });
+    let drill =
+        json!({"workflow": "move", "deactivate": "eu", "activate": "us", "percent": 1, "expires": soon()});
+    let run = json!({"workflow": "other-drill", "deactivate": "eu", "activate": "us"});
+    for (role, start, stranger) in
+        [("mover", json!({"drill": drill}), "others"), ("others", json!({"run": run}), "namesake")]
+    {
+        let started = site.order(role, &start);
+        assert_eq!(started.status, 200, "{started:?}");
+        let cancel = json!({"steer": {"of": {"execution": started.json()["said"]}, "word": "cancel"}});
+        assert_eq!(site.order(stranger, &cancel).status, 403);
+        assert_eq!(site.order(role, &cancel).status, 200);
+    }
+}
+
+#[test]
 fn errors_in_roles_and_credentials_are_reported() {
     let site = Site::prepare("api-errors", &[("alice", "{allow: [read]}")], "");
     let valid = site.config();

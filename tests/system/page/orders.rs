@@ -99,6 +99,8 @@ fn a_stale_approval_shows_the_new_question() {
 
     browser.tap("dialog .offers button", "Approve");
     browser.wait_for("dialog .question", "declined");
+    browser.wait_for("dialog .question", "Its question: Move?");
+    browser.shoot("declined");
     assert_eq!(browser.evaluate("document.querySelector('#reason').value"), "");
     browser.confirm("Approve", "I have read it");
     browser.close_accepted();
@@ -143,13 +145,15 @@ fn a_phone_drains_releases_and_dials_after_a_preview() {
     wait_for_shop(&site, "192.0.2.2");
     run(&site, "region release eu");
     browser.tap("#confirm", "Send again");
+    browser.wait_for("dialog .outcome", "Accepted earlier");
+    browser.shoot("phone-repeated");
     browser.close_accepted();
     assert_eq!(browser.evaluate("[sent.length, new Set(sent).size]"), json!([2, 1]));
     assert_eq!(site.daemon.region("eu")["duty"], "active", "the repetition has done nothing");
 
     run(&site, "region drain eu --expires 1h");
     browser.tap(".offers button", "Release eu");
-    browser.wait_for("dialog .notes", "Ends the override");
+    browser.wait_for("dialog .notes", "ends the override");
     browser.confirm("Release", "done");
     browser.wait_for("dialog .outcome", "Accepted");
     browser.shoot("phone-accepted");

@@ -32,16 +32,17 @@ fn next_question(site: &Daemon, old: &str) -> String {
 async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     let Some(mut trio) = Trio::running() else { return };
     let run = format!("{RUN} --idempotency-key change-17");
-    let said: Vec<String> = std::thread::scope(|scope| {
+    let said: Vec<Said> = std::thread::scope(|scope| {
         let run = &run;
-        let each =
-            trio.sites.iter().cycle().take(6).map(|site| scope.spawn(move || try_order(site, run).out));
+        let each = trio.sites.iter().cycle().take(6).map(|site| scope.spawn(move || try_order(site, run)));
         each.collect::<Vec<_>>().into_iter().map(|it| it.join().unwrap()).collect()
     });
+    assert_eq!(said.iter().filter(|it| it.err.contains("was given before")).count(), 5);
+    let said: Vec<String> = said.into_iter().map(|it| it.out).collect();
     assert!(said[0].starts_with("move-") && said.iter().all(|it| *it == said[0]), "{said:?}");
     trio.until_succeeded(1);
     let drain = "region drain eu --expires 1h --idempotency-key change-18";
-    trio.order(1, drain);
+    assert!(!trio.order(1, &format!("{drain} -o json")).out.contains("repeated"));
     trio.order(2, "region release eu");
     trio.sites.iter_mut().for_each(Daemon::kill);
     trio.sites.iter_mut().for_each(Daemon::start);
@@ -49,7 +50,7 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     for site in 0..3 {
         assert_eq!(trio.order(site, &run).out, said[0]);
     }
-    trio.order(0, drain);
+    assert!(trio.order(0, &format!("{drain} -o json")).out.contains("\"repeated\": true"));
     trio.until_answer("www", EU);
     assert_eq!(trio.program_runs(), 1);
     assert_fails(&try_order(&trio.sites[1], &drain.replace("eu", "us")), 1, "used for a different order");
@@ -77,6 +78,12 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
     }
     trio.order(2, "workflow retry move");
     let second = next_question(&trio.sites[1], &first);
+    for site in &trio.sites {
+        until("the order in the report", PATIENCE, || {
+            site.cli(&["workflow", "report"]).out.contains("retry ask")
+        });
+        assert_eq!(site.cli(&["workflow", "report"]).out.matches("retry ask: test").count(), 1);
+    }
     let stale = try_order(&trio.sites[1], &format!("workflow approve move --question {first}"));
     assert_fails(&stale, 1, &format!("--question {second}"));
     trio.order(1, &format!("workflow approve move --question {second}"));

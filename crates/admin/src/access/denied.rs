@@ -12,6 +12,13 @@ pub(crate) struct Denied {
     pub(super) detail: String,
 }
 
+impl Denied {
+    /// Puts an explanation before the message.
+    pub(crate) fn after(self, explanation: &str) -> Self {
+        Self { detail: format!("{explanation}: {}", self.detail), ..self }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reason {
     NoCredential,

@@ -98,7 +98,12 @@ pub(crate) async fn check(
         Err(response) => *response,
     };
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {
-        gate.record(&denied, &format!("{method} {}", uri.path()), connection.address, caller.as_ref());
+        counter!("pointsman_api_denied_total", "why" => denied.reason.label()).increment(1);
+        // This is how the console learns that it must show its sign-in form.
+        let is_visit = denied.reason == Reason::NoCredential && uri.path().starts_with("/v1/page/");
+        if !is_visit {
+            gate.log(&denied, &format!("{method} {}", uri.path()), connection.address, caller.as_ref());
+        }
     }
     if gate.listener == Listener::Api {
         protect(response.headers_mut());
@@ -177,9 +182,8 @@ impl Gate {
         })
     }
 
-    fn record(&self, denied: &Denied, request: &str, client: IpAddr, caller: Option<&Caller>) {
+    fn log(&self, denied: &Denied, request: &str, client: IpAddr, caller: Option<&Caller>) {
         let why = denied.reason.label();
-        counter!("pointsman_api_denied_total", "why" => why).increment(1);
         let Some(unlogged) = self.throttle().take_line(caller.is_some(), Clock.mono()) else { return };
         let owner = caller.and_then(|caller| caller.owner(None).ok());
         // Both can contain the client's text.

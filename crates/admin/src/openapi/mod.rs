@@ -111,5 +111,11 @@ fn answers() -> Map<String, Value> {
             }),
         ),
     ];
-    all.into_iter().map(|(name, properties)| (name.to_owned(), orders::record(&properties))).collect()
+    let mut all: Map<String, Value> =
+        all.into_iter().map(|(name, properties)| (name.to_owned(), orders::record(&properties))).collect();
+    all["Answer"]["properties"]["repeated"] = json!({
+        "type": "boolean",
+        "description": "Present if the order was given before with the same idempotency key. Nothing was done, and `said` is the first answer.",
+    });
+    all
 }

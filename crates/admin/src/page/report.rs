@@ -93,6 +93,7 @@ pub fn page(report: &Report) -> String {
         escaped(&execution.activate),
         escaped(&execution.cause.to_string()),
     );
+    out.push_str(&open_decisions(execution));
     out.push_str("<section class=\"panel\">\n<header><h2>Key figures</h2></header>\n<dl class=\"facts\">\n");
     for (what, value) in figures(report) {
         let _ = writeln!(out, "<dt>{what}</dt><dd>{}</dd>", escaped(&value));
@@ -117,6 +118,23 @@ pub fn page(report: &Report) -> String {
     }
     out.push_str("</table>\n</section>\n</main>\n</html>\n");
     out
+}
+
+/// The panel with what an operator must still decide; empty if there is nothing.
+fn open_decisions(execution: &ExecutionView) -> String {
+    if execution.decisions.is_empty() {
+        return String::new();
+    }
+    let mut out =
+        "<section class=\"panel\">\n<header><h2>Waits for an operator</h2></header>\n<dl class=\"facts\">\n"
+            .to_owned();
+    for decision in &execution.decisions {
+        let about =
+            decision.stage.as_ref().map_or("the execution".to_owned(), |stage| format!("stage {stage}"));
+        let what = escaped(&decision.describe()).replace('\n', "<br>");
+        let _ = writeln!(out, "<dt>{}</dt><dd>{what}</dd>", escaped(&about));
+    }
+    out + "</dl>\n</section>\n"
 }
 
 /// Escapes a text for HTML. Control characters and direction marks are written out.

@@ -6,17 +6,18 @@ use pointsman_workflow::{Receipt, Record, Subject};
 use super::{Answered, Claim, FirstAnswer, displaced};
 use crate::journal::Values;
 use crate::keys::StateKey;
-use crate::{Daemon, IdempotencyKey, Order, OrderKind, OrderResult};
+use crate::{Daemon, OrderKind, OrderRequest, OrderResult};
 
 /// The reply of the workflow engine to an order that concerns no execution.
 const DONE: &str = "done";
 
 impl Daemon {
-    /// The claim of an order to its key.
+    /// The claim of an order to its key; `None` if it has no key.
     ///
     /// # Errors
     /// The key could not prevent a second execution of this order.
-    pub(crate) fn claim(&self, key: &IdempotencyKey, order: &Order, now: Now) -> Result<Claim, String> {
+    pub(crate) fn claim(&self, request: &OrderRequest, now: Now) -> Result<Option<Claim>, String> {
+        let OrderRequest { order, idempotency_key: Some(key), received } = request else { return Ok(None) };
         if !order.what.takes_idempotency_key() {
             return Err("this order takes no idempotency key: give it without one".to_owned());
         }
@@ -31,7 +32,15 @@ impl Daemon {
                     .to_owned(),
             );
         }
-        Ok(Claim::new(key, order, now.wall))
+        Ok(Some(Claim::new(key, order, *received, now.wall)))
+    }
+
+    /// Whether a request that was just answered has done nothing, because another request has used its key.
+    ///
+    /// Only the stored answer can tell: two sites can receive the same order before either knows of the other.
+    pub fn was_repetition(&self, request: &OrderRequest, now: Now) -> bool {
+        let Ok(Some(claim)) = self.claim(&request.legible(), now) else { return false };
+        self.first_answer(&claim, now.wall).is_some_and(|first| first.received != claim.received)
     }
 
     /// The result of an order that was given at this site, if it repeats an earlier one.
@@ -73,8 +82,12 @@ impl Daemon {
     /// # Errors
     /// The key was used for another order.
     pub(crate) fn is_repeated(&self, claim: &Claim, now: Now) -> Result<bool, String> {
-        let first = self.local_answer(claim, now.wall).or_else(|| self.shared_answer(claim, now.wall));
+        let first = self.first_answer(claim, now.wall);
         first.map_or(Ok(false), |first| claim.check_repeats(&first.fingerprint).map(|()| true))
+    }
+
+    fn first_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
+        self.local_answer(claim, now).or_else(|| self.shared_answer(claim, now))
     }
 
     fn local_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {

@@ -260,7 +260,10 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
     let about = decision.stage.as_deref().unwrap_or("the execution");
     let mut text = format!(
         "{} (from {} to {}) waits for an operator: {about} is {}",
-        view.id, view.deactivate, view.activate, decision.what
+        view.id,
+        view.deactivate,
+        view.activate,
+        decision.describe()
     );
     let link = console.map(|console| link(console, &view.id, decision));
     // Each command has a line of its own, so that it can be copied.
@@ -323,6 +326,7 @@ mod tests {
                 commands: Vec::new(),
                 hazards: Vec::new(),
                 question: None,
+                declined_question: None,
             })
         };
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
@@ -343,6 +347,7 @@ mod tests {
                 commands: Vec::new(),
                 hazards,
                 question: None,
+                declined_question: None,
             })
         };
         let loss = |amount| Hazard::Loss { at_least: Some(amount) };

@@ -294,7 +294,7 @@ pub fn decisions(view: &ExecutionView) -> impl Iterator<Item = Problem> {
 
 pub(crate) fn describe_decision(view: &ExecutionView, decision: &Decision) -> String {
     let part = decision.stage.as_ref().map_or("The execution".to_owned(), |stage| format!("Stage `{stage}`"));
-    format!("From {} to {}. {part} is {}", view.deactivate, view.activate, decision.what)
+    format!("From {} to {}. {part} is {}", view.deactivate, view.activate, decision.describe())
 }
 
 /// Other obligations are the reason why their region is quarantined, and are shown there.

@@ -214,11 +214,16 @@ class OrderDialog {
 
   /** @param {object} body @param {boolean} isRepeated */
   async send(body, isRepeated) {
-    /** @type {import("../parts/request.js").Result<{said: string}>} */
+    /** @type {import("../parts/request.js").Result<{said: string, repeated?: boolean}>} */
     const result = await request("v1/orders", ORDER_TIMEOUT, body);
     this.surroundings.refresh();
     if ("reply" in result) {
-      update(this.outcome, callout("good", "Accepted", message(result.reply.said)));
+      const said = message(result.reply.said);
+      const note = message("Nothing was done this time. The first answer follows, and may be out of date.");
+      update(
+        this.outcome,
+        result.reply.repeated ? callout("notice", "Accepted earlier", note, said) : callout("good", "Accepted", said),
+      );
       this.enter("over");
     } else if ("failed" in result || isRepeated) {
       // The refusal of a repetition does not show what has become of the first attempt.
