@@ -712,6 +712,10 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_api_certificate_expiry_timestamp_seconds",
         "pointsman_api_credential_expiry_timestamp_seconds",
         "pointsman_database_protected",
+        "pointsman_forecast_shortfall",
+        "pointsman_region_load_stale",
+        "pointsman_region_readmitted_services",
+        "pointsman_region_utilisation_ratio",
         "pointsman_site_clock_offset_seconds",
         "pointsman_site_connected",
         "pointsman_site_leads",
@@ -723,7 +727,9 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let source = concat!(
         include_str!("../../crates/admin/src/tls.rs"),
         include_str!("../../crates/control/src/telemetry.rs"),
-        include_str!("../../crates/control/src/telemetry/scrape.rs")
+        include_str!("../../crates/control/src/telemetry/load.rs"),
+        include_str!("../../crates/control/src/telemetry/scrape.rs"),
+        include_str!("../../crates/control/src/telemetry/steering.rs")
     );
     assert!(elsewhere.iter().all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1));
     let missing: Vec<_> = used.difference(&exposed).filter(|metric| !elsewhere.contains(*metric)).collect();

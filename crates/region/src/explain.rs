@@ -73,7 +73,7 @@ fn describe_steering(service: &Service, scene: &Scene<'_>) -> String {
     };
     add("serve_at_least re-admits", &|region| steer.readmitted.contains(&region));
     add("clients return gradually to", &|region| steer.returns.portion(region) < Portion::ALL);
-    add("load spills from", &|region| steer.allowance(region).keep < Portion::ALL);
+    add("load spills from", &|region| steer.keep(region) < Portion::ALL);
     text
 }
 

@@ -21,19 +21,13 @@ use super::{Pick, Portion, Returns, Tree};
 pub const SPILL_ROUND: Duration = Duration::from_secs(30);
 
 /// How many clients a region takes because of its load.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Allowance {
     /// The clients that it takes.
     pub keep: Portion,
-    /// Its `keep` when the load of all regions was last known. Only the clients above it may go to a stale region.
-    pub keep_before_stale: Portion,
-    /// Its load is not known, so it must not get more clients of other regions.
-    pub is_stale: bool,
-}
-
-impl Allowance {
-    /// A region that takes all clients.
-    pub const OPEN: Self = Self { keep: Portion::ALL, keep_before_stale: Portion::ALL, is_stale: false };
+    /// If its load is stale: the keep of each region at the time when it became so. It takes only the clients of
+    /// another region that were spilled then.
+    pub frozen: Option<Vec<Portion>>,
 }
 
 /// The state of ramp, floor and spill for one service.
@@ -51,9 +45,15 @@ impl Steer<'_> {
     /// The policy and health alone decide.
     pub const NONE: Steer<'static> = Steer { returns: &Returns::NONE, readmitted: &[], allowances: &[] };
 
-    /// The allowance of a region.
-    pub fn allowance(&self, region: RegionId) -> Allowance {
-        self.allowances.get(region.position()).copied().unwrap_or(Allowance::OPEN)
+    /// The portion of its clients that a region takes because of its load.
+    pub fn keep(&self, region: RegionId) -> Portion {
+        self.allowances.get(region.position()).map_or(Portion::ALL, |allowance| allowance.keep)
+    }
+
+    /// The lowest rank of the clients that `to` takes from `from`.
+    fn lowest_spilled(&self, from: RegionId, to: RegionId) -> Portion {
+        let frozen = self.allowances.get(to.position()).and_then(|allowance| allowance.frozen.as_ref());
+        frozen.and_then(|keeps| keeps.get(from.position())).copied().unwrap_or(Portion::NONE)
     }
 
     /// Divides the clients of a pick by rank, if one of its regions does not take them all. `may` and `stays` are
@@ -107,24 +107,19 @@ impl Steer<'_> {
         };
         let Some(ramped) = ramped else { return home.clone() };
         ramped.each_region(&mut |region| self.note_limits(region, limits));
-        let mut stale_from = Portion::NONE;
-        let mut is_refused = false;
-        ramped.each_region(&mut |region| {
-            let allowance = self.allowance(region);
-            if rank >= allowance.keep {
-                is_refused = true;
-                stale_from = stale_from.max(allowance.keep_before_stale);
-            }
-        });
-        if !is_refused {
+        if !ramped.any(|region| rank >= self.keep(region)) {
             return ramped;
         }
-        limits.note(stale_from);
-        let reach = tree.spill_reach(&ramped);
+        let mut reach = tree.spill_reach(&ramped);
+        ramped.each_region(&mut |from| {
+            if rank >= self.keep(from) {
+                reach.iter().for_each(|to| limits.note(self.lowest_spilled(from, *to)));
+                reach.retain(|to| rank >= self.lowest_spilled(from, *to));
+            }
+        });
         let takes = |region| {
-            let allowance = self.allowance(region);
-            let is_welcome = || reach.contains(&region) && stays(region) && (!allowance.is_stale || rank >= stale_from);
-            has_returned(region) && rank < allowance.keep && (ramped.has(region) || is_welcome())
+            let is_choice = ramped.has(region) || (reach.contains(&region) && stays(region));
+            is_choice && has_returned(region) && rank < self.keep(region)
         };
         let Some(spilled) = tree.prefer(&takes, stays) else { return ramped };
         spilled.each_region(&mut |region| self.note_limits(region, limits));
@@ -133,7 +128,7 @@ impl Steer<'_> {
 
     fn note_limits(&self, region: RegionId, limits: &mut Limits) {
         limits.note(self.returns.portion(region));
-        limits.note(self.allowance(region).keep);
+        limits.note(self.keep(region));
     }
 }
 

@@ -41,13 +41,26 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
     site.reload(setup("abcd", LIST, SPILL));
     site.run(120);
     assert!(site.answers(10) == before, "after a reload, and at the target");
-    site.report(&[10.0, 50.0, 0.0]);
-    site.run(150);
+    site.report(&[65.0, 50.0, 0.0]);
+    site.run(3600);
+    assert!(site.answers(10) == before, "a little below the target");
+    site.report(&[55.0, 50.0, 0.0]);
+    site.run(60);
+    site.report(&[70.0, 50.0, 0.0]);
+    site.run(85);
     assert_near(site.percent(10, 'a'), 80.0);
     site.reload(setup("ABC", LIST, ""));
     site.run(30);
     site.reload(setup("abc", LIST, SPILL));
     assert_eq!(site.answered(), "a", "nothing is left of it");
+}
+
+#[test]
+fn no_client_stays_spilled_for_ever_while_there_is_room() {
+    let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
+    site.report(&[70.0, 10.0, 0.0]);
+    site.run(2 * 3600 + 600);
+    assert_eq!(site.answered(), "a");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
-use pointsman_region::{Allowance, Portion, SPILL_ROUND};
+use pointsman_region::{Allowance, SPILL_ROUND};
 use pointsman_workflow::{CapacityNeed, Op, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -58,10 +58,13 @@ impl Balancer {
         (self.pools, self.losses) = Default::default();
     }
 
+    pub(super) fn spill(&self) -> &Spill {
+        &self.stored.spill
+    }
+
     /// The allowance of each region; empty if all of them keep all of their clients.
     pub(crate) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        let allowances: Vec<_> = config.regions.names().map(|name| self.stored.spill.allowance(name)).collect();
-        if allowances.iter().all(|allowance| allowance.keep == Portion::ALL) { Vec::new() } else { allowances }
+        self.stored.spill.allowances(&config.regions.names().collect::<Vec<_>>())
     }
 }
 
@@ -97,8 +100,8 @@ impl Daemon {
             None => self.outbox.remove(KEY.to_owned()),
         }
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
-            let keep = self.balancer.stored.spill.allowance(name).keep;
-            if keep != before.spill.allowance(name).keep {
+            let keep = self.balancer.stored.spill.keep(name);
+            if keep != before.spill.keep(name) {
                 let why = match gone.iter().map(|id| &**config.regions.name(*id)).collect::<Vec<_>>() {
                     gone if gone.is_empty() => self.describe_load(id, now),
                     gone => format!("it expects the load of {}", pointsman_base::listed(&gone)),
@@ -218,10 +221,5 @@ impl Daemon {
                 op.expect(need, load / (capacity * settings.target));
             }
         }
-    }
-
-    /// The portion of its clients that a region keeps because of its load, and whether its load is stale.
-    pub(super) fn allowance(&self, region: RegionId) -> Allowance {
-        self.balancer.stored.spill.allowance(self.setup.config.regions.name(region))
     }
 }

@@ -19,9 +19,9 @@ impl Daemon {
         if steered.peek().is_none() {
             return Vec::new();
         }
-        let views = config.regions.ids().map(|id| self.allowance(id)).map(|allowance| SteeringView {
-            keep: allowance.keep.fraction(),
-            frozen: allowance.is_stale,
+        let views = config.regions.names().map(|region| SteeringView {
+            keep: self.balancer.spill().keep(region).fraction(),
+            frozen: self.balancer.spill().is_frozen(region),
             ramps: 0,
             readmissions: 0,
         });
@@ -46,7 +46,7 @@ impl Daemon {
                 reason.words += &format!("; it has {portion} of its clients back, and gets all of them in {left}");
             }
             if service.steering.spill {
-                let keep = steer.allowance(*region).keep;
+                let keep = steer.keep(*region);
                 let keeps = if keep < Portion::ALL { format!("it keeps {keep} of its clients: ") } else { String::new() };
                 reason.words += &format!("; {keeps}{}", self.describe_load(*region, now.mono));
             }
