@@ -11,6 +11,9 @@
 //! echo's CPU time per query divided by Pointsman's: 1 would mean that finding and writing an answer costs
 //! nothing. Its spread is a 95 % interval over rounds.
 //!
+//! The last case asks the same names of two Pointsman servers, of which one counts its answers by service and region.
+//! Its ratio is the CPU time per query with the counters divided by that without them.
+//!
 //! By default the load is light: the client is the bottleneck and batches are small. `--quota P` (requires
 //! root and cgroup v1 or v2) limits the servers to P percent of their core, so that batches fill.
 //!
@@ -32,7 +35,7 @@ use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_serve::mmsg::Batch;
 use pointsman_serve::{Server, Sockets};
-use pointsman_table::{Answers, Image, Table};
+use pointsman_table::{Answers, CounterLayout, DnsRuntime, Image, Table};
 use pointsman_wire::{Name, RecordType, ask};
 
 #[path = "../tests/zoo/mod.rs"]
@@ -72,7 +75,7 @@ fn run(options: &Options) {
         return println!("this takes two cores");
     }
     pin_to_client_core();
-    let servers = [Running::start("pointsman"), Running::start("echo")];
+    let servers = ["pointsman", "echo", "counting"].map(Running::start);
     let group = options.quota.map(Group::new);
     let load = match &group {
         Some(group) => {
@@ -84,33 +87,50 @@ fn run(options: &Options) {
     println!("{} rounds of {:?}, window {}, {load}", options.rounds, options.leg, options.window);
     for kind in ["plain", "dynamic"] {
         let queries = queries(kind);
-        let mut rounds = Vec::new();
-        for round in 0..=options.rounds {
-            let mut legs = [Leg::default(); 2];
-            for nth in 0..2 {
-                // The two servers take turns in going first.
-                let which = (nth + round) & 1;
-                legs[which] = measure(&servers[which], &queries, options);
-            }
-            // Drop the first round, which warms up the servers.
-            if round > 0 {
-                rounds.push(legs);
-            }
-        }
-        report(kind, &rounds);
-        println!("  the answer alone, no socket: {:.0} ns", engine_ns(&queries));
+        report(kind, &compare([&servers[0], &servers[1]], &queries, options));
+        println!("  the answer alone, no socket: {:.0} ns", engine_ns(&table(false), &queries));
     }
+    let queries = queries("dynamic");
+    let rounds = compare([&servers[0], &servers[2]], &queries, options);
+    let (ratio, error) = spread(rounds.iter().map(|[without, with]| with.cost() / without.cost()));
+    let (cost, _) = spread(rounds.iter().map(|[without, _]| without.cost()));
+    let [without, with] = [false, true].map(|counts| engine_ns(&table(counts), &queries));
+    println!("dynamic names, with and without answer counters");
+    println!("  ratio {ratio:.3} ± {error:.3}");
+    println!(
+        "  the answer alone, no socket: {with:.1} ns and {without:.1} ns; the difference is {:.2} % of a query",
+        (with - without) / cost * 100.0
+    );
+}
+
+/// Measures two servers in each round.
+fn compare(servers: [&Running; 2], queries: &[Vec<u8>], options: &Options) -> Vec<[Leg; 2]> {
+    let mut rounds = Vec::new();
+    for round in 0..=options.rounds {
+        let mut legs = [Leg::default(); 2];
+        for nth in 0..2 {
+            // The two servers take turns in going first.
+            let which = (nth + round) & 1;
+            legs[which] = measure(servers[which], queries, options);
+        }
+        // Drop the first round, which warms up the servers.
+        if round > 0 {
+            rounds.push(legs);
+        }
+    }
+    rounds
 }
 
 /// Nanoseconds to find and write an answer with warm caches, without any system call.
-fn engine_ns(queries: &[Vec<u8>]) -> f64 {
-    let (table, mut worker) = (table(), WorkerState::new(fastrand::Rng::with_seed(1), 0));
+fn engine_ns(table: &Table, queries: &[Vec<u8>]) -> f64 {
+    let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
+    black_box(worker.tally.follow(table));
     let asker = Asker { client: [127, 0, 0, 1].into(), transport: Transport::Udp };
     let mut out = [0; 1232];
     let mut turn = || {
         let started = Instant::now();
         for query in queries {
-            black_box(answer(black_box(query), &mut out, &table, &asker, &mut worker));
+            black_box(answer(black_box(query), &mut out, table, &asker, &mut worker));
         }
         started.elapsed().as_nanos() as f64 / queries.len() as f64
     };
@@ -244,8 +264,8 @@ fn serve(kind: &str) {
         println!("{address}");
         std::io::stdout().flush().expect("somebody reads it");
     };
-    if kind == "pointsman" {
-        let table = Arc::new(ArcSwap::from_pointee(table()));
+    if kind != "echo" {
+        let table = Arc::new(ArcSwap::from_pointee(table(kind == "counting")));
         let server =
             Server::start(sockets, table, &zoo::config(zoo::CONFIG).dns, None).expect("there are threads");
         tell();
@@ -282,7 +302,7 @@ fn wait() {
 }
 
 /// A table with as many static names as names of services.
-fn table() -> Table {
+fn table(counts_answers: bool) -> Table {
     let mut zone = zoo::ZONE.to_owned();
     let mut text = zoo::CONFIG.split("services:").next().unwrap_or_default().to_owned() + "services:\n";
     for n in 0..NAMES {
@@ -294,6 +314,9 @@ fn table() -> Table {
              [10.0.{high}.{low}], aaaa: ['2001:db8::{n:x}']}}, us: {{a: [10.1.{high}.{low}]}}}}}}"
         );
     }
+    if counts_answers {
+        text += "dns: {count_answers: {}}\n";
+    }
     let config = zoo::config(&text);
     let (image, _) =
         Image::build(&[zoo::zone("example.com", &zone)], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
@@ -303,5 +326,7 @@ fn table() -> Table {
         .services
         .values()
         .map(|service| Answers::compile(service, &Audience::unlocated(service), &choice));
+    let counter_layout = CounterLayout::of(&config).map(Arc::new);
     Table::new(Generation(1), image, answers.collect())
+        .with_dns_runtime(Arc::new(DnsRuntime { counter_layout, ..DnsRuntime::default() }))
 }

@@ -134,6 +134,11 @@ dns:                            # DNS server settings
   dnstap:                       # copies of answers for a dnstap receiver; default: none
     socket: /run/dnstap.sock    # required; the receiver's Unix socket
     one_in: 100                 # every Nth answer is copied; default: 1; 1 to 1000000
+  count_answers:                # counts answers by service and region, for metrics and the status page; `{}`
+                                # counts all services; default: off
+    services: [storefront]      # the services to count; default: all
+    series_max: 1000            # most Prometheus series, one per service and region; later services are added
+                                # up by region as service="(other)"; default: 1000; 0 to 1000000
   signatures_per_second: 10000  # online signatures per thread, for nonexistent names and wildcard matches;
                                 # above that, clients are sent to TCP; default: 10000; 1 to 1000000
 

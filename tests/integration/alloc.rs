@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::zoo;
 use mimalloc::MiMalloc;
-use pointsman_base::{Prefix, Timestamp};
-use pointsman_dns::{Asker, Counter, Transport, WorkerState, answer};
+use pointsman_base::{Mono, Prefix, Timestamp};
+use pointsman_dns::{Asker, Counter, Ledger, Transport, WorkerState, answer};
 use pointsman_sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
 use pointsman_table::{Signing, Unions};
 use pointsman_wire::{Name, RecordType, ask};
@@ -131,6 +131,35 @@ fn no_answer_allocates() {
     // The allocator does count.
     drop(Box::new(ALLOCATIONS.get()));
     assert!(ALLOCATIONS.get() > before);
+}
+
+/// The same holds while answers are counted by service and region.
+#[test]
+fn no_counted_answer_allocates() {
+    let table = zoo::table().with_dns_runtime(Arc::new(zoo::dns_runtime("offer", "count_answers: {}")));
+    let names = zoo::NAMES.iter().map(|name| Name::parse(&format!("{name}.example.com")).unwrap());
+    let queries: Vec<_> = names
+        .flat_map(|name| [1, 28, 5, 16, 33, 65, 255].map(|rtype| ask(1, &name, RecordType(rtype), None)))
+        .collect();
+    let (mut out, mut worker) = (vec![0; 65_535], WorkerState::new(fastrand::Rng::with_seed(3), NOW));
+    let mut ledger = Ledger::default();
+    ledger.add(worker.tally.follow(&table).unwrap());
+    // A flip makes a new table for the same configuration.
+    let flipped = table.clone();
+    let before = ALLOCATIONS.get();
+    for (query, table) in queries.iter().zip([&table, &flipped].into_iter().cycle()) {
+        assert!(worker.tally.follow(table).is_none());
+        answer(
+            query,
+            &mut out,
+            table,
+            &Asker { client: CLIENT.into(), transport: Transport::Udp },
+            &mut worker,
+        );
+    }
+    assert_eq!(ALLOCATIONS.get() - before, 0);
+    ledger.collect(table.dns_runtime().counter_layout.as_ref(), Mono::default());
+    assert!(ledger.series().filter(|series| series.answers > 0).count() >= 4);
 }
 
 /// The same holds for answers that depend on the client's location, on its subnet option, on a weighted

@@ -6,6 +6,7 @@
 mod zoo;
 
 mod alloc;
+mod answer_counts;
 mod blindness;
 mod diff;
 mod engine;

@@ -12,6 +12,7 @@ mod acme;
 mod agents;
 mod alertmanager;
 mod aliases;
+mod answer_counts;
 mod api;
 mod bus;
 mod changes;

@@ -1,6 +1,7 @@
 //! The page at the daemon's address, in a real browser.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod answers;
 mod chromium;
 mod hostile;
 mod incident;
@@ -113,7 +114,7 @@ fn every_dashboard_expression_has_a_result() {
     daemon.write("w.yaml", "version: 1\nname: move\nstages:\n  dial: {agent: dial, spec: {service: www}}\n");
     let config = config.replace("mode: answer", "mode: act") + "workflows: [{file: w.yaml}]\n";
     let config = config.replace("eu-west:\n    location", "us-east: {}\n  eu-west:\n    location");
-    daemon.write("pointsman.yaml", &config);
+    daemon.write("pointsman.yaml", &(config + "dns: {count_answers: {}}\n"));
     daemon.stop();
     daemon.start();
     daemon.addresses("www.gtm.example.com");

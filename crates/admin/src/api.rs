@@ -11,9 +11,9 @@ use pointsman_control::telemetry;
 use pointsman_io::Clock;
 use serde::Deserialize;
 
-use super::page;
 use super::problem::{Problem, problem, within};
 use super::shared::Shared;
+use super::{answers, page};
 
 /// Most finished executions in a list.
 pub const SETTLED_MAX: usize = 100;
@@ -25,6 +25,7 @@ const INDEX: &str = "pointsman\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
+    /v1/answers               counts of answers by service and region\n\
     /v1/history               orders, flips, reloads and executions\n\
     /v1/history/answer?name=NAME&at=TIME   what a name was answered with at that time, and why\n\
     /v1/executions            running and finished executions\n\
@@ -62,7 +63,9 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
 pub(super) async fn scrape(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
     within(shared.handle.query(telemetry::refresh)).await?;
     shared.handle.inbox().measure(Clock.mono());
-    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], shared.metrics.render()))
+    let answers = answers::metrics(&shared.handle).await?;
+    let text = shared.metrics.render() + &answers;
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
 pub(super) async fn status(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {

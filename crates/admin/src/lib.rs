@@ -8,6 +8,7 @@
 mod access;
 mod activity;
 mod agent;
+mod answers;
 mod api;
 mod history;
 mod inbound;

@@ -12,7 +12,7 @@ use super::access::Permission::{self, Login, OfOrder, OwnToken, Public};
 use super::access::{self, Gate, Listener};
 use super::route::{Content, Route, get, post};
 use super::shared::Shared;
-use super::{api, history, inbound, openapi, operate, order, page, preview, reload, start};
+use super::{answers, api, history, inbound, openapi, operate, order, page, preview, reload, start};
 
 /// Routes with this permission are also on `listen.http`, by default without a login.
 const READ: Permission = Permission::Action(Action::Read);
@@ -37,6 +37,7 @@ fn table() -> Vec<Route> {
         get("/v1/openapi.json", READ, async || Json(document()), "This document"),
         get("/v1/status", READ, api::status, "The state of regions, services and workflows"),
         get("/v1/explain", READ, api::explain, "The reasons for an answer").query::<api::Asked>(),
+        get("/v1/answers", READ, answers::list, "Counts of answers by service and region").query::<answers::Selected>(),
         get("/v1/history", READ, history::list, "Orders, flips, reloads and executions").query::<history::Listed>(),
         get("/v1/history/answer", READ, history::answer, "The answer for a name at an earlier time").query::<history::Asked>(),
         get("/v1/executions", READ, api::executions, "Open and recently finished executions"),

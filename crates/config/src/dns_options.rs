@@ -31,6 +31,17 @@ pub struct DnsOptions {
     pub signatures_per_second: Option<u32>,
     /// The dnstap receiver.
     pub dnstap: Option<Dnstap>,
+    /// Counters of answers by service and region. Off by default.
+    pub count_answers: Option<CountAnswers>,
+}
+
+/// Which services have their answers counted by region.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CountAnswers {
+    /// The names of the services; `None`: all services.
+    pub services: Option<Vec<String>>,
+    /// How many pairs of a service and a region get a Prometheus series of their own.
+    pub series_max: usize,
 }
 
 /// A receiver of copies of answers (dnstap).

@@ -10,6 +10,7 @@ use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Setup};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
 use pointsman_probe::Inbox;
+use pointsman_serve::AnswerMeter;
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store::Reader;
 use pointsman_wire::Name;
@@ -104,6 +105,8 @@ pub struct Running {
     pub serving: bool,
     /// Counters of DNS queries since the start.
     pub counts: Counts,
+    /// Counters of answers by service and region. They must not be read inside the control loop.
+    pub answers: AnswerMeter,
     /// NOTIFY messages to secondary servers, by outcome: see
     /// [`Notifier::counts`](pointsman_notify::Notifier::counts).
     pub notified: [u64; 3],

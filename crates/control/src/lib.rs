@@ -56,6 +56,8 @@ pub use aliases::resolve;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use history::HistorySource;
 pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
+pub use pointsman_dns::{AnswerCount, ServiceAnswers};
+pub use pointsman_serve::AnswerMeter;
 pub use reload::{ReloadRequest, Reloaded, Reloader, Served, TRIAL_MAX};
 pub use reports::{report_on, report_on_disk};
 pub use restore::executions_on_disk;

@@ -1,11 +1,13 @@
 //! The metrics and their help texts. Counters and histograms are updated as events happen; most gauges are set on each
 //! scrape, from the current state.
 
+mod answers;
 mod events;
 mod scrape;
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
+pub use answers::render_answers;
 pub(crate) use events::{Durations, call, concluded, event, execution_over, keep, signed, start_counters};
 pub use scrape::refresh;
 

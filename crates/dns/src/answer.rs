@@ -286,7 +286,9 @@ fn finish(
     cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> Option<usize> {
-    match judge(reply.about(), table, asker, cookie_status, worker) {
+    let action = judge(reply.about(), table, asker, cookie_status, worker);
+    worker.tally.settle(|| action == RrlAction::Send && reply.has_usable_answer());
+    match action {
         RrlAction::Send => {}
         RrlAction::Slip => reply.cut_short(),
         RrlAction::Drop => return None,

@@ -6,6 +6,8 @@
 //! The state that it keeps between queries is the caller's [`WorkerState`]. It does not allocate, lock or read a
 //! clock, except that it allocates for TSIG-signed queries, for online DNSSEC signing and for zone differences over
 //! UDP. Zone transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
+//!
+//! Each thread counts its answers by service and region (`tally`), and the [`Ledger`] adds them up.
 
 mod answer;
 mod transport;
@@ -15,6 +17,7 @@ mod cookie;
 mod counts;
 mod worker_state;
 mod explain;
+mod ledger;
 mod limit;
 mod message;
 mod online_signer;
@@ -23,14 +26,17 @@ mod reply;
 mod resolve;
 mod walk;
 mod stop;
+mod tally;
 mod dnssec;
 mod transfer;
 mod update;
 
 pub use answer::answer;
 pub use counts::{COUNTERS, Counter, Counts};
+pub use ledger::{AnswerCount, Ledger, Series, ServiceAnswers};
 pub use limit::Limiter;
 pub use online_signer::OnlineSigner;
+pub use tally::{Sheet, Tally};
 pub use transfer::{Opened, Outgoing, Refused, asks_for_zone, open};
 pub use transport::{Asker, Transport, UDP_PAYLOAD};
 pub use update::{is_update, update_reply, update_zone};

@@ -15,6 +15,9 @@ const TC: u16 = 1 << 9;
 const RD: u16 = 1 << 8;
 const OPCODE: u16 = 0x7800;
 
+/// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
+pub(super) const LINKS_MAX: usize = 8;
+
 /// Sections of a message that hold records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Section {
@@ -147,6 +150,12 @@ impl<'a> Reply<'a> {
     #[inline]
     pub(super) fn set_authoritative(&mut self) {
         self.flags |= AA;
+    }
+
+    /// Whether the client can use the answer section: it has records, and the reply is not truncated.
+    #[inline]
+    pub(super) fn has_usable_answer(&self) -> bool {
+        self.flags & TC == 0 && self.records[Section::Answer as usize] > 0
     }
 
     /// Marks the reply as truncated.

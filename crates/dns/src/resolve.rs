@@ -12,9 +12,9 @@ use super::counts::Counter;
 use super::dnssec::Denied;
 use super::explain::Explanation;
 use super::limit::Kind;
-use super::reply::{Owner, Reply, Section};
+use super::reply::{LINKS_MAX, Owner, Reply, Section};
 use super::stop::{Outcome, Stop};
-use super::walk::{LINKS_MAX, Walk};
+use super::walk::Walk;
 use super::worker_state::WorkerState;
 
 /// Fills a reply. `limit` is the rate limit that applies to the client, if there is one.
@@ -28,7 +28,7 @@ pub(super) fn resolve(
     worker: &mut WorkerState,
 ) -> Outcome {
     let client = Client { address: client, subnet: reply.subnet().map(|subnet| subnet.prefix) };
-    let WorkerState { rng, counts, signer, now, limiter, is_update: _ } = worker;
+    let WorkerState { rng, counts, tally, signer, now, limiter, is_update: _ } = worker;
     let mut name = [0; NAME_OCTETS_MAX];
     let Some(lowered) = name.get_mut(..question.name.len()) else { return Ok(()) };
     lowered.copy_from_slice(question.name);
@@ -49,6 +49,7 @@ pub(super) fn resolve(
         scope: 0,
         rng,
         counts,
+        tally,
         rtype: question.rtype,
         name: &mut name,
         links: 0,
@@ -161,7 +162,7 @@ impl<'t> Walk<'_, '_, 't> {
                     if let Some(explanation) = Explanation::of(self.table.note(service)) {
                         self.reply.explain(explanation);
                     }
-                    return self.service(node, answers);
+                    return self.service(node, service, answers);
                 }
                 Some(_) => {}
                 None => {
@@ -190,7 +191,7 @@ impl<'t> Walk<'_, '_, 't> {
     /// Answers from a service. If the drawn region has no records of the type, the negative TTL is capped at the
     /// service's TTL, so that it does not outlive a flip.
     #[inline]
-    fn service(&mut self, node: &Node<'t>, answers: &'t Answers) -> Result<bool, Stop> {
+    fn service(&mut self, node: &Node<'t>, service: ServiceId, answers: &'t Answers) -> Result<bool, Stop> {
         self.counts.add(Counter::Dynamic);
         let is_any = self.rtype == RecordType::ANY;
         let static_set = match is_any {
@@ -209,10 +210,16 @@ impl<'t> Walk<'_, '_, 't> {
                     false => variant.set(self.rtype),
                 };
                 if let Some((id, set)) = asked {
+                    self.tally.note(service, &variant, set.rtype);
                     return self.put_drawn(node, id, &set, variant);
                 }
                 if let Some((id, cname)) = variant.set(RecordType::CNAME) {
-                    return self.follow_cname(node, &cname, Some(id));
+                    // A chain that is too long ends without this record.
+                    let has_ended = self.follow_cname(node, &cname, Some(id))?;
+                    if !has_ended {
+                        self.tally.note(service, &variant, RecordType::CNAME);
+                    }
+                    return Ok(has_ended);
                 }
             }
             Drawn::Servfail if static_set.is_none() => {

@@ -10,10 +10,8 @@ use pointsman_wire::{NAME_OCTETS_MAX, RecordType};
 use super::counts::Counts;
 use super::limit::Limiter;
 use super::online_signer::OnlineSigner;
-use super::reply::{Owner, Reply};
-
-/// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
-pub(super) const LINKS_MAX: usize = 8;
+use super::reply::{LINKS_MAX, Owner, Reply};
+use super::tally::Tally;
 
 /// The state of an answer while a chain of CNAMEs is followed.
 pub(super) struct Walk<'w, 'a, 't> {
@@ -26,6 +24,7 @@ pub(super) struct Walk<'w, 'a, 't> {
     pub(super) scope: u8,
     pub(super) rng: &'w mut Rng,
     pub(super) counts: &'w mut Counts,
+    pub(super) tally: &'w mut Tally,
     pub(super) signer: &'w mut OnlineSigner,
     /// The rate limit that applies to the client, and the current time; `None` if it is not limited.
     pub(super) limit: Option<(&'w Limiter, &'w RateLimit, u32)>,

@@ -5,6 +5,7 @@ use fastrand::Rng;
 use super::counts::Counts;
 use super::limit::Limiter;
 use super::online_signer::OnlineSigner;
+use super::tally::Tally;
 
 /// Everything that changes while queries are answered. Each thread has its own; only the accounts of the rate
 /// limit are shared, without locks.
@@ -14,6 +15,8 @@ pub struct WorkerState {
     pub rng: Rng,
     /// The thread's counters.
     pub counts: Counts,
+    /// The thread's counters of answers by service and region.
+    pub tally: Tally,
     /// Makes the signatures that depend on the question.
     pub signer: OnlineSigner,
     /// Seconds since 1970-01-01 UTC. The thread sets it once for many queries, which is precise enough for
@@ -29,6 +32,14 @@ impl WorkerState {
     /// The state of a thread that has not answered anything yet.
     pub fn new(mut rng: Rng, now: u32) -> Self {
         let signer = OnlineSigner::new(&mut rng);
-        Self { rng, counts: Counts::default(), signer, now, limiter: Limiter::default(), is_update: false }
+        Self {
+            rng,
+            counts: Counts::default(),
+            tally: Tally::default(),
+            signer,
+            now,
+            limiter: Limiter::default(),
+            is_update: false,
+        }
     }
 }

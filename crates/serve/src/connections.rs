@@ -168,6 +168,7 @@ impl Connections {
         let State { worker, tap, scratch, .. } = &mut *self.state.borrow_mut();
         worker.now = Clock.seconds();
         let table = self.table.load();
+        self.published.follow(&mut worker.tally, &table);
         let len = answer(query, scratch, &table, asker, worker);
         worker.is_update = false;
         let answer = len.and_then(|len| scratch.get(..len));

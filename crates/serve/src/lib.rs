@@ -12,6 +12,7 @@ mod listener;
 mod connections;
 mod dnstap;
 mod https;
+mod meter;
 mod transfer_slots;
 pub mod proxy;
 mod published;
@@ -25,6 +26,7 @@ mod udp;
 mod update;
 
 pub use connections::ConnectionBroken;
+pub use meter::AnswerMeter;
 pub use secure::renew;
 pub use server::Server;
 pub use socket::{BindError, Sockets};

@@ -13,6 +13,7 @@ use pointsman_table::Table;
 use tokio_util::sync::CancellationToken;
 
 use super::dnstap::Tap;
+use super::meter::AnswerMeter;
 use super::published::Published;
 use super::socket::Sockets;
 use super::update::UpdateSender;
@@ -26,6 +27,7 @@ pub struct Server {
     stop_streams: CancellationToken,
     threads: Vec<JoinHandle<()>>,
     published: Vec<Arc<Published>>,
+    answers: AnswerMeter,
     certificate: Option<Arc<Certificate>>,
 }
 
@@ -47,6 +49,7 @@ impl Server {
             stop_streams: CancellationToken::new(),
             threads: Vec::new(),
             published: Vec::new(),
+            answers: AnswerMeter::default(),
             certificate: sockets.certificate.clone(),
         };
         let limiter = Limiter::default();
@@ -92,6 +95,7 @@ impl Server {
             };
             server.spawn(name.to_owned(), move || worker.run(runtime))?;
         }
+        server.answers = AnswerMeter::new(table, server.published.clone());
         Ok(server)
     }
 
@@ -102,6 +106,11 @@ impl Server {
             sum += published.load();
         }
         sum
+    }
+
+    /// The counts of answers by service and region.
+    pub fn answers(&self) -> &AnswerMeter {
+        &self.answers
     }
 
     /// The TLS server certificate.

@@ -73,6 +73,7 @@ impl Worker {
             }
             // The table is loaded once per batch, so that each query is answered from a single table.
             let table = table.load();
+            published.follow(&mut worker.tally, table);
             worker.now = Clock.seconds();
             if table.dns_runtime().dns_options.rate_limit.is_some() && !worker.limiter.is_ready() {
                 worker.limiter.prepare(&mut worker.rng);

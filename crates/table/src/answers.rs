@@ -9,7 +9,8 @@
 //!                        its own 64 │ decision 32 │ 0 32
 //!             sticky:    salt 64 │ IPv4 bits 8 │ IPv6 bits 8 │ number of candidates 16 │
 //!                        decision 32 for each candidate │ candidate of each bucket 8 (see `buckets`)
-//! records     as in `set`, set after set
+//! records     per set: its records as in `set` │ number of the regions that they come from 16 │
+//!                      position of each region in `Service::answers` 16
 //! ```
 //! Sizes are in bits, numbers in the machine's own byte order. All of it is one piece of memory, so that an
 //! answer by a service costs only one or two cache misses more than one from a zone. Only if answers depend
@@ -89,6 +90,14 @@ impl<'t> Variant<'t> {
     pub fn set(&self, rtype: RecordType) -> Option<(SetId, Set<'t>)> {
         let entry = self.entries.iter().find(|entry| entry_type(entry) == rtype)?;
         Some(read_entry(entry, self.records))
+    }
+
+    /// The regions that the records of this type come from, as positions in `Service::answers`.
+    #[inline]
+    pub fn sources(&self, rtype: RecordType) -> impl Iterator<Item = u16> + use<'t> {
+        let entry = self.entries.iter().find(|entry| entry_type(entry) == rtype);
+        let sources = entry.and_then(|entry| read_sources(entry, self.records));
+        sources.unwrap_or_default().iter().map(|two| u16::from_ne_bytes(*two))
     }
 
     /// All sets, ordered by type.
@@ -234,6 +243,14 @@ fn read_entry<'t>(entry: &[u8; ENTRY], records: &'t [u8]) -> (SetId, Set<'t>) {
     let records = records.get(start as usize..start as usize + len as usize).unwrap_or_default();
     let count = u16::from_ne_bytes([c0, c1]);
     (SetId(id), Set::new(entry_type(entry), count, records, &[], 0))
+}
+
+#[inline]
+fn read_sources<'t>(entry: &[u8; ENTRY], records: &'t [u8]) -> Option<&'t [[u8; 2]]> {
+    let [.., s0, s1, s2, s3, l0, l1, l2, l3] = *entry;
+    let [start, len] = [[s0, s1, s2, s3], [l0, l1, l2, l3]].map(u32::from_ne_bytes);
+    let (count, rest) = records.get(start as usize + len as usize..)?.split_first_chunk()?;
+    rest.as_chunks().0.get(..usize::from(u16::from_ne_bytes(*count)))
 }
 
 /// A step towards the answer, encoded as described at the top of this file.

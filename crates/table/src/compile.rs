@@ -216,6 +216,7 @@ impl<'s> Encoding<'s> {
                 let numbers = self.first_set(*region)..;
                 for (id, (rtype, rdatas)) in numbers.zip(service.answers.get(region)?.sets()) {
                     self.set(rtype, rdatas.iter().map(|rdata| &**rdata), id);
+                    self.sources(rtype, regions);
                 }
             }
             _ => {
@@ -229,6 +230,7 @@ impl<'s> Encoding<'s> {
                     let id = self.next_union;
                     self.next_union += 1;
                     self.set(rtype, rdatas.map(|rdata| &**rdata).filter(|rdata| seen.insert(*rdata)), id);
+                    self.sources(rtype, regions);
                 }
             }
         }
@@ -238,6 +240,20 @@ impl<'s> Encoding<'s> {
         self.scratch.regions.extend_from_slice(regions);
         self.scratch.variants.push((from..self.scratch.regions.len(), decision));
         Some(decision)
+    }
+
+    /// Appends to the last set which of these regions have records in it. `regions` must be sorted.
+    fn sources(&mut self, rtype: RecordType, regions: &[RegionId]) {
+        let octets = &mut self.scratch.records;
+        let (count_at, mut count) = (octets.len(), 0u16);
+        octets.extend([0; 2]);
+        for (position, (region, records)) in self.service.answers.iter().enumerate() {
+            if regions.binary_search(region).is_ok() && records.set(rtype).is_some() {
+                octets.extend((position as u16).to_ne_bytes());
+                count += 1;
+            }
+        }
+        octets[count_at..count_at + 2].copy_from_slice(&count.to_ne_bytes());
     }
 
     /// The [`SetId`] of a region's first set.

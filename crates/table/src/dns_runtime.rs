@@ -2,9 +2,12 @@
 //! threads at once.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_config::{Config, CookieHandling, DnsOptions};
+
+use super::counter_layout::CounterLayout;
 
 /// Length of a cookie secret: SipHash takes exactly 128 bits (RFC 9018 §4.4).
 pub const COOKIE_SECRET_OCTETS: usize = 16;
@@ -28,6 +31,8 @@ pub struct DnsRuntime {
     pub cookie_secrets: Vec<CookieSecret>,
     /// How long clients may keep an idle connection, in units of 100 ms (RFC 7828 §3.1).
     pub keepalive: u16,
+    /// The counters of answers by service and region; `None` if answers are not counted.
+    pub counter_layout: Option<Arc<CounterLayout>>,
 }
 
 impl DnsRuntime {
@@ -39,6 +44,7 @@ impl DnsRuntime {
             dns_options: config.dns_options.clone(),
             cookie_secrets: if off { Vec::new() } else { cookie_secrets },
             keepalive: u16::try_from(units).unwrap_or(u16::MAX),
+            counter_layout: CounterLayout::of(config).map(Arc::new),
         }
     }
 }

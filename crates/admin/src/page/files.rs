@@ -18,6 +18,7 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/orders/preview.js",
     "/parts/actions.js",
     "/parts/address.js",
+    "/parts/answers.js",
     "/parts/dom.js",
     "/parts/frame.js",
     "/parts/journal.js",

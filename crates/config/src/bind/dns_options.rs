@@ -6,8 +6,8 @@ use pointsman_base::Prefix;
 
 use super::{Binder, Placed, spec};
 use crate::{
-    COOKIE_SECRETS_MAX, Chaos, CookieHandling, Cookies, DnsOptions, Dnstap, EXEMPT_MAX, IDENTITY_OCTETS_MAX,
-    RateLimit,
+    COOKIE_SECRETS_MAX, Chaos, CookieHandling, Cookies, CountAnswers, DnsOptions, Dnstap, EXEMPT_MAX,
+    IDENTITY_OCTETS_MAX, RateLimit,
 };
 
 /// The highest `signatures_per_second`, above what any processor can sign.
@@ -21,6 +21,9 @@ const ALL_MAX: usize = RATE_MAX * ALL_TO_ALIKE;
 const WINDOW_SECONDS_MAX: u64 = 86_400;
 /// The highest `one_in` of dnstap.
 const ONE_IN_MAX: usize = 1_000_000;
+/// The default and the highest `series_max` of `count_answers`.
+const SERIES_DEFAULT: usize = 1000;
+const SERIES_MAX: usize = 1_000_000;
 /// How many `resolvers` there may be, as in resolv.conf(5).
 const RESOLVERS_MAX: usize = 3;
 
@@ -49,6 +52,28 @@ impl Binder<'_> {
                 one_in: self.within(&dnstap.one_in, 1..=ONE_IN_MAX, 1) as u32,
                 identity: self.site.clone(),
             }),
+            count_answers: dns.count_answers.as_ref().map(|count| CountAnswers {
+                services: count
+                    .services
+                    .as_ref()
+                    .map(|names| names.value.iter().map(|name| name.value.clone()).collect()),
+                series_max: self.within(&count.series_max, 0..=SERIES_MAX, SERIES_DEFAULT),
+            }),
+        }
+    }
+
+    /// Checks the names in `count_answers`. The services must have been read.
+    pub(super) fn check_counted_services(&mut self, dns: &spec::Dns) {
+        let Some(names) = dns.count_answers.as_ref().and_then(|count| count.services.as_ref()) else {
+            return;
+        };
+        if names.value.is_empty() {
+            self.diagnostics
+                .error(&names.place, "the list of services to count is empty")
+                .help("omit `services` to count all services, or remove `count_answers` to count none");
+        }
+        for name in &names.value {
+            self.service(name);
         }
     }
 

@@ -242,6 +242,7 @@ impl<'a> Binder<'a> {
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         let reload_guard = self.reload_guard(&file.reload_guard);
         self.services(file.services, &zones);
+        self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();
         self.refuse_checks_of_stopped_sentinels();
         self.warn_of_unused_alertmanagers(&alertmanagers);

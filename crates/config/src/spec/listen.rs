@@ -61,6 +61,15 @@ pub struct Dns {
     pub rate_limit: Option<RateLimit>,
     pub signatures_per_second: Option<Placed<usize>>,
     pub dnstap: Option<Dnstap>,
+    #[serde(deserialize_with = "not_empty")]
+    pub count_answers: Option<CountAnswers>,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct CountAnswers {
+    pub services: Option<Placed<Vec<Placed<String>>>>,
+    pub series_max: Option<Placed<usize>>,
 }
 
 #[derive(Deserialize, Debug)]

@@ -246,6 +246,7 @@ impl Control {
         let setup = Arc::clone(self.daemon.setup());
         self.signatures.renew(&setup, self.daemon.image(), now.wall);
         self.unmeasured.log_changes(&self.daemon, now.mono);
+        self.collect_answers_if_due(now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
             || self.daemon.owed_state().clone(),

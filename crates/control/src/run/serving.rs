@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use pointsman_base::Mono;
 use pointsman_config::Mode;
 use pointsman_decide::recording::FrameKind;
 use pointsman_io::{Certificate, Clock};
@@ -80,11 +81,20 @@ impl Control {
 
     pub(super) fn running(&self) -> Running {
         let counts = self.server.as_ref().map_or(self.counts, Server::counts);
+        let answers = self.server.as_ref().map(Server::answers).cloned().unwrap_or_default();
         let notified = self.notifier.as_ref().map_or([0; 3], Notifier::counts);
         let certificate_ends = self.certificate().map(|certificate| certificate.ends());
         let serving = self.server.is_some();
         let journal = self.store.as_ref().map(Store::reader);
-        Running { now: Clock.now(), serving, counts, notified, certificate_ends, journal }
+        Running { now: Clock.now(), serving, counts, answers, notified, certificate_ends, journal }
+    }
+
+    /// Keeps the rates of answers current, also while nobody asks for them.
+    pub(super) fn collect_answers_if_due(&self, now: Mono) {
+        if let Some(meter) = self.server.as_ref().map(Server::answers).filter(|meter| meter.is_due(now)) {
+            let meter = meter.clone();
+            tokio::task::spawn_blocking(move || meter.read(|_, _| ()));
+        }
     }
 
     pub(super) fn begin_to_stop(&mut self) {

@@ -376,6 +376,7 @@ mod tests {
                         now: Clock.now(),
                         serving: true,
                         counts,
+                        answers: pointsman_serve::AnswerMeter::default(),
                         notified,
                         certificate_ends: None,
                         journal: None,

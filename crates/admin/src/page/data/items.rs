@@ -13,8 +13,10 @@ use serde_json::json;
 
 use super::lists::Filter;
 use super::paging::{Page, ROWS_MAX};
+use super::region_answers;
 use super::source::{Answer, Asked, Source, parameters};
 use super::viewer::{Actionable, Viewer};
+use crate::answers::{self, Selected};
 use crate::page::report::figures;
 use crate::problem::{Problem, within};
 
@@ -58,6 +60,8 @@ fn open(snapshot: &Snapshot, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeS
 
 pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, offset } = parameters(asked)?;
+    let counted =
+        answers::read(&source.handle, Selected { service: None, region: Some(name.clone()) }).await?;
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let row = snapshot.regions.iter().find(|row| row.name == name);
         let view = snapshot.status.regions.iter().find(|view| view.name == name);
@@ -78,6 +82,7 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
         Ok(json!({
             "offers": viewer.allowed(offers),
             "region": row,
+            "answers": region_answers::summary(&counted, snapshot, ROWS),
             "last_known": view.last_known,
             "duty_why": view.duty_why,
             "together": view.together,
@@ -99,6 +104,8 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
         Some((daemon.service_offers(&service, running.now), service, commands))
     });
     let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
+    let counted =
+        answers::read(&source.handle, Selected { service: Some(name.clone()), region: None }).await?;
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
         let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
@@ -111,6 +118,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
         Ok(json!({
             "problems": actionable(viewer, problems(snapshot, is_meant), &snapshot.offers),
             "routing": routing,
+            "answers": counted.first(),
             "regions": snapshot.regions.iter().filter(|row| is_used(&row.name)).collect::<Vec<_>>(),
             "commands": commands,
             "offers": viewer.allowed(&offers),

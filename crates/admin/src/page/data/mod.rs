@@ -5,6 +5,7 @@ mod items;
 mod lists;
 mod overview;
 mod paging;
+mod region_answers;
 mod source;
 mod viewer;
 

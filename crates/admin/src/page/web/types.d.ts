@@ -132,7 +132,16 @@ type Found = {
   clusters: Page<ClusterRow>;
   executions: Page<ExecutionRow>;
 };
+type AnswerRate = { per_second: number; share: number | null };
+type ServiceAnswers = { window_seconds: number; per_second: number; regions: (AnswerRate & { region: string })[] };
+type RegionAnswers = {
+  window_seconds: number;
+  per_second: number;
+  services: number;
+  busiest: (AnswerRate & { routing: Routing })[];
+};
 type RegionItem = {
+  answers: RegionAnswers | null;
   region: RegionRow;
   last_known: Health | null;
   duty_why: string | null;
@@ -145,6 +154,7 @@ type RegionItem = {
   timeline: Page<Happening>;
 };
 type ServiceItem = {
+  answers: ServiceAnswers | null;
   routing: Routing;
   regions: RegionRow[];
   problems: Problem[];

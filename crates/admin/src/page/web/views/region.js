@@ -3,6 +3,7 @@
 import { offerButtons } from "../orders/offer.js";
 import { actionPanel } from "../parts/actions.js";
 import { toList } from "../parts/address.js";
+import { regionAnswers } from "../parts/answers.js";
 import { columns, empty, facts, heading, more, pager, panel } from "../parts/layout.js";
 import { problemPanel } from "../parts/problems.js";
 import { ofRegion } from "../parts/states.js";
@@ -26,6 +27,7 @@ export function region(item, { address, now }) {
       more(services, toList("services", filter)),
       services.total > 0 ? serviceTable(services.rows, false) : empty("No clients are sent here."),
     ),
+    item.answers && regionAnswers(item.answers, region.name),
   ];
   const details = facts([
     ["Health", [plain(region.health), " ", lasting(region.since, now)]],

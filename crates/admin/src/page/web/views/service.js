@@ -2,6 +2,7 @@
 
 import { offerButtons } from "../orders/offer.js";
 import { actionPanel } from "../parts/actions.js";
+import { serviceAnswers } from "../parts/answers.js";
 import { html } from "../parts/dom.js";
 import { bar, columns, empty, facts, heading, link, panel, quiet, table } from "../parts/layout.js";
 import { problemPanel } from "../parts/problems.js";
@@ -15,6 +16,7 @@ export function service(item) {
   const checks = (service.places ?? []).flatMap((place) => place.checks);
   const main = [
     panel("Who is sent where", null, service.regions.length > 0 ? regionTable(item) : empty("It has no answer yet.")),
+    item.answers && serviceAnswers(item.answers, routing),
     actionPanel(commands),
     service.elsewhere && panel("Answers for other locations and networks", null, otherAnswers(service.elsewhere)),
     checks.length > 0 && panel("The service's own checks", null, checkTable(checks)),
