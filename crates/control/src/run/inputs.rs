@@ -249,6 +249,7 @@ impl Control {
         self.signatures.renew(&setup, self.daemon.image(), now.wall);
         self.unmeasured.log_changes(&self.daemon, now.mono);
         self.stale_load.log_changes(&self.daemon, now.mono);
+        self.collect_answers_if_due(now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
             || self.daemon.owed_state().clone(),

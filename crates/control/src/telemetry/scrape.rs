@@ -378,6 +378,7 @@ mod tests {
                         now: Clock.now(),
                         serving: true,
                         counts,
+                        answers: pointsman_serve::AnswerMeter::default(),
                         notified,
                         certificate_ends: None,
                         journal: None,

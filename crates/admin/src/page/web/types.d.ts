@@ -141,7 +141,16 @@ type Load = {
   age: number | null;
   error?: string;
 };
+type AnswerRate = { per_second: number; share: number | null };
+type ServiceAnswers = { window_seconds: number; per_second: number; regions: (AnswerRate & { region: string })[] };
+type RegionAnswers = {
+  window_seconds: number;
+  per_second: number;
+  services: number;
+  busiest: (AnswerRate & { routing: Routing })[];
+};
 type RegionItem = {
+  answers: RegionAnswers | null;
   region: RegionRow;
   last_known: Health | null;
   duty_why: string | null;
@@ -155,6 +164,7 @@ type RegionItem = {
   timeline: Page<Happening>;
 };
 type ServiceItem = {
+  answers: ServiceAnswers | null;
   routing: Routing;
   regions: RegionRow[];
   problems: Problem[];
