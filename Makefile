@@ -63,9 +63,10 @@ lint:
 	cargo fmt --all -- --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 
-# Checks the formatting, the lints and the types of the status page. Needs npm; building Pointsman does not.
+# Checks the formatting, the lints and the types of the status page and the beacon. Needs npm; building Pointsman does not.
 lint-page:
 	cd crates/admin/src/page && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off
+	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
 	cd crates/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
 doc:

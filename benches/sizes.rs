@@ -27,13 +27,14 @@ struct Part {
     command: &'static str,
 }
 
-const PARTS: [Part; 8] = [
+const PARTS: [Part; 9] = [
     Part { name: "services", size: 1000, write: services, command: "check" },
     Part { name: "services with checks of their own", size: 1000, write: own_checks, command: "check" },
     Part { name: "regions of one service", size: 20, write: regions, command: "check" },
     Part { name: "zones", size: 100, write: zones, command: "check" },
     Part { name: "records", size: 100_000, write: records, command: "check" },
     Part { name: "networks", size: 10_000, write: networks, command: "check" },
+    Part { name: "prefixes in a latency map", size: 100_000, write: latency, command: "check" },
     Part { name: "changed services in five regions, compared", size: 1000, write: changed, command: "diff" },
     Part { name: "signed records, served", size: 10_000, write: signed, command: "serve" },
 ];
@@ -211,4 +212,34 @@ fn networks(home: &Path, size: usize) {
     let policy = "policy: {geo: {rules: [{networks: [n1], to: west}], default: east}}";
     let service = service(0, "").replace("policy: {failover: [east, west]}", policy);
     configure(home, X, &format!("geo: {{networks: [networks.txt]}}\n{TWO}services:\n{service}"));
+}
+
+/// Every second /24, each with random times for five regions.
+fn latency(home: &Path, size: usize) {
+    let (mut map, mut rng) =
+        ("pointsman-latency-map 1\nbuilt 2026-03-01T04:00:00Z\n".to_owned(), fastrand::Rng::with_seed(1));
+    let mut names = ["eu-west", "eu-north", "us-east", "us-west", "ap-south"];
+    let each = |text: fn(usize, &str) -> String| {
+        names.iter().enumerate().map(|(nth, name)| text(nth, name)).collect::<Vec<_>>().join(", ")
+    };
+    let regions =
+        each(|nth, name| format!("{name}: {{location: {{latitude: 40, longitude: {}}}}}", nth * 30));
+    let answers = each(|nth, name| format!("{name}: [192.0.2.{nth}]"));
+    let service =
+        format!("{{names: [s.x.test], policy: {{fastest: [{}]}}, answers: {{{answers}}}}}", names.join(", "));
+    configure(
+        home,
+        X,
+        &format!("geo: {{latency: latency.map}}\nregions: {{{regions}}}\nservices: {{s: {service}}}\n"),
+    );
+    for nth in (0..size * 2).step_by(2) {
+        let _ = write!(map, "network {}.{}.{}.0/24 30", 10 + (nth >> 16), nth >> 8 & 255, nth & 255);
+        rng.shuffle(&mut names);
+        for (rank, name) in names.iter().enumerate() {
+            let _ = write!(map, " {name}={}", rank * 50 + rng.usize(1..50));
+        }
+        map.push('\n');
+    }
+    let _ = writeln!(map, "end {size}");
+    fs::write(home.join("latency.map"), map).unwrap();
 }

@@ -226,6 +226,8 @@ geo:                            # client location data, which location-based pol
     - ../tests/geoip/GeoLite2-ASN-Test.mmdb
   networks: [networks.txt]      # files with lines like `192.0.2.0/24 label  # comment`; each file gives a
                                 # client the label of its longest matching prefix; at most 16
+  latency: latency.map          # the map that `fastest` follows, written by `pointsman latency build`. A
+                                # missing or invalid file is only a warning; default: none
   check_every: 5s               # how often the files are polled; a change is loaded after two polls;
                                 # default: 5s; 100ms to 24h
 
@@ -936,8 +938,8 @@ services:
   storefront:
     names: [storefront.gtm.example.com, www.gtm.example.com]   # required; each in one of `zones`
     policy:                     # required; a region, or one of failover, weighted, all, several, geo,
-                                # nearest, sticky. A policy can be nested in place of any region; at most 8
-                                # levels and 1000 elements
+                                # nearest, fastest, sticky. A policy can be nested in place of any region; at
+                                # most 8 levels and 1000 elements
       failover: [eu-west, us-east]           # the first entry that has a fit region
     switched_by: health         # what moves clients: health (default), or workflow (a dial by a workflow or
                                 # an operator)
@@ -989,7 +991,9 @@ services:
     policy:
       several:                  # some regions together
         count: 2                # required; how many fit regions to return; at least 2
-        of: {nearest: [eu-west, us-east]}    # required; how to choose them: nearest, failover, weighted, geo
+        of:                     # required; how to choose them: nearest, fastest, failover, weighted, geo
+          fastest: [eu-west, us-east]        # by the measured times in `geo.latency`, otherwise like
+                                # `nearest`; not with `switched_by: workflow`
     answers: {eu-west: {a: [192.0.2.60]}, us-east: {kubernetes: {gateway: petstore/public}}}
   balanced:
     names: [balanced.gtm.example.com]

@@ -288,6 +288,13 @@ groups:
           summary: "{{ $labels.instance }} locates clients with older data: a geo file was refused"
           description: "Run `pointsman reload --dry-run` to see why."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmangeoreloadfailed"
+      - alert: PointsmanLatencyMapOld
+        expr: time() - max by (instance) (pointsman_geo_database_built_seconds{kind="latency"}) > 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} steers clients by a latency map that is older than 30 days"
+          description: "Check the job that runs `pointsman latency build`."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanlatencymapold"
       - alert: PointsmanHazardousChange
         expr: time() - max by (instance) (pointsman_config_hazard_timestamp_seconds > 0) < 3600
         labels: {severity: warning}

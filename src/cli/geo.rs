@@ -60,10 +60,15 @@ fn text(address: IpAddr, world: &World) -> String {
     }
     row("network", &network.to_string());
     let rows = rows(facts);
-    if rows.is_empty() {
+    let measured = world.measured(address);
+    if rows.is_empty() && measured.is_none() {
         row("known", "nothing");
     }
     rows.iter().for_each(|(what, value)| row(what, value));
+    if let Some(entry) = measured {
+        let times: Vec<_> = entry.times().map(|(region, time)| format!("{region} {time} ms")).collect();
+        row("latency", &format!("{} ({}, {} samples)", times.join(", "), entry.group, entry.samples));
+    }
     out
 }
 
@@ -88,6 +93,12 @@ fn object(address: IpAddr, world: &World) -> Value {
             "networks" => json!(facts.networks),
             _ => json!(value),
         };
+    }
+    if let Some(entry) = world.measured(address) {
+        let regions: Value =
+            entry.times().map(|(region, time)| json!({"region": region, "milliseconds": time})).collect();
+        object["latency"] =
+            json!({"group": entry.group.to_string(), "samples": entry.samples, "regions": regions});
     }
     object
 }

@@ -15,6 +15,7 @@ mod geo;
 mod guard;
 mod history;
 mod keys;
+mod latency;
 mod manual;
 mod next_steps;
 mod order;
@@ -67,6 +68,7 @@ pub fn run() -> ExitCode {
         Command::WhatIf(arguments) => what_if::run(&common, &arguments),
         Command::Test(arguments) => test::run(&common, &arguments),
         Command::Geo { addresses } => geo::run(&common, &addresses),
+        Command::Latency(command) => latency::run(&common, &command),
         Command::Probe { names } => probe::run(&common, &names),
         Command::Status { names, problems } => {
             status::run(&common, &status_filter::Filter { names, problems })

@@ -13,6 +13,7 @@ use pointsman_decide::{Daemon, Lookup, Restored, Setup};
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_health::{Finding, Sample};
 use pointsman_io::Clock;
+use pointsman_region::explain_fastest;
 use pointsman_sys as sys;
 use pointsman_table::{Image, Table};
 use pointsman_wire::{
@@ -47,9 +48,9 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
     let rtype = RecordType::parse(query.qtype.as_bytes()).ok_or_else(|| {
         Exit::No(format!("`{}` is not a record type; write A, AAAA, SOA … or TYPE65280", query.qtype))
     })?;
-    let (table, dynamic) = match &query.zone {
-        Some(file) => (zone_table(file, query.origin.as_deref(), &name)?, false),
-        None => config_table(&common.config, &name)?,
+    let (table, dynamic, latency) = match &query.zone {
+        Some(file) => (zone_table(file, query.origin.as_deref(), &name)?, false, Vec::new()),
+        None => config_table(&common.config, &name, query)?,
     };
     let over_tcp = query.tcp;
     let mut answered = exchange(&table, query, &name, rtype, over_tcp)?;
@@ -58,7 +59,11 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
         answered = exchange(&table, query, &name, rtype, true)?;
     }
     if common.output == Output::Json {
-        print_json(&answered.json());
+        let mut json = answered.json();
+        if !latency.is_empty() {
+            json["latency"] = json!(latency);
+        }
+        print_json(&json);
         return Ok(());
     }
     if retried {
@@ -72,6 +77,9 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
     // A zone file without a configuration has no keys.
     if query.dnssec && query.zone.is_none() {
         print(UNSIGNED);
+    }
+    for line in latency {
+        print(&format!(";; {line}\n"));
     }
     if dynamic {
         print(AS_IF);
@@ -168,12 +176,17 @@ impl Answered {
     }
 }
 
-/// The table that the configuration gives while nothing is known about its regions, and whether the name
-/// belongs to a service.
-fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
+/// The table that the configuration gives while nothing is known about its regions, whether the name
+/// belongs to a service, and the reasons of that service's `fastest` policies.
+fn config_table(path: &Path, name: &Name, query: &Query) -> Result<(Arc<Table>, bool, Vec<String>), Exit> {
     let (setup, _) = sys::load(path)?;
     let storeless = Some("a query needs no store".to_owned());
     let dynamic = setup.service_of(name).is_some();
+    let latency = setup.service_of(name).map_or_else(Vec::new, |id| {
+        let service = &setup.config.services[id];
+        let subnet = query.subnet.filter(|subnet| service.ecs && !query.no_edns && subnet.len() > 0);
+        explain_fastest(&service.policy, &setup.world, subnet.map_or(query.client, |subnet| subnet.first()))
+    });
     let lookups = resolve_aliases(&setup, name)?;
     let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
     daemon.resolved(lookups, Clock.now());
@@ -185,7 +198,7 @@ fn config_table(path: &Path, name: &Name) -> Result<(Arc<Table>, bool), Exit> {
         (0..PASSES).for_each(|_| daemon.sample(&pass, Clock.now()));
     }
     let effects = daemon.conclude(Clock.now());
-    Ok((effects.publish.expect("the first conclusion always compiles a table"), dynamic))
+    Ok((effects.publish.expect("the first conclusion always compiles a table"), dynamic, latency))
 }
 
 /// Asks for the addresses of the alias targets that a name is answered with.

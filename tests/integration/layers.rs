@@ -33,7 +33,7 @@ fn pure_crates() -> Vec<String> {
     let all = all.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let pure: Vec<_> =
         all.filter(|name| !ADAPTERS.iter().chain(&IMPURE).any(|other| other == name)).collect();
-    assert!(pure.iter().any(|name| name == "decide"), "{pure:?}");
+    assert!(["decide", "latency"].iter().all(|known| pure.iter().any(|name| name == known)), "{pure:?}");
     pure
 }
 

@@ -10,6 +10,7 @@ mod blindness;
 mod diff;
 mod engine;
 mod fuzz;
+mod latency;
 mod layers;
 mod manual;
 mod diagnostics;

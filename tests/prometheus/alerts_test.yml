@@ -315,6 +315,22 @@ tests:
               description: "Run `pointsman reload --dry-run` to see why."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmangeoreloadfailed"
 
+  - name: a latency map warns after 30 days, and a database does not
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_geo_database_built_seconds{instance="fra1", kind="latency"}', values: '-2591940x3'}
+      - {series: 'pointsman_geo_database_built_seconds{instance="ams1", kind="GeoLite2-City"}', values: '-2591940x3'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: PointsmanLatencyMapOld, exp_alerts: []}
+      - eval_time: 2m
+        alertname: PointsmanLatencyMapOld
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1}
+            exp_annotations:
+              summary: "fra1 steers clients by a latency map that is older than 30 days"
+              description: "Check the job that runs `pointsman latency build`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanlatencymapold"
+
   - name: a hazardous change warns for an hour
     interval: 1m
     input_series:

@@ -43,6 +43,7 @@ mod included;
 mod history;
 mod keys;
 mod kubernetes;
+mod latency;
 mod octodns;
 mod operations;
 mod orders;

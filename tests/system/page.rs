@@ -1,6 +1,7 @@
 //! The page at the daemon's address, in a real browser.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod beacon;
 mod chromium;
 mod hostile;
 mod incident;

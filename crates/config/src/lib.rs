@@ -30,5 +30,5 @@ pub use conninfo::Conninfo;
 pub use dns_options::*;
 pub use literal_secrets::{LiteralSecret, literal_secrets};
 pub use model::*;
-pub use policy::{Country, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};
+pub use policy::{Country, Fastest, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};
 pub use spec::Span;

@@ -29,8 +29,30 @@ pub enum Policy {
     Geo(GeoPolicy),
     /// The nearest fit region.
     Nearest(Vec<(RegionId, Location)>),
+    /// The fit region with the lowest measured latency.
+    Fastest(Fastest),
     /// Drawn at random, but each client keeps its part as long as that is fit.
     Sticky(Sticky),
+}
+
+/// The regions of `fastest`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Fastest {
+    /// The regions, with the locations that count where nothing is measured.
+    pub regions: Vec<(RegionId, Location)>,
+    /// Their names in the same order. The latency map refers to regions by name.
+    pub names: Vec<String>,
+}
+
+impl Fastest {
+    /// Its regions that are in a measured order, in that order. Empty if there is only one: a single time does not
+    /// show that the other regions are slower.
+    pub fn measured(&self, order: &[impl AsRef<str>]) -> Vec<(RegionId, Location)> {
+        let positions =
+            order.iter().filter_map(|name| self.names.iter().position(|own| own == name.as_ref()));
+        let regions: Vec<_> = positions.map(|position| self.regions[position]).collect();
+        if regions.len() > 1 { regions } else { Vec::new() }
+    }
 }
 
 /// A policy for each kind of client.
@@ -134,7 +156,9 @@ impl Policy {
     fn each(&self, visit: &mut impl FnMut(RegionId)) {
         match self {
             Self::Region(region) => visit(*region),
-            Self::Nearest(regions) => regions.iter().for_each(|(region, _)| visit(*region)),
+            Self::Nearest(regions) | Self::Fastest(Fastest { regions, .. }) => {
+                regions.iter().for_each(|(region, _)| visit(*region))
+            }
             _ => self.parts().for_each(|part| part.each(visit)),
         }
     }
@@ -142,7 +166,7 @@ impl Policy {
     /// The policies that this one is made of.
     pub fn parts(&self) -> Box<dyn Iterator<Item = &Policy> + '_> {
         match self {
-            Self::Region(_) | Self::Nearest(_) => Box::new(std::iter::empty()),
+            Self::Region(_) | Self::Nearest(_) | Self::Fastest(_) => Box::new(std::iter::empty()),
             Self::Failover(parts) | Self::All(parts) => Box::new(parts.iter()),
             Self::Several { of, .. } => Box::new(std::iter::once(&**of)),
             Self::Weighted(parts) => Box::new(parts.iter().map(|(_, part)| part)),
@@ -153,7 +177,13 @@ impl Policy {
 
     /// Whether the answer depends on where a client is.
     pub fn asks_where(&self) -> bool {
-        matches!(self, Self::Geo(_) | Self::Nearest(_)) || self.parts().any(Self::asks_where)
+        matches!(self, Self::Geo(_) | Self::Nearest(_) | Self::Fastest(_))
+            || self.parts().any(Self::asks_where)
+    }
+
+    /// Whether the answer depends on the latency map.
+    pub fn uses_latency(&self) -> bool {
+        matches!(self, Self::Fastest(_)) || self.parts().any(Self::uses_latency)
     }
 
     /// Regions in order of preference, if the policy is nothing but such an order.
@@ -176,6 +206,7 @@ impl Policy {
             Self::Several { .. } => "several",
             Self::Geo(_) => "geo",
             Self::Nearest(_) => "nearest",
+            Self::Fastest(_) => "fastest",
             Self::Sticky(_) => "sticky",
         }
     }
@@ -194,9 +225,9 @@ impl Policy {
                 let parts = parts.iter().map(|(weight, part)| format!("{weight}: {}", part.text(name)));
                 format!("weighted: {{{}}}", list(parts.collect()))
             }
-            Self::Nearest(regions) => {
+            Self::Nearest(regions) | Self::Fastest(Fastest { regions, .. }) => {
                 let parts = regions.iter().map(|(region, _)| name(*region).to_owned()).collect();
-                format!("nearest: [{}]", list(parts))
+                format!("{}: [{}]", self.as_str(), list(parts))
             }
             Self::Sticky(sticky) => {
                 let parts = sticky.among.iter();

@@ -29,8 +29,7 @@ impl Reloader {
         let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await else {
             return Ok(());
         };
-        let loaded = base.world.databases().iter().map(|database| Some(database.stamp)).collect();
-        match state.poll(&seen, &loaded) {
+        match state.poll(&seen, &base.world.stamps()) {
             FileAction::Wait => Ok(()),
             FileAction::Recovered => self.handle.geo_trouble(None).await,
             FileAction::Read => match read(&base).await {

@@ -9,7 +9,7 @@ use pointsman_cluster::{Evidence, Linearizable, LinearizableResult, Standing};
 use pointsman_config::{Config, Layers, Location, Mode, SwitchedBy};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
-use pointsman_region::{Choice, Duty, Outcome, Pick, Reason, UNKNOWN, branch, share};
+use pointsman_region::{Choice, Duty, Outcome, Pick, Reason, UNKNOWN, branch, explain_fastest, share};
 use pointsman_sign::ZoneView;
 use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
@@ -554,7 +554,11 @@ pub fn service(
             ClientView {
                 network: client.to_string(),
                 known: facts.to_string(),
-                branch: branch(&service.policy, facts, &name),
+                branch: [
+                    branch(&service.policy, facts, &name),
+                    explain_fastest(&service.policy, &setup.world, client.first()),
+                ]
+                .concat(),
                 scope: if narrows { audience.class_of(client).scope } else { 0 },
             }
         }),

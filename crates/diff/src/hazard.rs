@@ -121,6 +121,22 @@ fn stranded(old: Routing<'_>, new: Routing<'_>, conditions: &Conditions) -> Opti
     Some(Hazard::new(description, each.concat().as_bytes(), place))
 }
 
+/// The hazard of a latency map that removes or moves too many groups of clients, as it does if logs are missing or
+/// regions are mixed up.
+pub fn upset_latency_map(config: &Config, limits: ReloadGuard, old: &World, new: &World) -> Option<Hazard> {
+    let (file, old, new) = (config.geo.latency.as_ref()?, old.latency_map()?, new.latency_map()?);
+    let (before, (removed, moved)) = (old.entries().len(), old.removed_and_moved(new));
+    if before < limits.min_names || (removed + moved) * 100 <= before * limits.max_removed_percent {
+        return None;
+    }
+    let description = format!(
+        "{} removes {removed} and moves {moved} of the latency map's {before} groups of clients",
+        file.path.display()
+    );
+    let identity = format!("latency {} {before} {removed} {moved}", new.built());
+    Some(Hazard::new(description, identity.as_bytes(), &file.place))
+}
+
 /// The lists of networks that become empty. If none does: the labels that lose all their networks although a rule or a
 /// view uses them.
 pub fn emptied_lists(config: &Config, old: &World, new: &World) -> Vec<Hazard> {

@@ -23,7 +23,7 @@ pub use answer::{Answer, Variant};
 pub use answers::AnswerChange;
 pub use clients::Clients;
 pub use dials::{DialChange, dial_changes};
-pub use hazard::{Hazard, Removal, emptied_lists, service_hazards};
+pub use hazard::{Hazard, Removal, emptied_lists, service_hazards, upset_latency_map};
 pub use irreversible::irreversible;
 pub use preview::Preview;
 pub use records::RecordChange;

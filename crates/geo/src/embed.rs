@@ -4,7 +4,7 @@
 //! embeddings work for a shortened address, too: the leading bits decide, and the rest is taken as zeros, as with any
 //! client subnet.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::runs::Runs;
 
@@ -60,4 +60,12 @@ pub(super) fn embedded(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let address = address.to_bits();
     let embedding = EMBEDDINGS.iter().find(|range| (range.first..=range.last()).contains(&address))?;
     Some(Ipv4Addr::from_bits(embedding.inner(address)))
+}
+
+/// The address that locates a client: the IPv4 address inside an IPv6 address, or else the address itself.
+pub fn without_embedding(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V6(v6) => embedded(v6).map_or(address, IpAddr::V4),
+        IpAddr::V4(_) => address,
+    }
 }

@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use pointsman_config::Location;
+use pointsman_latency::Place;
 
 /// Two letters or digits: a continent as MaxMind writes it (`AF` `AN` `AS` `EU` `NA` `OC` `SA`),
 /// or a country by ISO 3166-1.
@@ -30,6 +31,8 @@ pub struct Facts {
     pub location: Option<Location>,
     /// Labels from lists of networks, at most one of each list, in the order of the lists.
     pub networks: Vec<Arc<str>>,
+    /// The names of the regions that the latency map has for these clients, in its order.
+    pub by_latency: Option<Arc<[Arc<str>]>>,
 }
 
 impl Subdivision {
@@ -73,7 +76,13 @@ impl Facts {
             asn: more.asn.or(self.asn),
             location: more.location.or(self.location),
             networks: self.networks.iter().chain(&more.networks).cloned().collect(),
+            by_latency: more.by_latency.as_ref().or(self.by_latency.as_ref()).cloned(),
         }
+    }
+
+    /// What a latency map groups clients by.
+    pub fn place(&self) -> Place {
+        Place { country: self.country, asn: self.asn }
     }
 
     /// Whether nothing is known.
@@ -108,6 +117,7 @@ impl Hash for Facts {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let location = self.location.map(|at| (at.latitude.to_bits(), at.longitude.to_bits()));
         (self.continent, self.country, self.subdivision, self.asn, location, &self.networks).hash(state);
+        self.by_latency.hash(state);
     }
 }
 

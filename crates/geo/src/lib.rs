@@ -8,6 +8,7 @@
 //!
 //! A [`World`] knows the [`Facts`] of every network. [`Classes`] keep only the differences that matter to one
 //! policy: networks that the policy treats alike become one, and a query is a lookup of a small number.
+//! A latency map adds one more fact: the measured order of regions.
 //! `embed` knows the IPv6 addresses that contain the IPv4 address of a client.
 //!
 //! The crate does no I/O. A damaged database gives an error, never a panic. A lookup neither allocates nor fails.
@@ -17,6 +18,7 @@ mod classes;
 mod data;
 mod embed;
 mod facts;
+mod latency;
 mod mmdb;
 mod runs;
 #[cfg(test)]
@@ -26,6 +28,7 @@ mod world;
 
 pub use cidr::parse_networks;
 pub use classes::{CLASSES_MAX, Class, Classes, ClassesError};
+pub use embed::without_embedding;
 pub use facts::{Code, Facts, Subdivision};
 pub use mmdb::{MmdbError, read_mmdb};
-pub use world::{Database, Known, Layer, NETWORKS_MAX, World, WorldError};
+pub use world::{Database, Known, LATENCY_KIND, Latency, Layer, NETWORKS_MAX, World, WorldError};

@@ -259,6 +259,7 @@ impl<'a> Walk<'a> {
             asn: asn.and_then(|asn| u32::try_from(asn).ok()).filter(|asn| *asn != 0),
             location: latitude.zip(longitude).and_then(|(latitude, longitude)| location(latitude, longitude)),
             networks: Vec::new(),
+            by_latency: None,
         })
     }
 

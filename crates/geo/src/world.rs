@@ -2,8 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 use pointsman_base::{FileStamp, Prefix, Timestamp};
+use pointsman_latency::Map;
 
 use super::embed::{embedded, embedding_runs};
 use super::facts::Facts;
@@ -12,16 +14,20 @@ use super::runs::{Bits, Runs, widest};
 /// Maximum number of distinct networks per address family. The largest commercial databases have about ten million.
 pub const NETWORKS_MAX: usize = 1 << 25;
 
+/// The [`Database::kind`] of a latency map.
+pub const LATENCY_KIND: &str = "latency";
+
 /// The file that a layer was read from.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Database {
     /// Name of the file.
     pub file: String,
-    /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list.
+    /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list, `latency` for a
+    /// latency map.
     pub kind: String,
     /// The build time, if the file has one.
     pub built: Option<Timestamp>,
-    /// Number of networks with facts; neighbours with the same facts count as one.
+    /// Number of networks with facts; neighbours with the same facts count as one. For a latency map, its groups.
     pub networks: usize,
     /// Stamp of the file when it was read.
     #[serde(skip)]
@@ -46,13 +52,27 @@ impl Layer {
     }
 }
 
+/// The state of the configured latency map.
+#[derive(Clone, Debug)]
+pub struct Latency {
+    /// Name of the file.
+    pub file: String,
+    /// Stamp of the file when it was last read; `None` if it was missing.
+    pub stamp: Option<FileStamp>,
+    /// The last map that could be loaded.
+    pub map: Option<Arc<Map>>,
+    /// Why the file cannot be loaded.
+    pub trouble: Option<String>,
+}
+
 /// The facts about all networks, merged from all layers.
 #[derive(Clone, Debug)]
 pub struct World {
-    facts: Vec<Facts>,
+    pub(super) facts: Vec<Facts>,
     pub(super) v4: Runs<u32>,
     pub(super) v6: Runs<u128>,
-    databases: Vec<Database>,
+    pub(super) databases: Vec<Database>,
+    pub(super) latency: Option<Latency>,
 }
 
 /// What is known of an address.
@@ -80,7 +100,13 @@ pub enum WorldError {
 impl Default for World {
     /// Nothing is known of any network.
     fn default() -> Self {
-        Self { facts: vec![Facts::default()], v4: Runs::all(0), v6: Runs::all(0), databases: Vec::new() }
+        Self {
+            facts: vec![Facts::default()],
+            v4: Runs::all(0),
+            v6: Runs::all(0),
+            databases: Vec::new(),
+            latency: None,
+        }
     }
 }
 

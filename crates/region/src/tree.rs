@@ -1,7 +1,7 @@
 //! A policy as it applies to one class of clients, with everything that depends on their location already decided.
 
 use pointsman_base::{RegionId, stable_hash};
-use pointsman_config::{GeoPolicy, Location, Policy, Service, StickyPrefix, Who};
+use pointsman_config::{Fastest, GeoPolicy, Location, Policy, Service, StickyPrefix, Who};
 use pointsman_geo::Facts;
 
 /// Only this many of the nearest regions are sorted by each client's own distance. The others follow by their
@@ -69,6 +69,7 @@ impl Tree {
                 first(rules.chain([&*geo.default]).map(grow))
             }
             Policy::Nearest(regions) => first(by_distance(regions, facts.location).map(Self::Region)),
+            Policy::Fastest(fastest) => first(by_latency(fastest, facts).into_iter().map(Self::Region)),
             Policy::Sticky(sticky) => match sticky.among.as_slice() {
                 [(_, _, only)] => grow(only),
                 among => Self::Sticky {
@@ -197,6 +198,31 @@ fn by_distance(
         }
     }
     order.into_iter().map(|(region, _)| region)
+}
+
+/// Regions in the order of the latency map, then the unmeasured ones by distance.
+pub(super) fn by_latency(policy: &Fastest, facts: &Facts) -> Vec<RegionId> {
+    let mut order = policy.measured(facts.by_latency.as_deref().unwrap_or_default());
+    let Some(&(_, fastest)) = order.first() else {
+        return by_distance(&policy.regions, facts.location).collect();
+    };
+    // Unlike distances, measurements can give any order. These ranks keep all possible orders below the limit on classes.
+    let ranks = match policy.regions.len() {
+        0..=8 => NEAREST_RANKS,
+        9..=32 => 3,
+        _ => 2,
+    };
+    let measured = order.len();
+    for region in &policy.regions {
+        if !order[..measured].contains(region) {
+            order.push(*region);
+        }
+    }
+    if measured < ranks {
+        sort_by_distance(&mut order[measured..], facts.location.unwrap_or(fastest));
+    }
+    sort_by_distance(order.get_mut(ranks..).unwrap_or_default(), fastest);
+    order.into_iter().map(|(region, _)| region).collect()
 }
 
 fn sort_by_distance(regions: &mut [(RegionId, Location)], from: Location) {

@@ -10,6 +10,7 @@ use pointsman_geo::{Layer, World, parse_networks, read_mmdb};
 
 use super::file_stamps::stamp;
 use super::files::Files;
+use super::latency;
 
 /// Largest file that is read: the database format counts in 32 bits.
 const SIZE_MAX: u64 = 1 << 31;
@@ -24,12 +25,16 @@ pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
 /// # Errors
 /// Every file that cannot be read, at its place in the configuration, and every error in the network lists.
 pub fn load_world(geo: &Geo) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
-    read_world(geo, &Files::on_disk(Path::new("")))
+    read_world(geo, &Files::on_disk(Path::new("")), None)
 }
 
 /// [`load_world`] with the lists of networks from these files. Databases are too large to be saved, and come from the
-/// disk.
-pub(super) fn read_world(geo: &Geo, files: &Files<'_>) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
+/// disk. So does the latency map; that of `served` stays if the file is unusable.
+pub(super) fn read_world(
+    geo: &Geo,
+    files: &Files<'_>,
+    served: Option<&World>,
+) -> Result<(Arc<World>, Diagnostics), Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut layers = Vec::new();
     for file in &geo.databases {
@@ -55,7 +60,16 @@ pub(super) fn read_world(geo: &Geo, files: &Files<'_>) -> Result<(Arc<World>, Di
         return Err(diagnostics.sorted());
     }
     match World::build(layers) {
-        Ok(world) => Ok((Arc::new(world), diagnostics.sorted())),
+        Ok(mut world) => {
+            if let Some(file) = &geo.latency {
+                world = world.with_latency(latency::load(
+                    file,
+                    served.and_then(World::latency),
+                    &mut diagnostics,
+                ));
+            }
+            Ok((Arc::new(world), diagnostics.sorted()))
+        }
         Err(why) => Err(geo.files().next().map_or_else(Diagnostics::default, |file| {
             let mut diagnostics = Diagnostics::default();
             diagnostics.error(&file.place, why.to_string());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use pointsman_base::{Diagnostics, SourceSpan};
 use pointsman_config::{Config, ReloadGuard, ZoneFile};
 use pointsman_decide::{Conditions, Setup, Unguarded, Warned};
-use pointsman_diff::{Hazard, Removal, Routing, emptied_lists, service_hazards};
+use pointsman_diff::{Hazard, Removal, Routing, emptied_lists, service_hazards, upset_latency_map};
 use pointsman_geo::World;
 use pointsman_io::Clock;
 use pointsman_table::Found;
@@ -104,12 +104,15 @@ impl<'a> Guard<'a> {
             ));
         }
         hazards.extend(emptied_lists(config, old_world, &new.world));
+        hazards.extend(upset_latency_map(config, self.limits(config), old_world, &new.world));
         self.admit_all(config, hazards)
     }
 
-    /// Judges new lists of networks under the same configuration. Returns the warnings.
+    /// Judges new geo files under the same configuration. Returns the warnings.
     pub(super) fn admit_world(&mut self, old: &Setup, new: &World) -> Result<Diagnostics, Diagnostics> {
-        self.admit_all(&old.config, emptied_lists(&old.config, &old.world, new))
+        let mut hazards = emptied_lists(&old.config, &old.world, new);
+        hazards.extend(upset_latency_map(&old.config, self.limits(&old.config), &old.world, new));
+        self.admit_all(&old.config, hazards)
     }
 
     fn admit_all(&mut self, config: &Config, hazards: Vec<Hazard>) -> Result<Diagnostics, Diagnostics> {

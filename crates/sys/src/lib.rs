@@ -18,6 +18,7 @@ mod handover;
 mod included;
 mod kept;
 mod keys;
+mod latency;
 mod load;
 mod log;
 mod older;
@@ -43,6 +44,7 @@ pub use kept::{Kept, Trial};
 pub use keys::{
     KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, signed_zones, signing_key, step_keys, zone_keys,
 };
+pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
     control_socket, load, load_bus, load_config, load_database_host, load_to_reload, load_to_roll_back,
     load_to_serve, load_zone, make_keys, name_site, reload_world, reload_zone,

@@ -8,7 +8,7 @@ use pointsman_config::yaml::{self, Value};
 use pointsman_config::{self as config, Bus, CertificateFiles, Config, DatabaseHost, Environment, ZoneFile};
 use pointsman_decide::{Conditions, Setup};
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
-use pointsman_region::{idle_rules, late_domains};
+use pointsman_region::{idle_fastest, idle_rules, late_domains};
 use pointsman_table::{CookieSecret, DnsRuntime, Image};
 use pointsman_wire::{Name, RecordType};
 use pointsman_workflow::{self as workflow, Workflow};
@@ -192,10 +192,12 @@ pub(super) fn load_with(
     };
     let image = load_image(&config, older, read, &mut diagnostics);
     let workflows = load_workflows(&config, files, &mut diagnostics);
-    let world = read_world(&config.geo, files).map(|(world, warnings)| {
-        diagnostics.extend(warnings);
-        world
-    });
+    let world = read_world(&config.geo, files, older.served().map(|served| &*served.world)).map(
+        |(world, warnings)| {
+            diagnostics.extend(warnings);
+            world
+        },
+    );
     let world = world.unwrap_or_else(|more| {
         diagnostics.extend(more);
         Arc::default()
@@ -217,6 +219,7 @@ pub(super) fn load_with(
             }
             let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
             diagnostics.extend(idle_rules(&config, &world));
+            diagnostics.extend(idle_fastest(&config, &world));
             diagnostics.extend(late_domains(&config));
             let setup = Setup::new(Arc::new(config), image, workflows, keys, pointsman_rfc2136::evaluate)
                 .with_world(world);
@@ -340,7 +343,16 @@ pub fn reload_zone(setup: &Setup, name: &Name, accepted: &[String]) -> Result<Lo
 /// Every error in the files, and what the guard refuses.
 pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
     let (files, mut guard) = (Files::on_disk(&served.sources.path), Guard::after(served, &[]));
-    let (world, mut warnings) = read_world(&served.config.geo, &files)?;
+    let (world, mut warnings) = read_world(&served.config.geo, &files, Some(&served.world))?;
+    // An unusable latency map must not hold back the other files. If those are unchanged, there is nothing to apply.
+    if let Some((file, why)) =
+        served.config.geo.latency.as_ref().zip(world.latency().and_then(|it| it.trouble.as_ref()))
+        && world.layers() == served.world.layers()
+    {
+        let mut errors = Diagnostics::default();
+        errors.error(&file.place, why);
+        return Err(errors);
+    }
     warnings.extend(guard.admit_world(served, &world)?);
     let mut setup = guard.mark(served.with_world(world)?);
     Arc::make_mut(&mut Arc::make_mut(&mut setup).sources).texts.extend(files.sources().texts);

@@ -111,7 +111,7 @@ fn compare(
     let (mut config, files) = config_of(saved, &new.sources)?;
     // A database that was replaced may be gone. Then only the lists tell clients apart.
     config.geo.databases.retain(|database| database.path.is_file());
-    let (world, _) = read_world(&config.geo, &files)?;
+    let (world, _) = read_world(&config.geo, &files, Some(&new.world))?;
     let audiences = Audience::of_all(&config.services, &world)
         .unwrap_or_else(|_| config.services.values().map(Audience::unlocated).collect());
     Ok(guard.admit_config((Routing { config: &config, audiences: &audiences }, &world), new, conditions))

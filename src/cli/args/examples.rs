@@ -16,6 +16,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman what-if --lose quorum:sessions/eu-west --lose store --live",
     "pointsman test scenarios.yaml",
     "pointsman geo 192.0.2.7 2001:db8::7",
+    "pointsman latency build latency.log latency.log.1 --to latency.map",
     "pointsman probe eu-west/service sessions",
     "pointsman status",
     "pointsman status --problems",

@@ -7,6 +7,7 @@ mod examples;
 mod guard;
 mod history;
 mod keys;
+mod latency;
 mod order;
 mod predict;
 #[cfg(test)]
@@ -21,6 +22,7 @@ pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
 pub use keys::{KeyRole, KeysCommand};
+pub use latency::{BuildArguments, LatencyCommand};
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use predict::{TestArguments, WhatIfArguments};
 pub use remote::{Remote, Server, TOKEN_VARIABLE};
@@ -163,6 +165,9 @@ pub enum Command {
         #[arg(required = true)]
         addresses: Vec<IpAddr>,
     },
+    /// Builds the map of measured latency.
+    #[command(subcommand)]
+    Latency(LatencyCommand),
     /// Runs configured checks once and shows their results, phase by phase. Needs no daemon.
     #[command(after_help = PROBE_EXIT_CODES)]
     Probe {

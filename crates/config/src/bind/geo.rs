@@ -22,6 +22,7 @@ impl Binder<'_> {
     pub(super) fn geo(&mut self, geo: spec::Geo) -> Geo {
         let databases = self.geo_files(geo.databases);
         let networks = self.geo_files(geo.networks);
+        let latency = geo.latency.map(|file| GeoFile { path: self.path(&file.value), place: file.place });
         let check_every = geo.check_every.map_or(CHECK_EVERY, |span| {
             let every = span.value.0;
             if every < CHECK_EVERY_MIN || every > CHECK_EVERY_MAX {
@@ -31,7 +32,7 @@ impl Binder<'_> {
             }
             every
         });
-        Geo { databases, networks, check_every }
+        Geo { databases, networks, latency, check_every }
     }
 
     fn geo_files(&mut self, files: Vec<Placed<PathBuf>>) -> Vec<GeoFile> {

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use pointsman_base::{RegionId, SourceSpan};
 
 use super::{Binder, countries};
-use crate::policy::{Country, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};
+use crate::model::Location;
+use crate::policy::{Country, Fastest, GeoPolicy, GeoRule, Policy, Sticky, StickyPrefix, Who};
 use crate::read::{Placed, read};
 use crate::spec;
 use crate::yaml::{Node, Value};
@@ -15,7 +16,7 @@ const DEPTH_MAX: usize = 8;
 /// How many parts a service's policy may have, nested ones included.
 const PARTS_MAX: usize = 1000;
 /// Every policy's name in a configuration.
-const POLICIES: [&str; 7] = ["failover", "weighted", "all", "several", "geo", "nearest", "sticky"];
+const POLICIES: [&str; 8] = ["failover", "weighted", "all", "several", "geo", "nearest", "fastest", "sticky"];
 const WEIGHT_MAX: u32 = 1_000_000;
 /// How many parts a `sticky` policy may have: buckets refer to them by a number of eight bits.
 const STICKY_MAX: usize = 255;
@@ -124,22 +125,37 @@ impl Binder<'_> {
             ),
             spec::Policy::Nearest(names) => {
                 extent.nearest.push(node.place.clone());
-                let regions = self.region_list(&names);
-                let located = regions.into_iter().filter_map(|(region, place)| {
-                    let location = self.regions[region].location;
-                    if location.is_none() {
-                        let name = self.regions.name(region).clone();
-                        self.diagnostics
-                            .error(&place, format!("region `{name}` has no location, which `nearest` needs"))
-                            .help("give the region a `location: {latitude: …, longitude: …}`");
-                    }
-                    Some((region, location?))
-                });
-                Policy::Nearest(located.collect())
+                Policy::Nearest(self.regions_with_locations(&names, "nearest"))
+            }
+            spec::Policy::Fastest(names) => {
+                let regions = self.regions_with_locations(&names, "fastest");
+                let names =
+                    regions.iter().map(|(region, _)| self.regions.name(*region).to_string()).collect();
+                Policy::Fastest(Fastest { regions, names })
             }
             spec::Policy::Geo(geo) => Policy::Geo(self.by_place(geo, extent)?),
             spec::Policy::Sticky(sticky) => Policy::Sticky(self.sticky(sticky, node, extent)),
         })
+    }
+
+    /// The regions of a policy that measures distances, with their locations.
+    fn regions_with_locations(
+        &mut self,
+        names: &[Placed<String>],
+        policy: &str,
+    ) -> Vec<(RegionId, Location)> {
+        let regions = self.region_list(names);
+        let located = regions.into_iter().filter_map(|(region, place)| {
+            let location = self.regions[region].location;
+            if location.is_none() {
+                let name = self.regions.name(region).clone();
+                self.diagnostics
+                    .error(&place, format!("region `{name}` has no location, which `{policy}` needs"))
+                    .help("give the region a `location: {latitude: …, longitude: …}`");
+            }
+            Some((region, location?))
+        });
+        located.collect()
     }
 
     fn several(&mut self, several: spec::Several, extent: &mut Extent) -> Option<Policy> {
@@ -149,7 +165,7 @@ impl Binder<'_> {
         if let Some(inner) = unfit_for_several(&of) {
             self.diagnostics
                 .error(&node.place, format!("`several` cannot contain `{inner}`"))
-                .help("`several` accepts `failover`, `nearest`, `weighted` and `geo`");
+                .help("`several` accepts `failover`, `nearest`, `fastest`, `weighted` and `geo`");
         } else if count.value < 2 {
             self.diagnostics
                 .error(&count.place, format!("`several` needs a `count` of at least 2, not {}", count.value))

@@ -71,6 +71,11 @@ impl Binder<'_> {
         let errors_before = self.diagnostics.errors();
         let Bound { policy, rules, nearest } = self.policy(&service.policy)?;
         let regions = policy.regions();
+        if service.switched_by == SwitchedBy::Workflow && policy.uses_latency() {
+            self.diagnostics
+                .error(&service.policy.place, "a service switched by a workflow cannot use `fastest`")
+                .help("a new latency map would move its clients without the workflow: write `failover`");
+        }
         let answers = self.answers(&service.answers, &service.names, zones);
         let aliases = self.alias_targets(&service.answers);
         for region in &regions {

@@ -12,6 +12,8 @@ pub struct Geo {
     pub databases: Vec<GeoFile>,
     /// Lists of networks with labels.
     pub networks: Vec<GeoFile>,
+    /// The map that the `fastest` policy follows.
+    pub latency: Option<GeoFile>,
     /// How often the files are checked for changes.
     pub check_every: Duration,
 }
@@ -19,11 +21,11 @@ pub struct Geo {
 impl Geo {
     /// All files, each before those that override it.
     pub fn files(&self) -> impl Iterator<Item = &GeoFile> {
-        self.databases.iter().chain(&self.networks)
+        self.databases.iter().chain(&self.networks).chain(&self.latency)
     }
 }
 
-/// A geo database or a network list.
+/// A geo database, a network list or a latency map.
 #[derive(Clone, Debug)]
 pub struct GeoFile {
     /// Its path.

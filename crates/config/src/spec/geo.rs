@@ -12,5 +12,6 @@ use crate::read::Placed;
 pub struct Geo {
     pub databases: Vec<Placed<PathBuf>>,
     pub networks: Vec<Placed<PathBuf>>,
+    pub latency: Option<Placed<PathBuf>>,
     pub check_every: Option<Placed<Span>>,
 }

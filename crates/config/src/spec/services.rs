@@ -36,6 +36,7 @@ pub enum Policy {
     Several(Several),
     Geo(GeoPolicy),
     Nearest(Vec<Placed<String>>),
+    Fastest(Vec<Placed<String>>),
     Sticky(Sticky),
 }
 

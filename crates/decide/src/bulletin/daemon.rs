@@ -76,6 +76,6 @@ impl Daemon {
 
     /// Why newer geolocation data cannot be loaded; `None` if it was.
     pub fn geo_trouble(&self) -> Option<&str> {
-        self.bulletin.geo_trouble.as_deref()
+        self.bulletin.geo_trouble.as_deref().or_else(|| self.setup.world.latency()?.trouble.as_deref())
     }
 }

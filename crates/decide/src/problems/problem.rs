@@ -50,6 +50,8 @@ pub enum ProblemKind {
     Store,
     /// A configuration, zone, update or geo database is not in use.
     NotLoaded,
+    /// The latency map is old.
+    LatencyMap,
     /// No workflow can run.
     Automation,
     /// A database has an alert.

@@ -6,6 +6,8 @@ use std::time::Duration;
 use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_cluster::Standing;
 use pointsman_config::Mode;
+use pointsman_geo::LATENCY_KIND;
+use pointsman_latency::STALE_AFTER;
 use pointsman_region::Duty;
 use pointsman_sign::ParentView;
 use pointsman_workflow::{self as workflow, Decision, ExecutionView, Gate, ObligationView, OrderVerb};
@@ -35,6 +37,7 @@ pub fn problems(
     found.extend(databases(status));
     found.extend(workflows(status));
     found.extend(not_loaded(status));
+    found.extend(old_latency_map(status));
     found.extend(status.sites.iter().filter_map(|view| site(view, status.at)));
     found.extend(status.groups.iter().filter_map(cluster));
     found.extend(service_rules::checks(status, services));
@@ -212,6 +215,16 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
         found.push(problem(Subject::Daemon, summary).because(why.trim_end()));
     }
     found
+}
+
+fn old_latency_map(status: &Status) -> Option<Problem> {
+    let map = status.geo.as_ref()?.databases.iter().find(|database| database.kind == LATENCY_KIND)?;
+    let age =
+        Duration::try_from(status.at.duration_since(map.built?)).ok().filter(|age| *age > STALE_AFTER)?;
+    let summary = format!("the latency map was built {} ago", rounded_span(age));
+    let detail =
+        format!("`fastest` still uses {}; check the job that runs `pointsman latency build`", map.file);
+    Some(Problem::new(Kind::LatencyMap, Warning, Subject::Daemon, summary).because(detail))
 }
 
 /// The state of a site, as words that follow its name.

@@ -285,7 +285,8 @@ impl Maps {
     pub fn of(&mut self, setup: &Setup, id: ServiceId) -> Option<u64> {
         let (policy, audience) = (&setup.config.services[id].policy, &setup.audiences[id.position()]);
         let digest = || {
-            stable_hash(format!("{:?} {policy:?} {:?}", setup.world.databases(), audience.trees()).as_bytes())
+            let files = if policy.uses_latency() { setup.world.databases() } else { setup.world.layers() };
+            stable_hash(format!("{files:?} {policy:?} {:?}", audience.trees()).as_bytes())
         };
         policy.asks_where().then(|| *self.0.entry(Arc::as_ptr(audience)).or_insert_with(digest))
     }

@@ -378,9 +378,10 @@ impl<'a> Inventory<'a> {
             Policy::Geo(geo) => {
                 format!("geo {:?}", geo.rules.iter().map(|rule| &rule.who).collect::<Vec<_>>())
             }
-            Policy::Nearest(regions) => {
+            Policy::Nearest(regions) | Policy::Fastest(pointsman_config::Fastest { regions, .. }) => {
                 format!(
-                    "nearest {:?}",
+                    "{} {:?}",
+                    policy.as_str(),
                     regions.iter().map(|(id, at)| (self.name(*id), at)).collect::<Vec<_>>()
                 )
             }

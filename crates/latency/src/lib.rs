@@ -1,0 +1,26 @@
+//! Turns measured round-trip times into a map that orders regions for each group of clients.
+//!
+//! ```text
+//! lines ──► Sample ──► Samples ──build──► Map ◄──► file
+//!                      bounded     ▲
+//!                                  └── the previous map
+//! ```
+//!
+//! Samples come from the public, so some are wrong or forged. Only medians are used, and one network has a limited
+//! weight in any wider group. The same samples give the same map, in whatever order they are added.
+//!
+//! The crate does no I/O and reads no clock.
+
+mod build;
+mod file;
+mod group;
+mod map;
+mod sample;
+mod samples;
+
+pub use build::{SAMPLES_MIN, build, is_clearly_faster};
+pub use file::MapError;
+pub use group::{Group, Place};
+pub use map::{Entry, Map, STALE_AFTER};
+pub use sample::{Sample, SampleError};
+pub use samples::{SAMPLES_KEPT, Samples};

@@ -1,0 +1,84 @@
+//! Explains the order that `fastest` gives a client, and warns if the policy lacks its data.
+
+use std::net::IpAddr;
+
+use pointsman_base::Diagnostics;
+use pointsman_config::{Config, Fastest, Policy};
+use pointsman_geo::{Facts, World};
+
+use super::tree::{by_latency, distance, matching};
+
+/// One line for each `fastest` that applies to a client: its regions in order, with the numbers that decided.
+pub fn explain_fastest(policy: &Policy, world: &World, client: IpAddr) -> Vec<String> {
+    let each = |part: &Policy| explain_fastest(part, world, client);
+    let facts = world.lookup(client).facts;
+    match policy {
+        Policy::Fastest(fastest) => vec![describe(fastest, world, client, facts)],
+        Policy::Geo(geo) => {
+            let rules = matching(geo, facts).into_iter().map(|rule| &geo.rules[rule].to);
+            rules.chain([&*geo.default]).flat_map(each).collect()
+        }
+        policy => policy.parts().flat_map(each).collect(),
+    }
+}
+
+fn describe(policy: &Fastest, world: &World, client: IpAddr, facts: &Facts) -> String {
+    let entry = world.measured(client);
+    let is_measured = !policy.measured(facts.by_latency.as_deref().unwrap_or_default()).is_empty();
+    let mut times = Vec::new();
+    let mut regions = Vec::new();
+    for region in by_latency(policy, facts) {
+        let position = policy.regions.iter().position(|(id, _)| *id == region).unwrap_or_default();
+        let (name, location) = (&policy.names[position], policy.regions[position].1);
+        let time = entry.filter(|_| is_measured).and_then(|it| it.times().find(|(other, _)| other == name));
+        times.extend(time.map(|(_, time)| time));
+        regions.push(match (time, facts.location) {
+            (Some((_, time)), _) => format!("{name} {time} ms"),
+            (None, Some(client)) => format!("{name} {:.0} km", distance(client, location)),
+            (None, None) if is_measured => format!("{name} not measured"),
+            (None, None) => name.clone(),
+        });
+    }
+    let fallback = match facts.location {
+        Some(_) => "by distance",
+        None => "as listed, because the client's location is unknown",
+    };
+    let reason = match (entry, world.latency()) {
+        (Some(entry), _) if is_measured => {
+            let note = match times.is_sorted() {
+                true => "",
+                false => "; small gains do not change the order, and the last regions follow by distance",
+            };
+            format!("medians of {} samples for {}{note}", entry.samples, entry.group)
+        }
+        (Some(entry), _) => {
+            format!("{} has fewer than two of these regions measured; {fallback}", entry.group)
+        }
+        (None, None) => format!("`geo.latency` is not set; {fallback}"),
+        (None, Some(latency)) if latency.map.is_none() => format!("no latency map is loaded; {fallback}"),
+        (None, Some(_)) => format!("the latency map has no group for this client; {fallback}"),
+    };
+    format!("fastest: {} ({reason})", regions.join(", "))
+}
+
+/// Warns about each service with `fastest` that has no map to follow, or no locations to fall back on.
+pub fn idle_fastest(config: &Config, world: &World) -> Diagnostics {
+    let mut diagnostics = Diagnostics::default();
+    let mut has_locations = None;
+    for service in config.services.values().filter(|service| service.policy.uses_latency()) {
+        if config.geo.latency.is_none() {
+            diagnostics
+                .warn(&service.place, "there is no latency map, so `fastest` works like `nearest`")
+                .help("set `geo: {latency: FILE}`, and write that file with `pointsman latency build`");
+        }
+        if !*has_locations.get_or_insert_with(|| world.any_facts(|facts| facts.location.is_some())) {
+            diagnostics
+                .warn(
+                    &service.place,
+                    "there is no location data, so `fastest` sends unmeasured clients to the first fit region",
+                )
+                .help("list a database with locations under `geo:`, such as GeoLite2-City");
+        }
+    }
+    diagnostics
+}
