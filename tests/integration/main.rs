@@ -11,6 +11,7 @@ mod blindness;
 mod diff;
 mod engine;
 mod fuzz;
+mod latency;
 mod layers;
 mod load;
 mod manual;

@@ -44,6 +44,7 @@ mod included;
 mod history;
 mod keys;
 mod kubernetes;
+mod latency;
 mod load;
 mod octodns;
 mod operations;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod answers;
+mod beacon;
 mod chromium;
 mod hostile;
 mod incident;

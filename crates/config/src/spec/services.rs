@@ -38,6 +38,7 @@ pub enum Policy {
     Several(Several),
     Geo(GeoPolicy),
     Nearest(Vec<Placed<String>>),
+    Fastest(Vec<Placed<String>>),
     Sticky(Sticky),
 }
 
