@@ -36,7 +36,8 @@ struct Site {
 impl Site {
     fn new(setup: &Arc<Setup>) -> Self {
         let storeless = Some("a benchmark writes nothing".to_owned());
-        let daemon = Daemon::new(Arc::clone(setup), Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
+        let daemon =
+            Daemon::new(Arc::clone(setup), Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
         let mut site = Self { daemon, now: Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH } };
         // The first round divides the clients of region a.
         (0..2).for_each(|_| _ = site.round(false));
@@ -47,11 +48,18 @@ impl Site {
     fn round(&mut self, loses_a: bool) -> [Duration; 2] {
         self.now = self.now.after(Duration::from_secs(30));
         let config = Arc::clone(&self.daemon.setup().config);
-        for ((check, region), value) in config.checks.ids().zip(config.regions.ids()).zip([110.0, 30.0, 10.0]) {
-            let finding = if loses_a && region.0 == 0 { Finding::Fail(String::new()) } else { Finding::Pass(String::new()) };
-            let sample = Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
+        for ((check, region), value) in config.checks.ids().zip(config.regions.ids()).zip([110.0, 30.0, 10.0])
+        {
+            let finding = if loses_a && region.0 == 0 {
+                Finding::Fail(String::new())
+            } else {
+                Finding::Pass(String::new())
+            };
+            let sample =
+                Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
             self.daemon.sample(&sample, self.now);
-            self.daemon.load(LoadSample { region, result: Ok(Reading { value, age: Duration::ZERO }) }, self.now);
+            self.daemon
+                .load(LoadSample { region, result: Ok(Reading { value, age: Duration::ZERO }) }, self.now);
         }
         let started = Instant::now();
         black_box(self.daemon.conclude(self.now));
@@ -67,7 +75,10 @@ fn setup(services: usize, keys: &str) -> Arc<Setup> {
     let mut text = format!("{head}zones:{}regions:\n", zones.split("regions:").next().unwrap_or_default());
     for (port, name) in (1..).zip(["a", "b", "c"]) {
         let layers = format!("{{reach: [{{tcp: {{address: 'localhost:{port}', fall: 1}}}}]}}");
-        let _ = writeln!(text, "  {name}: {{capacity: 100, load: {{push: {{token: {{env: TOKEN}}}}}}, layers: {layers}}}");
+        let _ = writeln!(
+            text,
+            "  {name}: {{capacity: 100, load: {{push: {{token: {{env: TOKEN}}}}}}, layers: {layers}}}"
+        );
     }
     text += "services:\n";
     for nth in 0..services {
@@ -99,16 +110,21 @@ fn query_cost(table: &Table) -> f64 {
 
 fn main() {
     let spilling = setup(SERVICES, SPILL);
-    let times: Vec<_> = (0..RUNS).map(|_| Site::new(&spilling)).map(|mut it| [it.round(false), it.round(true)]).collect();
-    let millis = |nth: usize, part: usize| median(times.iter().map(|it| it[nth][part].as_secs_f64() * 1e3).collect());
+    let times: Vec<_> =
+        (0..RUNS).map(|_| Site::new(&spilling)).map(|mut it| [it.round(false), it.round(true)]).collect();
+    let millis =
+        |nth: usize, part: usize| median(times.iter().map(|it| it[nth][part].as_secs_f64() * 1e3).collect());
     println!("{SERVICES} services that spill, medians of {RUNS}:");
     println!("  a round: new table after {:.1} ms, recorded after {:.1} ms", millis(0, 0), millis(0, 1));
     println!("  a flip with the forecast: new table after {:.1} ms", millis(1, 0));
 
-    let sites = [SPILL, "policy: {sticky: {among: {a: 9, b: 1, c: 0}}}"].map(|keys| Site::new(&setup(1, keys)));
+    let sites =
+        [SPILL, "policy: {sticky: {among: {a: 9, b: 1, c: 0}}}"].map(|keys| Site::new(&setup(1, keys)));
     let tables = sites.each_ref().map(|site| site.daemon.table().expect("it has concluded"));
     let costs: Vec<_> = (0..RUNS).map(|_| tables.map(|table| query_cost(table))).collect();
     let ratio = median(costs.iter().map(|[spill, sticky]| spill / sticky).collect());
     let sticky = median(costs.iter().map(|[_, sticky]| *sticky).collect());
-    println!("a query with spill costs {ratio:.3} times one with `sticky` ({sticky:.0} ns), median of {RUNS} pairs");
+    println!(
+        "a query with spill costs {ratio:.3} times one with `sticky` ({sticky:.0} ns), median of {RUNS} pairs"
+    );
 }

@@ -372,7 +372,8 @@ impl Server {
                 region,
                 kind: OverrideKind::Drain,
                 expires: Clock.now().after(Duration::from_secs(3600)).wall,
-                even_if_empty: false, even_if_overloaded: false,
+                even_if_empty: false,
+                even_if_overloaded: false,
             },
             _ => OrderKind::Release { region },
         };

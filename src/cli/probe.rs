@@ -128,7 +128,10 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
     let probed = probe::check_with_notes(&net, id, &spec.kind, spec.schedule.timeout).await;
     let (Sample { finding, took, .. }, notes) = probed.unwrap_or_else(|| {
         let finding = Finding::Unknown("this kind of check cannot be run on its own".to_owned());
-        (Sample { check: id, finding, heard: false, dated: false, replied: false, took: Duration::ZERO }, Vec::new())
+        (
+            Sample { check: id, finding, heard: false, dated: false, replied: false, took: Duration::ZERO },
+            Vec::new(),
+        )
     });
     let (end, colours) = match finding {
         Finding::Pass(_) => (End::Passed, Paint::Good),

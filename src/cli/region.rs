@@ -36,7 +36,13 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
     };
     let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
-    let what = OrderKind::Override { region, kind, expires: order::from_now(expires), even_if_empty, even_if_overloaded };
+    let what = OrderKind::Override {
+        region,
+        kind,
+        expires: order::from_now(expires),
+        even_if_empty,
+        even_if_overloaded,
+    };
     match waits {
         Some((region, percent, timeout)) => {
             drain_wait::run(common, &region, &order::ask(common, why, what)?, percent, timeout)

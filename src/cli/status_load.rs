@@ -24,7 +24,8 @@ pub(super) fn table(status: &Status) -> Option<Table> {
         };
         let steering = region.steering.iter().flat_map(SteeringView::describe);
         let error = load.error.iter().map(|error| format!("last error: {error}"));
-        let remarks: Vec<_> = steering.chain(load.drain.iter().map(ToString::to_string)).chain(error).collect();
+        let remarks: Vec<_> =
+            steering.chain(load.drain.iter().map(ToString::to_string)).chain(error).collect();
         vec![
             region.name.as_str().into(),
             value,
@@ -44,7 +45,8 @@ pub(super) fn table(status: &Status) -> Option<Table> {
 pub(super) fn forecasts(status: &Status) -> Option<Table> {
     let rows = status.regions.iter().filter_map(|region| {
         let forecast = region.forecast.as_ref()?;
-        let verdict = painted(forecast.verdict(), if forecast.overloads() { Paint::Warn } else { Paint::Plain });
+        let verdict =
+            painted(forecast.verdict(), if forecast.overloads() { Paint::Warn } else { Paint::Plain });
         Some(vec![region.name.as_str().into(), verdict, forecast.describe_destinations().into()])
     });
     let rows: Vec<_> = rows.collect();

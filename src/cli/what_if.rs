@@ -91,7 +91,11 @@ fn verdict(prediction: &Prediction) -> String {
         None => writeln!(out, "No answer changes."),
     };
     if let Some(forecast) = &prediction.forecast {
-        let hint = if forecast.shortfall.is_none() { " (it needs `capacity`, and `--live` or `--load`)" } else { "" };
+        let hint = if forecast.shortfall.is_none() {
+            " (it needs `capacity`, and `--live` or `--load`)"
+        } else {
+            ""
+        };
         let _ = writeln!(out, "The load moves, and leaves {}.", forecast.describe_destinations());
         let _ = writeln!(out, "Forecast: {}{hint}.", forecast.verdict());
     }

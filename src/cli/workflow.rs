@@ -42,8 +42,15 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
         }
         WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, even_if_overloaded, why } => {
             let (lasts, expires) = (rounded_span(expires), order::from_now(expires));
-            let drill =
-                OrderKind::Drill { workflow, activate: to, deactivate: from, percent, whole, expires, even_if_overloaded };
+            let drill = OrderKind::Drill {
+                workflow,
+                activate: to,
+                deactivate: from,
+                percent,
+                whole,
+                expires,
+                even_if_overloaded,
+            };
             let reply = start(common, why, drill)?;
             next_steps::after_drill(common, &reply, (!whole).then_some(percent), &lasts);
             Ok(())

@@ -30,7 +30,11 @@ impl Unbound {
     /// The same, with its queries coming from this address.
     pub fn asking_from(source: Ipv4Addr, zone: &str, authority: SocketAddr) -> Option<Self> {
         let at = format!("{}@{}", authority.ip(), authority.port());
-        let source = if source == Ipv4Addr::LOCALHOST { String::new() } else { format!("server:\n  outgoing-interface: {source}\n") };
+        let source = if source == Ipv4Addr::LOCALHOST {
+            String::new()
+        } else {
+            format!("server:\n  outgoing-interface: {source}\n")
+        };
         let stub = format!("{source}stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
         // Without the validator, since the zone is not signed.
         Self::start_with("iterator", &stub)

@@ -364,7 +364,10 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
                 true => Finding::Pass("connected".to_owned()),
                 false => Finding::Fail("no connection".to_owned()),
             };
-            daemon.sample(&Sample { check, finding, took: Duration::ZERO, heard, dated: false, replied: false }, now);
+            daemon.sample(
+                &Sample { check, finding, took: Duration::ZERO, heard, dated: false, replied: false },
+                now,
+            );
         }
         daemon.conclude(now);
         now = now.after(Duration::from_secs(5));

@@ -177,7 +177,8 @@ fn run(setup: &Arc<Setup>, lost: &[&str]) -> (Arc<Table>, Conditions) {
     for (check, about) in setup.config.checks.iter() {
         let fails = lost.contains(&&**setup.config.regions.name(about.region.unwrap()));
         let finding = if fails { Finding::Fail(String::new()) } else { Finding::Pass(String::new()) };
-        let sample = Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
+        let sample =
+            Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
         (0..5).for_each(|_| daemon.sample(&sample, now));
     }
     (daemon.conclude(now).publish.unwrap(), daemon.conditions())

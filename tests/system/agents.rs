@@ -470,8 +470,8 @@ fn capacity(url: &str) -> Op {
     Op::Capacity(CapacityOp {
         region: "us-east".to_owned(),
         percent: 150,
-by_forecast: false,
-need: None,
+        by_forecast: false,
+        need: None,
         from: Provider::Hook(CapacityHook {
             capacity: Some(100),
             url: url.to_owned(),

@@ -44,7 +44,8 @@ impl Web {
         );
         let file = scratch.path().join("nginx.conf");
         std::fs::write(&file, config).unwrap();
-        let program = Program::start(Command::new(binary).arg("-c").arg(file), "nginx", &scratch.path().join("output"));
+        let program =
+            Program::start(Command::new(binary).arg("-c").arg(file), "nginx", &scratch.path().join("output"));
         until("nginx", PATIENCE, || TcpStream::connect(address).is_ok());
         Some(Self { address, program, scratch })
     }
@@ -65,7 +66,11 @@ fn start(name: &str, webs: &[Web], region: impl Fn(&str) -> String, service: &st
     let (dns, http) = (ports::free_for_both(), SocketAddr::from(([127, 0, 0, 1], ports::free())));
     daemon.http = Some(http);
     let regions = REGIONS.iter().zip(webs).map(|(name, web)| {
-        format!("  {name}: {{layers: {{service: [{{http: 'http://{}/healthz'}}]}}, {}}}\n", web.address, region(name))
+        format!(
+            "  {name}: {{layers: {{service: [{{http: 'http://{}/healthz'}}]}}, {}}}\n",
+            web.address,
+            region(name)
+        )
     });
     let text = format!(
         "mode: answer
@@ -85,7 +90,10 @@ regions:
 
 #[track_caller]
 fn assert_has(text: &str, part: &str) {
-    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(part), "`{part}` is missing in:\n{text}");
+    assert!(
+        text.split_whitespace().collect::<Vec<_>>().join(" ").contains(part),
+        "`{part}` is missing in:\n{text}"
+    );
 }
 
 #[test]
@@ -99,7 +107,9 @@ fn the_floor_readmits_a_region_only_while_its_application_replies() {
     };
     std::fs::write(webs[0].file("500"), "").unwrap();
     std::fs::write(webs[1].file("502"), "").unwrap();
-    until("the failures", PATIENCE, || ["a", "b"].iter().all(|region| daemon.health(region) == "unreachable"));
+    until("the failures", PATIENCE, || {
+        ["a", "b"].iter().all(|region| daemon.health(region) == "unreachable")
+    });
     until("the region with status 500 to be answered", PATIENCE, || answers(&["1", "3"]));
     assert_eq!(daemon.metric("pointsman_region_readmitted_services{region=\"a\"}"), Some(1.0));
     assert_has(&daemon.cli(&["status"]).out, "a: re-admitted in 1 service");
@@ -115,15 +125,20 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
     let logs: Vec<PathBuf> = webs.iter().map(|web| web.file("requests")).collect();
     let export = move || {
         let count = |log: &PathBuf| std::fs::metadata(log).map_or(0, |it| it.len() / 2);
-        let lines = REGIONS.iter().zip(&logs).map(|(region, log)| format!("requests{{region=\"{region}\"}} {}\n", count(log)));
+        let lines = REGIONS
+            .iter()
+            .zip(&logs)
+            .map(|(region, log)| format!("requests{{region=\"{region}\"}} {}\n", count(log)));
         std::future::ready(lines.collect::<String>())
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let exporter = runtime.block_on(Server::http(axum::Router::new().route("/metrics", axum::routing::get(export))));
+    let exporter =
+        runtime.block_on(Server::http(axum::Router::new().route("/metrics", axum::routing::get(export))));
     let (scratch, port) = (Scratch::new("steering-prometheus"), ports::free());
     let at = |name: &str| scratch.path().join(name);
     let jobs = format!("[{{job_name: web, static_configs: [{{targets: ['{}']}}]}}]", exporter.address);
-    std::fs::write(at("config.yml"), format!("global: {{scrape_interval: 1s}}\nscrape_configs: {jobs}\n")).unwrap();
+    std::fs::write(at("config.yml"), format!("global: {{scrape_interval: 1s}}\nscrape_configs: {jobs}\n"))
+        .unwrap();
     let mut command = Command::new(prometheus);
     command
         .arg(format!("--config.file={}", at("config.yml").display()))
@@ -133,21 +148,27 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
 
     // The load is a share of all requests, so that it does not depend on the speed of this machine.
     let load = |region: &str| {
-        let query = format!("120 * sum(rate(requests{{region=\"{region}\"}}[10s])) / sum(rate(requests[10s]))");
-        format!("capacity: 100, load: {{prometheus: {{url: 'http://127.0.0.1:{port}', query: '{query}', interval: 2s}}}}")
+        let query =
+            format!("120 * sum(rate(requests{{region=\"{region}\"}}[10s])) / sum(rate(requests[10s]))");
+        format!(
+            "capacity: 100, load: {{prometheus: {{url: 'http://127.0.0.1:{port}', query: '{query}', interval: 2s}}}}"
+        )
     };
     let mut daemon = start("spill", &webs, load, "policy: {failover: [a, b, c]}, spill: true");
     // The ranks of the caches are spread evenly.
     let source = |tenth: u16| {
         let mut networks = (1..=u16::MAX).map(|nth| Ipv4Addr::from_bits(0x7f00_0001 | u32::from(nth) << 8));
-        networks.find(|address| rank_of(&Prefix::host((*address).into())).abs_diff(tenth * 410 + 205) < 10).unwrap()
+        networks
+            .find(|address| rank_of(&Prefix::host((*address).into())).abs_diff(tenth * 410 + 205) < 10)
+            .unwrap()
     };
     let caches = (0..10).map(|tenth| Unbound::asking_from(source(tenth), "gtm.example.com", daemon.dns()));
     let Some(caches) = caches.collect::<Option<Vec<Unbound>>>() else { return };
     // One request for each cache. Returns the last digit of each address.
     let visit = |port: u16| {
         let each = caches.iter().map(|cache| {
-            let address = client::addresses(cache.address, NAME).pop().unwrap_or_else(|| "127.0.0.9".to_owned());
+            let address =
+                client::addresses(cache.address, NAME).pop().unwrap_or_else(|| "127.0.0.9".to_owned());
             http::request(&format!("{address}:{port}"), "GET", "/", "", "");
             address.chars().last().unwrap()
         });

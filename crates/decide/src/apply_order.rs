@@ -225,7 +225,11 @@ impl Daemon {
                 expiry(expires, now)?;
                 let earnest = self.plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
                 let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
-                let plan = if whole { self.whole_drill(earnest, expires) } else { self.drill(&earnest, percent, lasts) };
+                let plan = if whole {
+                    self.whole_drill(earnest, expires)
+                } else {
+                    self.drill(&earnest, percent, lasts)
+                };
                 self.run(plan?, order, "", now)
             }
             // Sites of all releases parse the response code from the text.
@@ -270,7 +274,11 @@ impl Daemon {
         let mut objections = self.view().admit(&plan, Initiator::Order, now);
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
-            objections.extend(self.view().against_overload_by_drill(&plan, (!whole).then_some(percent), now.mono));
+            objections.extend(self.view().against_overload_by_drill(
+                &plan,
+                (!whole).then_some(percent),
+                now.mono,
+            ));
         }
         let mut why = self.view().pass(&order.what, objections, &order.reason, now)?;
         if !given.is_empty() {

@@ -123,7 +123,8 @@ mod tests {
             region: "fra".into(),
             kind: OverrideKind::Drain,
             expires,
-            even_if_empty: true, even_if_overloaded: false,
+            even_if_empty: true,
+            even_if_overloaded: false,
         };
         assert!(
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")

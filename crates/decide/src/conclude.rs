@@ -238,7 +238,8 @@ impl Daemon {
 
     fn report_answers(&mut self, moved: &Moved, now: Now) {
         // Each step of a ramp or of spill would otherwise report thousands of services.
-        let mut services: IdSet<ServiceId> = moved.answers.iter().filter(|id| !moved.portions.contains(*id)).collect();
+        let mut services: IdSet<ServiceId> =
+            moved.answers.iter().filter(|id| !moved.portions.contains(*id)).collect();
         services.extend(&moved.picks);
         if services.is_empty() {
             return;

@@ -89,7 +89,9 @@ impl StateView<'_> {
     /// All objections to an order.
     pub(super) fn against(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
         let mut objections = match what {
-            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => self.against_draining(region, now),
+            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
+                self.against_draining(region, now)
+            }
             OrderKind::Dial { service, shares, .. } => self.against_dial(service, shares, now),
             OrderKind::Steer { of, word, .. } => self.against_steering(of, *word, now),
             _ => Vec::new(),

@@ -204,7 +204,8 @@ pub enum Guard {
 
 impl Guard {
     /// All guards.
-    pub const ALL: [Self; 5] = [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded];
+    pub const ALL: [Self; 5] =
+        [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded];
 
     /// The command-line flag that overrides it.
     pub fn flag(self) -> &'static str {
@@ -252,7 +253,10 @@ impl OrderKind {
     fn flag(&mut self, guard: Guard) -> Option<&mut bool> {
         match (self, guard) {
             (Self::Override { even_if_empty, .. }, Guard::Empty) => Some(even_if_empty),
-            (Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. }, Guard::Overloaded) => Some(even_if_overloaded),
+            (
+                Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. },
+                Guard::Overloaded,
+            ) => Some(even_if_overloaded),
             (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
                 match guard {
                     Guard::Empty | Guard::Overloaded => None,

@@ -10,8 +10,8 @@ use pointsman_workflow::{Act, Cause, ExecutionView, LOST_TRANSACTIONS, Moved, Or
 use serde::{Deserialize, Serialize};
 
 use super::Event;
-use super::load::Drain;
 use super::history::Remark;
+use super::load::Drain;
 
 /// How far before the start of an execution its cause is searched for.
 const BEFORE: Duration = Duration::from_secs(15 * 60);

@@ -90,7 +90,15 @@ impl Daemon {
         match scheduled.drill {
             Some(drill) => {
                 let (percent, whole, expires) = (drill.percent, drill.whole, now + drill.lasts);
-                OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires, even_if_overloaded: false }
+                OrderKind::Drill {
+                    workflow,
+                    activate,
+                    deactivate,
+                    percent,
+                    whole,
+                    expires,
+                    even_if_overloaded: false,
+                }
             }
             None => {
                 let (parameters, even_if) = (Default::default(), EvenIf::default());

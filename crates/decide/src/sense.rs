@@ -16,8 +16,8 @@ use pointsman_cluster::{
 use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, SilentMeans};
 use pointsman_health::{Dates, Finding, Sample, Target, Verdict};
 use pointsman_region::{
-    Assessment, CheckState, Fault, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why, assess,
-    breaks_in, recovers_in,
+    Assessment, CheckState, Fault, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why,
+    assess, breaks_in, recovers_in,
 };
 
 use self::probe_queue::EarlyProbes;

@@ -230,7 +230,8 @@ impl Daemon {
             here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
         };
         let mut regions = view::regions(config, &self.senses, &self.traffic, obligations, now);
-        let (mut steering, mut forecasts) = (self.steering_views().into_iter(), self.loss_forecasts(now.mono));
+        let (mut steering, mut forecasts) =
+            (self.steering_views().into_iter(), self.loss_forecasts(now.mono));
         for (id, region) in config.regions.ids().zip(&mut regions) {
             region.steering = steering.next();
             region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{
-    Audience, Choice, Dial, Duty, Eligibility, Fault, Allowance, Membership, Note, Override, OverrideKind, Progress, Reason,
-    Rule, Scene, Steer, choose, describe_rule, last_resort, reasons,
+    Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Membership, Note, Override, OverrideKind,
+    Progress, Reason, Rule, Scene, Steer, choose, describe_rule, last_resort, reasons,
 };
 
 use self::places::own_eligibility;
@@ -96,7 +96,11 @@ impl Traffic {
         Self::of(config, services, overrides)
     }
 
-    fn of(config: &Config, services: Named<ServiceId, ServiceState>, overrides: BTreeMap<RegionId, Override>) -> Self {
+    fn of(
+        config: &Config,
+        services: Named<ServiceId, ServiceState>,
+        overrides: BTreeMap<RegionId, Override>,
+    ) -> Self {
         Self {
             dials_end: services.values().any(ServiceState::dial_ends),
             services,
@@ -209,7 +213,8 @@ impl Traffic {
             let same =
                 |before: &Choice| (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes);
             if !before.is_some_and(same) {
-                let is_divided_alike = is_steered && before.is_some_and(|before| before.divides_like(&chosen));
+                let is_divided_alike =
+                    is_steered && before.is_some_and(|before| before.divides_like(&chosen));
                 if is_divided_alike { &mut moved.portions } else { &mut moved.picks }.insert(id);
             }
             let note = Note::on(&chosen, eligibility);
@@ -229,7 +234,13 @@ impl Traffic {
         moved
     }
 
-    fn eligibility(&self, config: &Config, senses: &HealthTracker, outside: &Outside, region: RegionId) -> Eligibility {
+    fn eligibility(
+        &self,
+        config: &Config,
+        senses: &HealthTracker,
+        outside: &Outside,
+        region: RegionId,
+    ) -> Eligibility {
         let state = &senses.regions[region];
         let order = self.overrides.get(&region).map(|order| order.kind);
         Eligibility {
@@ -307,7 +318,8 @@ impl Traffic {
 
     /// Whether any service that follows health answers a region.
     pub(crate) fn is_answered(&self, config: &Config, region: RegionId) -> bool {
-        let mut following = self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
+        let mut following =
+            self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
         following.any(|(_, state)| state.chosen.as_ref().is_some_and(|choice| choice.has(region)))
     }
 

@@ -505,7 +505,14 @@ store: {embedded: {path: state}}
                         _ => Finding::Unknown(words),
                     };
                     senses.sample(
-                        &Sample { check: CheckId(0), finding, heard: true, dated: false, replied: false, took: SECOND },
+                        &Sample {
+                            check: CheckId(0),
+                            finding,
+                            heard: true,
+                            dated: false,
+                            replied: false,
+                            took: SECOND,
+                        },
                         now,
                     );
                     assert!(

@@ -7,7 +7,9 @@ use std::time::Duration;
 use pointsman_base::{Health, Index as _, Mono, Named, RegionId, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_decide::{Conditions, Setup};
-use pointsman_region::{Audience, Choice, Dial, Eligibility, Fault, Membership, Scene, Serving, Steer, choose};
+use pointsman_region::{
+    Audience, Choice, Dial, Eligibility, Fault, Membership, Scene, Serving, Steer, choose,
+};
 use pointsman_wire::Name;
 
 /// The parts of a setup that decide which regions are answered.

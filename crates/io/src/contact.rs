@@ -112,7 +112,15 @@ impl Contact {
     pub fn new(budget: Duration) -> Self {
         let started = Clock.mono();
         let deadline = Clock.deadline(budget);
-        Self { started, budget, deadline, phases: Phases::default(), dated: false, replied: false, notes: None }
+        Self {
+            started,
+            budget,
+            deadline,
+            phases: Phases::default(),
+            dated: false,
+            replied: false,
+            notes: None,
+        }
     }
 
     /// Starts a contact that keeps notes.

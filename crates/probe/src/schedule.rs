@@ -394,7 +394,14 @@ impl Running {
             pointsman_log::error!(%why, target = describe(&self.config, &target.what), words);
             if let TargetKind::Check(check) = target.what {
                 let finding = Finding::Unknown(words.to_owned());
-                let sample = Sample { check, finding, heard: false, dated: false, replied: false, took: Duration::ZERO };
+                let sample = Sample {
+                    check,
+                    finding,
+                    heard: false,
+                    dated: false,
+                    replied: false,
+                    took: Duration::ZERO,
+                };
                 let _ = self.reports.try_send(Report::Sample(sample));
             }
         }

@@ -59,7 +59,9 @@ impl CheckState {
     pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
         match sample.finding {
             Finding::Fail(_) if !sample.replied => self.replies_needed = REPLIES_NEEDED,
-            Finding::Fail(_) | Finding::Pass(_) => self.replies_needed = self.replies_needed.saturating_sub(1),
+            Finding::Fail(_) | Finding::Pass(_) => {
+                self.replies_needed = self.replies_needed.saturating_sub(1)
+            }
             Finding::Unknown(_) | Finding::Hold(_) => {}
         }
         self.window.take(&sample.finding, now)

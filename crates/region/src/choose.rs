@@ -222,7 +222,11 @@ impl Tree {
     ///
     /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is in: the rest of a
     /// failover list and the next geo rule come first, and a weight of 0 nested in another comes last.
-    pub(super) fn prefer(&self, may: &impl Fn(RegionId) -> bool, stays: &impl Fn(RegionId) -> bool) -> Option<Pick> {
+    pub(super) fn prefer(
+        &self,
+        may: &impl Fn(RegionId) -> bool,
+        stays: &impl Fn(RegionId) -> bool,
+    ) -> Option<Pick> {
         self.pick_within(0, may, stays).or_else(|| {
             let most = self.preferences().last().map_or(0, |(_, zeros)| *zeros);
             (1..=most).find_map(|zeros| self.pick_within(zeros, may, stays))

@@ -202,7 +202,9 @@ fn describe_health(
     let waiting = waiting.map(|waiting| match returns.relapses(region) {
         0 => waiting,
         1 => format!("{waiting}; it has failed soon after its last return, which doubles the wait"),
-        count => format!("{waiting}; it has failed soon after its last {count} returns, and each doubles the wait"),
+        count => {
+            format!("{waiting}; it has failed soon after its last {count} returns, and each doubles the wait")
+        }
     });
     let detail = if eligibility.quarantined {
         "quarantined: it has an open obligation".to_owned()
@@ -238,7 +240,10 @@ fn describe_health(
 fn describe_readmission(service: &Service, scene: &Scene<'_>) -> String {
     let weight = weights(service, scene.regions);
     let members = service.regions.iter().filter(|id| scene.members.get(id).is_none_or(Membership::is_in));
-    let percent = members.map(&weight).sum::<u64>() * 100 / service.regions.iter().map(&weight).sum::<u64>().max(1);
+    let percent =
+        members.map(&weight).sum::<u64>() * 100 / service.regions.iter().map(&weight).sum::<u64>().max(1);
     let floor = service.steering.floor.unwrap_or_default();
-    format!("re-admitted: only {percent} % of the service is in healthy regions, and serve_at_least is {floor} %")
+    format!(
+        "re-admitted: only {percent} % of the service is in healthy regions, and serve_at_least is {floor} %"
+    )
 }

@@ -31,7 +31,9 @@ impl Fault {
             match Tally::of(votes, excused).verdict() {
                 Verdict::Fail => Self::Other,
                 Verdict::Unknown => Self::Unclear,
-                Verdict::Pass if Tally::of(votes, |id| checks[id].verdict()).verdict() == Verdict::Pass => Self::None,
+                Verdict::Pass if Tally::of(votes, |id| checks[id].verdict()).verdict() == Verdict::Pass => {
+                    Self::None
+                }
                 Verdict::Pass => Self::Reply,
             }
         });

@@ -36,7 +36,11 @@ impl Floor<'_> {
         let out = service.regions.iter().filter(|region| !is_member(region));
         let mut candidates: Vec<RegionId> = out.copied().filter(|region| self.may_readmit(*region)).collect();
         candidates.sort_by_key(|region| {
-            (!self.eligibility[*region].fit(), !self.readmitted.contains(region), !self.leaving.contains(region))
+            (
+                !self.eligibility[*region].fit(),
+                !self.readmitted.contains(region),
+                !self.leaving.contains(region),
+            )
         });
         candidates.retain(|region| {
             let is_needed = have * 100 < needed;
@@ -62,7 +66,10 @@ impl Floor<'_> {
 }
 
 /// The capacity of each region, or 1 unless all regions of the service have one.
-pub(crate) fn weights<'a>(service: &Service, regions: &'a Named<RegionId, Region>) -> impl Fn(&RegionId) -> u64 + use<'a> {
+pub(crate) fn weights<'a>(
+    service: &Service,
+    regions: &'a Named<RegionId, Region>,
+) -> impl Fn(&RegionId) -> u64 + use<'a> {
     let has_capacity = |region: &RegionId| regions[*region].capacity.is_some_and(|capacity| capacity > 0);
     let by_capacity = service.regions.iter().all(has_capacity);
     move |region| regions[*region].capacity.filter(|_| by_capacity).map_or(1, u64::from)

@@ -79,7 +79,12 @@ impl Returns {
     }
 
     /// Advances the ramps, and forgets the returns of members that have been stable for long enough.
-    pub fn advance(&mut self, steering: &Steering, is_member: impl Fn(RegionId) -> bool, now: Timestamp) -> Progress {
+    pub fn advance(
+        &mut self,
+        steering: &Steering,
+        is_member: impl Fn(RegionId) -> bool,
+        now: Timestamp,
+    ) -> Progress {
         let mut progress = Progress::None;
         self.0.retain_mut(|(region, last)| {
             let before = *last;

@@ -176,7 +176,9 @@ impl Tree {
             Self::Several { of, .. } => Some(&**of),
             Self::First(parts) | Self::All(parts) => parts.iter().find(|part| part.names(region)),
             Self::Lot(parts) => parts.iter().map(|(_, part)| part).find(|part| part.names(region)),
-            Self::Sticky { among, .. } => among.iter().map(|(_, _, part)| part).find(|part| part.names(region)),
+            Self::Sticky { among, .. } => {
+                among.iter().map(|(_, _, part)| part).find(|part| part.names(region))
+            }
         };
         first?.rule_of(region)
     }

@@ -68,7 +68,8 @@ impl Tree {
             },
             Policy::Geo(geo) => {
                 let rules = matching(geo, facts).into_iter().map(|rule| grow(&geo.rules[rule].to));
-                let rules = rules.map(|rule| if service.steering.spill { Self::Rule(Box::new(rule)) } else { rule });
+                let rules =
+                    rules.map(|rule| if service.steering.spill { Self::Rule(Box::new(rule)) } else { rule });
                 first(rules.chain([grow(&geo.default)]))
             }
             Policy::Nearest(regions) => first(by_distance(regions, facts.location).map(Self::Region)),

@@ -57,7 +57,8 @@ impl World {
             check,
             finding,
             heard,
-            dated: false, replied: word == "error",
+            dated: false,
+            replied: word == "error",
             took: if heard { Duration::from_millis(1) } else { timeout },
         }
     }

@@ -149,7 +149,8 @@ impl<'s> Encoding<'s> {
 
     /// A draw by the client's rank. The clients of a part without records get the next part, or else the last one.
     fn ranked(&mut self, parts: &[(Portion, Pick)]) -> Option<Decision> {
-        let given = parts.iter().filter_map(|(end, pick)| Some([u32::from(end.ranks()), self.given(pick)?.0]));
+        let given =
+            parts.iter().filter_map(|(end, pick)| Some([u32::from(end.ranks()), self.given(pick)?.0]));
         let mut parts: Vec<[u32; 2]> = given.collect();
         parts.last_mut()?[0] = u32::MAX;
         let decision = Decision::draw(Decision::RANKED, self.scratch.draws.len());

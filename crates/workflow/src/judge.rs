@@ -267,8 +267,8 @@ mod tests {
         Op::Capacity(CapacityOp {
             region: "eu".into(),
             percent: 100,
-by_forecast: false,
-need: None,
+            by_forecast: false,
+            need: None,
             from: Provider::Hook(CapacityHook {
                 capacity: None,
                 url: "http://h".into(),

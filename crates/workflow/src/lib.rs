@@ -68,10 +68,11 @@ pub use model::{
 };
 pub use moves::{Move, Moved, Promotion};
 pub use op::{
-    ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityNeed, CapacityOp, Collector,
-    DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve, HttpOp,
-    LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver, RejoinOp,
-    RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
+    ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityNeed, CapacityOp,
+    Collector, DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve,
+    HttpOp, LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver,
+    RejoinOp, RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads,
+    ZoneHost,
 };
 pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD};
 pub use plan::{Drill, Plan, PlannedStage, Undo};

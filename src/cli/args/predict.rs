@@ -21,7 +21,8 @@ pub struct WhatIfArguments {
 }
 
 fn parse_load(text: &str) -> Result<(String, f64), String> {
-    let parsed = text.split_once('=').and_then(|(region, load)| Some((region.to_owned(), load.parse().ok()?)));
+    let parsed =
+        text.split_once('=').and_then(|(region, load)| Some((region.to_owned(), load.parse().ok()?)));
     let valid = parsed.filter(|(_, load): &(String, f64)| load.is_finite() && *load >= 0.0);
     valid.ok_or_else(|| "write a region and a number of 0 or more, as in `eu-west=4200`".to_owned())
 }

@@ -66,9 +66,13 @@ impl Say {
         let ends = |span: Duration| now.saturating_add(span).expect("it is near");
         let even_if = EvenIf::default();
         match self.clone() {
-            Self::Override(kind, region, span) => {
-                OrderKind::Override { region, kind, expires: ends(span), even_if_empty: false, even_if_overloaded: false }
-            }
+            Self::Override(kind, region, span) => OrderKind::Override {
+                region,
+                kind,
+                expires: ends(span),
+                even_if_empty: false,
+                even_if_overloaded: false,
+            },
             Self::Release(region) => OrderKind::Release { region },
             Self::Dial(service, region, span) => {
                 OrderKind::Dial { service, shares: [(region, 100)].into(), expires: span.map(ends), even_if }

@@ -40,8 +40,14 @@ struct Scenario {
     gap: (usize, usize),
 }
 
-const SURGE: Scenario =
-    Scenario { demand: [[60.0, 40.0, 40.0], [120.0, 40.0, 40.0]], loses_a: false, skew: 0.8, sites: 1, lag: 6, gap: (0, 0) };
+const SURGE: Scenario = Scenario {
+    demand: [[60.0, 40.0, 40.0], [120.0, 40.0, 40.0]],
+    loses_a: false,
+    skew: 0.8,
+    sites: 1,
+    lag: 6,
+    gap: (0, 0),
+};
 const LOSS: Scenario = Scenario { demand: [[55.0, 50.0, 45.0]; 2], loses_a: true, ..SURGE };
 
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +115,8 @@ impl Clients {
                 let broken = if is_a_dead { std::mem::take(&mut there[0]) } else { 0.0 };
                 for region in 0..3 {
                     there[region] += broken * wanted[home][region];
-                    there[region] += (wanted[home][region] - there[region]) * (1.0 - (-TICK.as_secs_f64() / time).exp());
+                    there[region] +=
+                        (wanted[home][region] - there[region]) * (1.0 - (-TICK.as_secs_f64() / time).exp());
                     loads[region] += fraction * there[region] * demand[home];
                 }
             }
@@ -138,7 +145,8 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
         let measured = &history[history.len() - scenario.lag - 6..][..6];
         for Asked { site, .. } in &mut sites {
             let mean = |region: usize| measured.iter().map(|loads| loads[region]).sum::<f64>() / 6.0;
-            site.loads = ('a'..).zip((0..3).map(|region| mean(region) * (1.0 + 0.02 * normal(&mut rng)))).collect();
+            site.loads =
+                ('a'..).zip((0..3).map(|region| mean(region) * (1.0 + 0.02 * normal(&mut rng)))).collect();
             if is_a_dead || (scenario.gap.0..scenario.gap.1).contains(&tick) {
                 site.loads.remove(&'a');
             }
@@ -158,7 +166,8 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
         let demand = [0, 1, 2].map(|home| before[home] + grown * (after[home] - before[home]));
         history.push(clients.follow(&caches, demand, is_a_dead));
     }
-    let tails = [0, 1, 2].map(|region| sorted(history[history.len() - TAIL..].iter().map(|loads| loads[region])));
+    let tails =
+        [0, 1, 2].map(|region| sorted(history[history.len() - TAIL..].iter().map(|loads| loads[region])));
     let largest = |of: &dyn Fn(&[f64]) -> f64| tails.iter().map(|tail| of(tail)).fold(0.0, f64::max);
     Figures {
         peak: history[skipped..].iter().flatten().copied().fold(0.0, f64::max),
@@ -180,7 +189,12 @@ fn runs(name: &str, keys: &str, scenario: Scenario, seeds: u32) -> [Figures; 3] 
     let all: Vec<Figures> = (0..times(seeds)).map(|seed| run(&setup, scenario, seed.into())).collect();
     let figures = [all.len() / 2, (all.len() - 1) * 9 / 10, all.len() - 1].map(|nth| {
         let of = |figure: fn(&Figures) -> f64| sorted(all.iter().map(figure))[nth];
-        Figures { peak: of(|it| it.peak), swing: of(|it| it.swing), level: of(|it| it.level), forecast: of(|it| it.forecast) }
+        Figures {
+            peak: of(|it| it.peak),
+            swing: of(|it| it.swing),
+            level: of(|it| it.level),
+            forecast: of(|it| it.forecast),
+        }
     });
     let swinging = all.iter().filter(|it| it.swing > 8.0).count();
     println!("{name}: {figures:.1?}; {swinging} of {} swing by more than 8", all.len());
@@ -202,7 +216,10 @@ fn the_forecast_lowers_the_peak_after_a_loss() {
     let [median, _, worst] = runs("loss", "spill: true", LOSS, 10);
     assert!(median.peak <= 95.0 && worst.peak < 105.0 && worst.level < 83.0, "{median:?} {worst:?}");
     let [unsteered, ..] = runs("loss without spill", "", LOSS, 1);
-    assert!((unsteered.level - 105.0).abs() < 1.0 && (unsteered.forecast - 105.0).abs() < 5.0, "{unsteered:?}");
+    assert!(
+        (unsteered.level - 105.0).abs() < 1.0 && (unsteered.forecast - 105.0).abs() < 5.0,
+        "{unsteered:?}"
+    );
 }
 
 #[test]
@@ -222,13 +239,15 @@ fn five_sites_swing_no_more_than_one() {
 fn old_or_missing_load_causes_no_oscillation() {
     let [median, _, old] = runs("load that is 100 s old", "spill: true", Scenario { lag: 20, ..SURGE }, 3);
     assert!(old.peak < 120.1 && median.swing <= 8.0 && old.level < 83.0, "{median:?} {old:?}");
-    let [median, _, gap] = runs("no load for 10 min", "spill: true", Scenario { gap: (400, 520), ..SURGE }, 3);
+    let [median, _, gap] =
+        runs("no load for 10 min", "spill: true", Scenario { gap: (400, 520), ..SURGE }, 3);
     assert!(gap.peak < 115.0 && median.swing <= 8.0 && gap.level < 83.0, "{median:?} {gap:?}");
 }
 
 /// Such a cache fits nowhere and cannot be divided, so the load swings. On average it must still meet the target.
 #[test]
 fn one_very_large_resolver_is_no_worse_than_the_surge() {
-    let [median, _, worst] = runs("one very large resolver", "spill: true", Scenario { skew: 1.2, ..SURGE }, 5);
+    let [median, _, worst] =
+        runs("one very large resolver", "spill: true", Scenario { skew: 1.2, ..SURGE }, 5);
     assert!(median.peak < 120.0 && worst.level < 90.0, "{median:?} {worst:?}");
 }

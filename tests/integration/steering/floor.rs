@@ -18,7 +18,10 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
     assert_eq!(site.answered(), "def");
     site.turn("de", State::Errors);
     assert_eq!(site.answered(), "def", "the regions that have the clients keep them");
-    assert_has(&site.explained(10), "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %");
+    assert_has(
+        &site.explained(10),
+        "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %",
+    );
     assert_eq!(site.daemon.status(true, site.now).regions[3].health.as_str(), "unreachable");
     site.restart();
     assert_eq!(site.answered(), "def", "before the first probe");
@@ -44,14 +47,17 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
         State::ErrorsWithoutQuorum,
         State::Dead,
     ];
-    let setup = setup("ABCDEF", ALL, &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"));
+    let setup =
+        setup("ABCDEF", ALL, &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"));
     for seed in 0..times(100) {
         let (mut rng, mut site) = (fastrand::Rng::with_seed(seed.into()), Site::new(&setup));
         let mut orders: BTreeMap<char, OverrideKind> = BTreeMap::new();
         for _ in 0..30 {
             let region = rng.char('a'..='f');
             match rng.u8(..10) {
-                0 if orders.remove(&region).is_some() => site.order(OrderKind::Release { region: region.to_string() }).unwrap(),
+                0 if orders.remove(&region).is_some() => {
+                    site.order(OrderKind::Release { region: region.to_string() }).unwrap()
+                }
                 0 => {
                     let kind = if rng.bool() { OverrideKind::Drain } else { OverrideKind::Hold };
                     site.order(site.overriding(region, kind)).unwrap();
@@ -61,12 +67,18 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
                 _ => drop(site.states.insert(region, STATES[rng.usize(..STATES.len())])),
             }
             site.run(10);
-            let (answered, state) = (site.answered(), |region: &char| *site.states.get(region).unwrap_or(&State::Healthy));
+            let (answered, state) =
+                (site.answered(), |region: &char| *site.states.get(region).unwrap_or(&State::Healthy));
             let context = format!("seed {seed}: {answered} of {:?}, {orders:?}", site.states);
             let is_eligible = |region: &char| state(region) == State::Errors && !orders.contains_key(region);
-            let may_serve = |region: &char| state(region) == State::Healthy && orders.get(region) != Some(&OverrideKind::Drain);
+            let may_serve = |region: &char| {
+                state(region) == State::Healthy && orders.get(region) != Some(&OverrideKind::Drain)
+            };
             assert!(answered.chars().all(|region| is_eligible(&region) || may_serve(&region)), "{context}");
-            assert!(answered.len() >= 3 || ('a'..='f').filter(is_eligible).all(|it| answered.contains(it)), "{context}");
+            assert!(
+                answered.len() >= 3 || ('a'..='f').filter(is_eligible).all(|it| answered.contains(it)),
+                "{context}"
+            );
             let serving = site.daemon.steering_views().iter().map(|view| view.readmissions).sum::<usize>();
             assert!(serving <= 3, "{context}");
         }

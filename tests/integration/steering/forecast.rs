@@ -23,7 +23,11 @@ fn forecasts(site: &Site) -> Vec<String> {
 #[test]
 fn the_forecast_follows_the_policy_and_not_the_total() {
     let mut site = loaded(IN_A_ROW, "", &[55.0, 50.0, 45.0]);
-    let expected = ["a: b at 105 of 100: up to 5 too much", "b: a at 105 of 100: up to 5 too much", "c: b at 95 of 100: fits"];
+    let expected = [
+        "a: b at 105 of 100: up to 5 too much",
+        "b: a at 105 of 100: up to 5 too much",
+        "c: b at 95 of 100: fits",
+    ];
     assert_eq!(forecasts(&site), expected);
     let found = problems(&site.daemon.status(true, site.now), &[], &[], &[]);
     assert_eq!(found.iter().filter(|it| it.kind == ProblemKind::Shortfall).count(), 2);
@@ -36,7 +40,10 @@ fn the_forecast_follows_the_policy_and_not_the_total() {
     let first = |policy: &str, keys: &str, loads: &[f64]| forecasts(&loaded(policy, keys, loads)).remove(0);
     assert_eq!(first(IN_A_ROW, "spill: true", &[55.0, 50.0, 45.0]), "a: b at 105 of 100: fits with spill");
     assert_eq!(first(IN_A_ROW, "spill: true", &[75.0, 70.0, 70.0]), "a: b at 145 of 100: up to 15 too much");
-    assert_eq!(first("{weighted: {a: 1, b: 3, c: 1}}", "", &[20.0, 60.0, 20.0]), "a: b at 75 of 100, c at 25 of 100: fits");
+    assert_eq!(
+        first("{weighted: {a: 1, b: 3, c: 1}}", "", &[20.0, 60.0, 20.0]),
+        "a: b at 75 of 100, c at 25 of 100: fits"
+    );
     let either = "{geo: {rules: [{networks: [at-a], to: {failover: [a, c]}}], default: {failover: [a, b]}}}";
     let range = "a: b at 50 to 110 of 100, c at 10 to 70 of 100: up to 10 too much";
     assert_eq!(first(either, "", &[60.0, 50.0, 10.0]), range);
@@ -53,7 +60,10 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     assert_has(&refusal, "--even-if-overloaded");
     assert_eq!(site.answered(), "abc");
     site.order(drain(&site, 'a').overriding(Guard::Overloaded)).unwrap();
-    assert_has(&site.daemon.status(true, site.now).regions[0].duty_why.clone().unwrap(), "--even-if-overloaded");
+    assert_has(
+        &site.daemon.status(true, site.now).regions[0].duty_why.clone().unwrap(),
+        "--even-if-overloaded",
+    );
     site.order(drain(&site, 'a')).expect("extending it moves nothing");
 
     // The load of the first drain has not arrived yet when the second is ordered.
@@ -77,11 +87,24 @@ fn a_drill_is_guarded_and_a_real_move_is_not() {
     let expires = site.now.after(Duration::from_secs(600)).wall;
     let drill = |percent, whole| {
         let (workflow, activate, deactivate) = (workflow.clone(), activate.clone(), deactivate.clone());
-        OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires, even_if_overloaded: false }
+        OrderKind::Drill {
+            workflow,
+            activate,
+            deactivate,
+            percent,
+            whole,
+            expires,
+            even_if_overloaded: false,
+        }
     };
-    assert_has(&site.order(drill(50, false)).unwrap_err(), "could bring b to a load of 110, above its capacity of 100");
+    assert_has(
+        &site.order(drill(50, false)).unwrap_err(),
+        "could bring b to a load of 110, above its capacity of 100",
+    );
     loaded("{failover: [a, b]}", "failback: manual", &[80.0, 70.0]).order(drill(25, false)).unwrap();
-    loaded("{failover: [a, b]}", "failback: manual", &[80.0, 70.0]).order(drill(1, true)).expect("the workflow adds capacity");
+    loaded("{failover: [a, b]}", "failback: manual", &[80.0, 70.0])
+        .order(drill(1, true))
+        .expect("the workflow adds capacity");
     site.order(drill(50, false).overriding(Guard::Overloaded)).unwrap();
 }
 
@@ -94,7 +117,8 @@ fn a_capacity_stage_is_sized_by_the_load_before_the_loss() {
     site.restart();
     site.tick();
     let (workflow, activate, deactivate) = ("move".to_owned(), Some("b".to_owned()), "a".to_owned());
-    let run = OrderKind::Run { workflow, activate, deactivate, parameters: [].into(), even_if: EvenIf::default() };
+    let run =
+        OrderKind::Run { workflow, activate, deactivate, parameters: [].into(), even_if: EvenIf::default() };
     site.order(run).unwrap();
     let [Op::Capacity(op)] = site.calls.as_slice() else { panic!("{:?}", site.calls) };
     let need = op.need.unwrap();

@@ -23,7 +23,12 @@ fn returning(policy: &str) -> Site {
 
 #[test]
 fn clients_return_gradually_and_none_goes_back() {
-    let policies = [LIST, "{sticky: {among: [a, b, c]}}", "{all: [a, b]}", "{several: {count: 2, of: {failover: [a, b, c]}}}"];
+    let policies = [
+        LIST,
+        "{sticky: {among: [a, b, c]}}",
+        "{all: [a, b]}",
+        "{several: {count: 2, of: {failover: [a, b, c]}}}",
+    ];
     for policy in policies {
         let healthy = Site::new(&setup("abc", policy, RAMP));
         let (whole, mut site) = (healthy.percent(10, 'a'), returning(policy));
@@ -41,7 +46,12 @@ fn clients_return_gradually_and_none_goes_back() {
             assert!(site.answers(10) == before, "{policy}");
             site.run(60);
             let after = site.answers(10);
-            assert!(before.iter().zip(&after).all(|(old, new)| old == new || (new.contains('a') && !old.contains('a'))));
+            assert!(
+                before
+                    .iter()
+                    .zip(&after)
+                    .all(|(old, new)| old == new || (new.contains('a') && !old.contains('a')))
+            );
             before = after;
         }
         assert!(before == healthy.answers(10), "{policy}");
@@ -94,7 +104,8 @@ fn the_only_fit_region_and_operators_skip_the_ramp() {
 
     let mut site = returning(LIST);
     let shares = [("a".to_owned(), 100)].into();
-    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() }).unwrap();
+    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
+        .unwrap();
     assert_eq!(site.answered(), "a");
 }
 
@@ -105,7 +116,9 @@ fn the_wait_doubles_while_a_region_keeps_failing() {
         site.turn("a", State::Dead);
         site.restart();
         site.states.clear();
-        let ticks = std::iter::repeat_with(|| (site.tick(), site.answered())).take(200).position(|((), now)| now == "a");
+        let ticks = std::iter::repeat_with(|| (site.tick(), site.answered()))
+            .take(200)
+            .position(|((), now)| now == "a");
         ticks.unwrap() * 5
     };
     assert_eq!([(); 5].map(|()| wait(&mut site)), [60, 120, 240, 300, 300]);

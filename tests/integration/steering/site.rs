@@ -52,7 +52,13 @@ pub fn try_setup(regions: &str, policy: &str, keys: &str) -> Result<Arc<Setup>, 
     );
     let networks = "10.0.0.0/8 at-a\n11.0.0.0/8 at-b\n12.0.0.0/8 at-c\n";
     std::fs::create_dir_all(&directory).unwrap();
-    let files = [("p.yaml", &*text), ("x.zone", ZONE), ("networks.txt", networks), ("move.yaml", WORKFLOW), ("token", "t")];
+    let files = [
+        ("p.yaml", &*text),
+        ("x.zone", ZONE),
+        ("networks.txt", networks),
+        ("move.yaml", WORKFLOW),
+        ("token", "t"),
+    ];
     files.iter().for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
     let loaded = pointsman_sys::load_for_analysis(&directory.join("p.yaml"));
     std::fs::remove_dir_all(directory).unwrap();
@@ -95,11 +101,23 @@ pub struct Site {
 
 impl Site {
     pub fn new(setup: &Arc<Setup>) -> Self {
-        let now = Now { mono: Mono(Duration::from_secs(1000)), wall: Timestamp::from_second(1_800_000_000).unwrap() };
+        let now = Now {
+            mono: Mono(Duration::from_secs(1000)),
+            wall: Timestamp::from_second(1_800_000_000).unwrap(),
+        };
         let mut store = SimulatedStore::default();
         let daemon = store.begin(setup, 1, now);
         let (states, loads) = Default::default();
-        let mut site = Self { daemon, now, states, loads, load_age: Duration::ZERO, events: Vec::new(), calls: Vec::new(), store };
+        let mut site = Self {
+            daemon,
+            now,
+            states,
+            loads,
+            load_age: Duration::ZERO,
+            events: Vec::new(),
+            calls: Vec::new(),
+            store,
+        };
         site.tick();
         site
     }
@@ -122,7 +140,8 @@ impl Site {
             let letter = config.regions.name(about.region.unwrap()).chars().next().unwrap();
             let (fails, replied) = match (self.states.get(&letter).unwrap_or(&State::Healthy), about.layer) {
                 (State::Dead, _) | (State::Refuses, Layer::Service) => (true, false),
-                (State::Errors, Layer::Service) | (State::ErrorsWithoutQuorum, Layer::Service | Layer::Quorum) => (true, true),
+                (State::Errors, Layer::Service)
+                | (State::ErrorsWithoutQuorum, Layer::Service | Layer::Quorum) => (true, true),
                 _ => (false, true),
             };
             let finding = if fails { Finding::Fail(String::new()) } else { Finding::Pass(String::new()) };
@@ -131,7 +150,8 @@ impl Site {
         }
         for (letter, &value) in &self.loads {
             let region = config.regions.id(&letter.to_string()).unwrap();
-            self.daemon.load(LoadSample { region, result: Ok(Reading { value, age: self.load_age }) }, self.now);
+            self.daemon
+                .load(LoadSample { region, result: Ok(Reading { value, age: self.load_age }) }, self.now);
         }
         self.decide();
     }
@@ -177,7 +197,10 @@ impl Site {
     /// The regions that the table gives a client network, as letters, and the scope of the answer.
     pub fn answer(&self, client: Ipv4Addr) -> (String, u8) {
         let answers = self.daemon.table().unwrap().answers(ServiceId(0)).unwrap();
-        let client = Client { address: Ipv4Addr::LOCALHOST.into(), subnet: Some(Prefix::host(client.into()).shortened(24)) };
+        let client = Client {
+            address: Ipv4Addr::LOCALHOST.into(),
+            subnet: Some(Prefix::host(client.into()).shortened(24)),
+        };
         let (Drawn::Sets(variant), scope) = answers.draw(&client, &mut fastrand::Rng::with_seed(1)) else {
             return (String::new(), 0);
         };
@@ -198,7 +221,8 @@ impl Site {
     /// The regions that any client may get, as letters.
     pub fn answered(&self) -> String {
         let regions = self.daemon.traffic().choice(ServiceId(0)).unwrap().regions();
-        let mut names: Vec<&str> = regions.iter().map(|id| &**self.daemon.setup().config.regions.name(*id)).collect();
+        let mut names: Vec<&str> =
+            regions.iter().map(|id| &**self.daemon.setup().config.regions.name(*id)).collect();
         names.sort_unstable();
         names.concat()
     }

@@ -31,9 +31,16 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
         before = after;
     }
     assert_eq!(site.answer(network(10, 0)).1, 24);
-    assert_has(&site.explained(10), "it keeps 70 % of its clients: its load is 200 of 100, with a target of 80");
+    assert_has(
+        &site.explained(10),
+        "it keeps 70 % of its clients: its load is 200 of 100, with a target of 80",
+    );
     let kinds: Vec<_> = site.events.iter().map(Event::kind).collect();
-    assert_eq!(kinds, ["region.spill", "service.answers", "region.spill", "region.spill"], "health does not change");
+    assert_eq!(
+        kinds,
+        ["region.spill", "service.answers", "region.spill", "region.spill"],
+        "health does not change"
+    );
 
     site.report(&[80.0, 50.0, 0.0]);
     site.restart();
@@ -68,7 +75,8 @@ fn clients_stay_in_their_geo_rule_and_away_from_weight_0() {
     let by_law = "{geo: {rules: [{networks: [at-a], to: a}, {networks: [at-b], to: {failover: [a, b]}}], \
                   default: {failover: [a, c, b]}}}";
     let mut site = loaded(by_law, &[200.0, 10.0, 0.0]);
-    let percents = |site: &Site| [10, 11, 12].map(|first| ['a', 'b', 'c'].map(|to| site.percent(first, to) > 0.0));
+    let percents =
+        |site: &Site| [10, 11, 12].map(|first| ['a', 'b', 'c'].map(|to| site.percent(first, to) > 0.0));
     assert_eq!(percents(&site), [[true, false, false], [true, true, false], [true, false, true]]);
     site.report(&[200.0, 300.0, 0.0]);
     site.run(600);
@@ -81,9 +89,13 @@ fn clients_stay_in_their_geo_rule_and_away_from_weight_0() {
 
 #[test]
 fn every_policy_spills_only_to_its_own_fit_regions() {
-    for policy in ["{weighted: {a: 9, b: 1}}", "{sticky: {among: [a, b]}}", "{all: [a, b]}", "{failover: [a, b]}"] {
+    for policy in
+        ["{weighted: {a: 9, b: 1}}", "{sticky: {among: [a, b]}}", "{all: [a, b]}", "{failover: [a, b]}"]
+    {
         let mut site = loaded(policy, &[200.0, 0.0, 0.0]);
-        let refused = (0..2000).filter(|nth| pointsman_table::rank_of(&pointsman_base::Prefix::host(network(10, *nth).into())) >= 2900);
+        let refused = (0..2000).filter(|nth| {
+            pointsman_table::rank_of(&pointsman_base::Prefix::host(network(10, *nth).into())) >= 2900
+        });
         assert!(refused.into_iter().all(|nth| site.answer(network(10, nth)).0 == "b"), "{policy}");
         site.turn("b", State::Dead);
         assert_eq!(site.answered(), "a", "{policy}");
@@ -98,7 +110,8 @@ fn dials_and_forced_regions_take_precedence() {
 
     let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
     let shares = [("a".to_owned(), 100)].into();
-    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() }).unwrap();
+    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
+        .unwrap();
     assert_eq!(site.answered(), "a");
     site.run(600);
     site.order(OrderKind::ReleaseDial { service: "s".into() }).unwrap();

@@ -89,7 +89,14 @@ impl Site {
             for check in config.checks.ids() {
                 let lost = !well && config.checks.name(check).starts_with("region-b");
                 let finding = if lost { Finding::Fail("refused".into()) } else { Finding::Pass("ok".into()) };
-                let sample = Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
+                let sample = Sample {
+                    check,
+                    finding,
+                    heard: true,
+                    dated: false,
+                    replied: false,
+                    took: Duration::ZERO,
+                };
                 self.daemon.sample(&sample, self.now);
             }
             self.turn();

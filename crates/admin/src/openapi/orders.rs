@@ -20,7 +20,13 @@ fn samples() -> Vec<OrderKind> {
     let (text, expires) = (String::new, Timestamp::UNIX_EPOCH);
     let even_if = EvenIf { unfit: true, standby: true, contradictory: true };
     vec![
-        OrderKind::Override { region: text(), kind: OverrideKind::Drain, expires, even_if_empty: true, even_if_overloaded: true },
+        OrderKind::Override {
+            region: text(),
+            kind: OverrideKind::Drain,
+            expires,
+            even_if_empty: true,
+            even_if_overloaded: true,
+        },
         OrderKind::Release { region: text() },
         OrderKind::Dial {
             service: text(),

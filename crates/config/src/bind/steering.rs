@@ -26,12 +26,15 @@ pub(super) struct Steered<'a> {
 impl Binder<'_> {
     pub(super) fn steering(&mut self, spec: &spec::Service, service: &Steered<'_>) -> Steering {
         let mut steering = Steering::default();
-        if let (Some(spec::Failback::Auto(auto)), Failback::Auto { after }) = (&spec.failback, service.failback) {
+        if let (Some(spec::Failback::Auto(auto)), Failback::Auto { after }) =
+            (&spec.failback, service.failback)
+        {
             steering.ramp = auto.over.as_ref().and_then(|over| self.bounded_span("over", over));
             steering.wait_max = auto.after_max.as_ref().and_then(|most| self.wait_max(after, most));
         }
         steering.floor = spec.serve_at_least.as_ref().and_then(|floor| self.floor(floor, service));
-        steering.spill = spec.spill.as_ref().is_some_and(|spill| spill.value && self.may_spill(spill, service));
+        steering.spill =
+            spec.spill.as_ref().is_some_and(|spill| spill.value && self.may_spill(spill, service));
         steering
     }
 
@@ -46,7 +49,8 @@ impl Binder<'_> {
 
     fn wait_max(&mut self, after: Duration, most: &Placed<Span>) -> Option<Duration> {
         if after.is_zero() || most.value.0 <= after {
-            let message = format!("the wait cannot grow from {} to {}", show_span(after), show_span(most.value.0));
+            let message =
+                format!("the wait cannot grow from {} to {}", show_span(after), show_span(most.value.0));
             self.diagnostics
                 .error(&most.place, message)
                 .help("the wait doubles from `after` up to `after_max`, as in `{after: 1m, after_max: 30m}`");
@@ -68,7 +72,10 @@ impl Binder<'_> {
         }
         if service.failback == Failback::Manual {
             self.diagnostics
-                .error(&floor.place, "`serve_at_least` returns regions automatically, which `failback: manual` forbids")
+                .error(
+                    &floor.place,
+                    "`serve_at_least` returns regions automatically, which `failback: manual` forbids",
+                )
                 .help("remove one of the two; `pointsman region hold` keeps a single region out");
             return None;
         }
@@ -95,10 +102,17 @@ impl Binder<'_> {
             return false;
         }
         let unmeasured = service.regions.iter().filter(|region| self.regions[**region].load.is_none());
-        let unmeasured: Vec<String> = unmeasured.map(|region| self.regions.name(*region).to_string()).collect();
+        let unmeasured: Vec<String> =
+            unmeasured.map(|region| self.regions.name(*region).to_string()).collect();
         if !unmeasured.is_empty() {
             self.diagnostics
-                .error(&spill.place, format!("`spill` needs the load of every region, but there is none for {}", listed(&unmeasured)))
+                .error(
+                    &spill.place,
+                    format!(
+                        "`spill` needs the load of every region, but there is none for {}",
+                        listed(&unmeasured)
+                    ),
+                )
                 .help("give each region of the policy `capacity` and `load`");
             return false;
         }

@@ -5,11 +5,26 @@ use pointsman_base::Mono;
 use pointsman_decide::Daemon;
 
 pub(super) fn describe() {
-    describe_gauge!("pointsman_region_keep_ratio", "Fraction of its clients that a region keeps in services that spill.");
-    describe_gauge!("pointsman_region_ramp_services", "Services in which clients return gradually to a region.");
-    describe_gauge!("pointsman_region_readmitted_services", "Services whose serve_at_least has re-admitted a failing region.");
-    describe_gauge!("pointsman_forecast_load", "Load of a region after the loss of another, in the worst case and without further spill; NaN if unknown.");
-    describe_gauge!("pointsman_forecast_shortfall", "Load that would not fit after the loss of a region, in the worst case; NaN if unknown.");
+    describe_gauge!(
+        "pointsman_region_keep_ratio",
+        "Fraction of its clients that a region keeps in services that spill."
+    );
+    describe_gauge!(
+        "pointsman_region_ramp_services",
+        "Services in which clients return gradually to a region."
+    );
+    describe_gauge!(
+        "pointsman_region_readmitted_services",
+        "Services whose serve_at_least has re-admitted a failing region."
+    );
+    describe_gauge!(
+        "pointsman_forecast_load",
+        "Load of a region after the loss of another, in the worst case and without further spill; NaN if unknown."
+    );
+    describe_gauge!(
+        "pointsman_forecast_shortfall",
+        "Load that would not fit after the loss of a region, in the worst case; NaN if unknown."
+    );
 }
 
 pub(super) fn refresh(daemon: &Daemon, now: Mono) {
@@ -21,7 +36,8 @@ pub(super) fn refresh(daemon: &Daemon, now: Mono) {
     }
     for forecast in daemon.loss_forecasts(now) {
         let lost = forecast.lost.join(",");
-        gauge!("pointsman_forecast_shortfall", "lost" => lost.clone()).set(forecast.shortfall.unwrap_or(f64::NAN));
+        gauge!("pointsman_forecast_shortfall", "lost" => lost.clone())
+            .set(forecast.shortfall.unwrap_or(f64::NAN));
         for to in forecast.destinations {
             gauge!("pointsman_forecast_load", "lost" => lost.clone(), "region" => to.region)
                 .set(to.load.map_or(f64::NAN, |load| load.high));

@@ -226,7 +226,9 @@ impl Pick {
                 prefix: (sticky.prefix.ipv4, sticky.prefix.ipv6),
                 salt: Some(sticky.salt).filter(|salt| *salt != service_salt),
             },
-            region::Pick::Ranked(parts) => Self::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect()),
+            region::Pick::Ranked(parts) => {
+                Self::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect())
+            }
             region::Pick::Nodata => Self::Nodata,
             region::Pick::Servfail => Self::Servfail,
         }

@@ -55,7 +55,9 @@ impl Responder<'_> {
             return parts.into_iter().find(|(end, _)| rank_of(client) < *end).map(|(_, responses)| responses);
         }
         let mut start = 0;
-        let width = |(end, responses): (u16, _)| (end.saturating_sub(std::mem::replace(&mut start, end)).into(), responses);
+        let width = |(end, responses): (u16, _)| {
+            (end.saturating_sub(std::mem::replace(&mut start, end)).into(), responses)
+        };
         weighted(parts.into_iter().map(width).collect())
     }
 

@@ -79,7 +79,8 @@ fn a_clock_step_withdraws_no_region() {
     let mut see = |finding: Finding, dated: bool, days: i64| {
         second += 5;
         let now = Now { mono: Mono(Duration::from_secs(second)), wall: wall(days, second as i64) };
-        let sample = Sample { check: CheckId(0), finding, heard: true, dated, replied: false, took: Duration::ZERO };
+        let sample =
+            Sample { check: CheckId(0), finding, heard: true, dated, replied: false, took: Duration::ZERO };
         senses.sample(&sample, now);
         (senses.checks[CheckId(0)].verdict(), senses.checks[CheckId(0)].reason().to_owned())
     };
@@ -168,7 +169,10 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                 true => (true, Finding::Pass("connected".to_owned())),
                 false => (false, Finding::Fail("no answer".to_owned())),
             };
-            senses.sample(&Sample { check: tcp, finding, heard, dated: false, replied: false, took: Duration::ZERO }, now);
+            senses.sample(
+                &Sample { check: tcp, finding, heard, dated: false, replied: false, took: Duration::ZERO },
+                now,
+            );
             let facts = if well { CanaryFacts::Passed } else { CanaryFacts::Failed("no answer".to_owned()) };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
             let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
@@ -215,8 +219,17 @@ fn a_reporter_without_data_does_not_end_blindness() {
                     _ => Finding::Unknown(String::new()),
                 };
                 let check = CheckId(check as u32);
-                senses
-                    .sample(&Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO }, now);
+                senses.sample(
+                    &Sample {
+                        check,
+                        finding,
+                        heard: true,
+                        dated: false,
+                        replied: false,
+                        took: Duration::ZERO,
+                    },
+                    now,
+                );
             }
             senses.settle(now.mono);
             lost += senses.turns(&config, now).regions.iter().filter(|flip| flip.to.is_bad()).count();

@@ -21,7 +21,13 @@ pub fn region_commands(region: &RegionView, now: Timestamp) -> Vec<String> {
 /// The order that drains a region, unless it is drained.
 pub(super) fn drain(region: &RegionView, now: Timestamp) -> Option<OrderKind> {
     let (kind, expires) = (OverrideKind::Drain, now + DRAIN_FOR);
-    let drain = OrderKind::Override { region: region.name.clone(), kind, expires, even_if_empty: false, even_if_overloaded: false };
+    let drain = OrderKind::Override {
+        region: region.name.clone(),
+        kind,
+        expires,
+        even_if_empty: false,
+        even_if_overloaded: false,
+    };
     (region.duty != Duty::Drained).then_some(drain)
 }
 

@@ -77,12 +77,16 @@ impl Daemon {
         if self.balancer.losses.0 != self.traffic.revision() {
             self.balancer.losses = (self.traffic.revision(), OnceLock::new());
         }
-        if config.regions.values().all(|region| region.load.is_none()) && self.balancer.stored == Stored::default() {
+        if config.regions.values().all(|region| region.load.is_none())
+            && self.balancer.stored == Stored::default()
+        {
             return false;
         }
         let before = self.balancer.stored.clone();
         let gone = self.note_departures(&config, now);
-        let is_forced = |name: &str| config.regions.id(name).and_then(|id| self.traffic.eligibility_of(id)).is_some_and(|it| it.forced);
+        let is_forced = |name: &str| {
+            config.regions.id(name).and_then(|id| self.traffic.eligibility_of(id)).is_some_and(|it| it.forced)
+        };
         // A forced region keeps its clients, so its keep has no effect.
         let forced: Vec<&str> = config.regions.names().filter(|name| is_forced(name)).collect();
         let is_due = *self.balancer.next_round.get_or_insert(now + SPILL_ROUND) <= now;
@@ -117,7 +121,8 @@ impl Daemon {
         let measured = || config.regions.iter().filter(|(_, region)| region.load.is_some()).map(|(id, _)| id);
         let name = |id: RegionId| config.regions.name(id).to_string();
         let is_fit = |id: &RegionId| self.traffic.eligibility_of(*id).is_some_and(|it| it.fit());
-        let was_fit = std::mem::replace(&mut self.balancer.fit, measured().filter(is_fit).map(name).collect());
+        let was_fit =
+            std::mem::replace(&mut self.balancer.fit, measured().filter(is_fit).map(name).collect());
         let gone: Vec<_> = measured().filter(|id| !is_fit(id) && was_fit.contains(&name(*id))).collect();
         let load = |id: RegionId| match gone.contains(&id) {
             true => self.readings.before_loss(config, id, now),
@@ -127,7 +132,8 @@ impl Daemon {
         for id in &gone {
             before_loss.insert(name(*id), measured().filter_map(|id| Some((name(id), load(id)?))).collect());
         }
-        before_loss.retain(|region, _| measured().any(|id| **config.regions.name(id) == **region && !is_fit(&id)));
+        before_loss
+            .retain(|region, _| measured().any(|id| **config.regions.name(id) == **region && !is_fit(&id)));
         gone
     }
 
@@ -156,7 +162,9 @@ impl Daemon {
             })
         };
         let spill = &mut self.balancer.stored.spill;
-        spill.retain(|name| config.regions.id(name).is_some_and(|id| pools.iter().any(|pool| pool.contains(&id))));
+        spill.retain(|name| {
+            config.regions.id(name).is_some_and(|id| pools.iter().any(|pool| pool.contains(&id)))
+        });
         for pool in &pools {
             let members: Vec<Member<'_>> = pool.iter().filter_map(member).collect();
             if gone.is_empty() {
@@ -179,9 +187,12 @@ impl Daemon {
     pub fn loss_forecasts(&self, now: Mono) -> Vec<LossForecast> {
         let config = &self.setup.config;
         let losses = self.balancer.losses.1.get_or_init(|| {
-            let measured: Vec<_> = config.regions.iter().filter(|(_, region)| region.load.is_some()).collect();
+            let measured: Vec<_> =
+                config.regions.iter().filter(|(_, region)| region.load.is_some()).collect();
             let routes = (!measured.is_empty()).then(|| Routes::new(&self.setup, &self.traffic, now));
-            let each = |routes: Routes<'_>| measured.iter().map(|(id, _)| routes.flows(&[*id], Departure::Loss)).collect();
+            let each = |routes: Routes<'_>| {
+                measured.iter().map(|(id, _)| routes.flows(&[*id], Departure::Loss)).collect()
+            };
             routes.map(each).unwrap_or_default()
         });
         let load = |id| self.readings.fresh(config, id, now).map(|reading| reading.value);
@@ -190,17 +201,24 @@ impl Daemon {
     }
 
     /// The forecast for the loss of these regions together, with these loads by region; `None` if no load would move.
-    pub fn loss_forecast(&self, lost: &[RegionId], loads: &BTreeMap<String, f64>, now: Mono) -> Option<LossForecast> {
+    pub fn loss_forecast(
+        &self,
+        lost: &[RegionId],
+        loads: &BTreeMap<String, f64>,
+        now: Mono,
+    ) -> Option<LossForecast> {
         let config = &self.setup.config;
         let flows = Routes::new(&self.setup, &self.traffic, now).flows(lost, Departure::Loss);
-        let forecast = LossForecast::new(config, &flows, &|id| loads.get(&**config.regions.name(id)).copied());
+        let forecast =
+            LossForecast::new(config, &flows, &|id| loads.get(&**config.regions.name(id)).copied());
         (!forecast.destinations.is_empty()).then_some(forecast)
     }
 
     /// The fresh load of each region, by its name.
     pub(crate) fn loads(&self, now: Mono) -> BTreeMap<String, f64> {
         let config = &self.setup.config;
-        let load = |id| Some((config.regions.name(id).to_string(), self.readings.fresh(config, id, now)?.value));
+        let load =
+            |id| Some((config.regions.name(id).to_string(), self.readings.fresh(config, id, now)?.value));
         config.regions.ids().filter_map(load).collect()
     }
 
@@ -209,7 +227,9 @@ impl Daemon {
     pub(crate) fn add_capacity_needs(&self, plan: &mut Plan) {
         let (config, present) = (&self.setup.config, self.loads(self.balancer.concluded));
         let Some(target) = config.regions.get(&plan.activate) else { return };
-        let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else { return };
+        let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else {
+            return;
+        };
         let loads = self.balancer.stored.before_loss.get(&plan.deactivate).unwrap_or(&present);
         let Some((from, to)) = loads.get(&plan.deactivate).zip(loads.get(&plan.activate)) else { return };
         let load = (from + to).max(present.get(&plan.activate).copied().unwrap_or_default());

@@ -27,7 +27,9 @@ impl Daemon {
         });
         let mut views: Vec<SteeringView> = views.collect();
         for steer in steered {
-            for (region, _) in steer.returns.iter().filter(|(id, _)| steer.returns.portion(*id) < Portion::ALL) {
+            for (region, _) in
+                steer.returns.iter().filter(|(id, _)| steer.returns.portion(*id) < Portion::ALL)
+            {
                 views[region.position()].ramps += 1;
             }
             steer.readmitted.iter().for_each(|region| views[region.position()].readmissions += 1);
@@ -41,13 +43,19 @@ impl Daemon {
         let (service, steer) = (&config.services[id], self.traffic.steer(config, id));
         for (region, reason) in service.regions.iter().zip(reasons) {
             if let Some(end) = steer.returns.ramp_ends(*region, &service.steering) {
-                let left = rounded_up_span(Duration::try_from(end.duration_since(now.wall)).unwrap_or_default());
+                let left =
+                    rounded_up_span(Duration::try_from(end.duration_since(now.wall)).unwrap_or_default());
                 let portion = steer.returns.portion(*region);
-                reason.words += &format!("; it has {portion} of its clients back, and gets all of them in {left}");
+                reason.words +=
+                    &format!("; it has {portion} of its clients back, and gets all of them in {left}");
             }
             if service.steering.spill {
                 let keep = steer.keep(*region);
-                let keeps = if keep < Portion::ALL { format!("it keeps {keep} of its clients: ") } else { String::new() };
+                let keeps = if keep < Portion::ALL {
+                    format!("it keeps {keep} of its clients: ")
+                } else {
+                    String::new()
+                };
                 reason.words += &format!("; {keeps}{}", self.describe_load(*region, now.mono));
             }
         }
@@ -61,9 +69,13 @@ impl Daemon {
         let position = parts.iter().position(|(end, _)| rank < end.ranks())?;
         let start = position.checked_sub(1).map_or(0, |before| parts[before].0.ranks());
         let (end, pick) = &parts[position];
-        let regions: Vec<_> = pick.regions().into_iter().map(|id| &**self.setup.config.regions.name(id)).collect();
+        let regions: Vec<_> =
+            pick.regions().into_iter().map(|id| &**self.setup.config.regions.name(id)).collect();
         let (all, last) = (Portion::ALL.ranks(), end.ranks() - 1);
-        Some(format!("its network has rank {rank} of {all}; ranks {start} to {last} get {}", listed(&regions)))
+        Some(format!(
+            "its network has rank {rank} of {all}; ranks {start} to {last} get {}",
+            listed(&regions)
+        ))
     }
 
     pub(super) fn describe_load(&self, region: RegionId, now: Mono) -> String {
@@ -71,7 +83,8 @@ impl Daemon {
         let settings = &config.regions[region];
         match (self.readings.fresh(config, region, now), settings.capacity, &settings.load) {
             (Some(reading), Some(capacity), Some(load)) => {
-                let (value, target) = (show_load(reading.value), show_load(load.target * f64::from(capacity)));
+                let (value, target) =
+                    (show_load(reading.value), show_load(load.target * f64::from(capacity)));
                 format!("its load is {value} of {capacity}, with a target of {target}")
             }
             _ => "its load is not known".to_owned(),

@@ -57,7 +57,8 @@ impl<'a> Routes<'a> {
 
     /// A hash of everything that decides where the clients of a service go.
     fn digest(&self, id: ServiceId) -> u64 {
-        let (service, scene, mut hasher) = (&self.setup.config.services[id], self.scene(id), DefaultHasher::new());
+        let (service, scene, mut hasher) =
+            (&self.setup.config.services[id], self.scene(id), DefaultHasher::new());
         match self.trees(id) {
             [only] => only.hash(&mut hasher),
             // Services with the same policy share their classes.
@@ -106,9 +107,16 @@ impl<'a> Routes<'a> {
         };
         let each = self.trees(id).iter().zip(0..).filter_map(|(tree, class)| {
             let outcome = choice.outcome(class)?;
-            let is_free = matches!(outcome.rule, Rule::Policy { among: Among::Members | Among::Readmitted, dialled: false });
-            let reach = if is_free && service.steering.spill { tree.spill_reach(&outcome.pick) } else { Vec::new() };
-            Some((outcome.pick.clone(), reach.into_iter().filter(|region| takes(&outcome.pick, region)).collect()))
+            let is_free = matches!(
+                outcome.rule,
+                Rule::Policy { among: Among::Members | Among::Readmitted, dialled: false }
+            );
+            let reach =
+                if is_free && service.steering.spill { tree.spill_reach(&outcome.pick) } else { Vec::new() };
+            Some((
+                outcome.pick.clone(),
+                reach.into_iter().filter(|region| takes(&outcome.pick, region)).collect(),
+            ))
         });
         each.collect()
     }
@@ -121,13 +129,15 @@ impl<'a> Routes<'a> {
         for &id in &self.services {
             let (service, present) = (&self.setup.config.services[id], self.scene(id));
             let Some(chosen) = self.traffic.choice(id) else { continue };
-            let readmitted: Vec<_> = present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
+            let readmitted: Vec<_> =
+                present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
             let steer = Steer { readmitted: &readmitted, ..present.steer };
             let assume = |known: Health, member: Membership| {
                 let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
                 for region in gone.iter().filter(|region| service.regions.contains(region)) {
                     let (known, drained, forced, quarantined) = (Some(known), false, false, false);
-                    eligibility[*region] = Eligibility { known, drained, forced, quarantined, ..eligibility[*region] };
+                    eligibility[*region] =
+                        Eligibility { known, drained, forced, quarantined, ..eligibility[*region] };
                     members.insert(*region, member.clone());
                 }
                 (eligibility, members)
@@ -141,13 +151,17 @@ impl<'a> Routes<'a> {
             let [before, after] = [&before, &after].map(|choice| choice.as_ref().unwrap_or(chosen));
             let is_left = |region: &RegionId| !gone.contains(region) && eligibility[*region].fit();
             let targets: Vec<RegionId> = match (service.switched_by, departure) {
-                (SwitchedBy::Workflow, Departure::Loss) => service.regions.iter().copied().filter(is_left).collect(),
+                (SwitchedBy::Workflow, Departure::Loss) => {
+                    service.regions.iter().copied().filter(is_left).collect()
+                }
                 _ => Vec::new(),
             };
             for (from, shares) in moves(before, after, gone, self.trees(id).len()) {
                 let cases = cases.entry(from).or_default();
                 match targets.as_slice() {
-                    [] => cases.push(shares.into_iter().filter(|(to, _)| is_left(to) || readmitted.contains(to)).collect()),
+                    [] => cases.push(
+                        shares.into_iter().filter(|(to, _)| is_left(to) || readmitted.contains(to)).collect(),
+                    ),
                     targets => cases.extend(targets.iter().map(|to| Shares::from([(*to, 1.0)]))),
                 }
             }
@@ -178,7 +192,9 @@ fn moves(before: &Choice, after: &Choice, gone: &[RegionId], classes: usize) -> 
             *share = (*share - before.get(region).unwrap_or(&0.0)) / leaving;
             *share > 1e-9
         });
-        moves.extend(gone.iter().filter(|region| before.contains_key(region)).map(|from| (*from, gains.clone())));
+        moves.extend(
+            gone.iter().filter(|region| before.contains_key(region)).map(|from| (*from, gains.clone())),
+        );
     }
     moves
 }

@@ -52,7 +52,11 @@ pub struct Range {
 
 impl LossForecast {
     /// `flows`: by the lost region. `load`: the present load of a region, if it is known.
-    pub(super) fn new(config: &Config, flows: &BTreeMap<RegionId, Flows>, load: &dyn Fn(RegionId) -> Option<f64>) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        flows: &BTreeMap<RegionId, Flows>,
+        load: &dyn Fn(RegionId) -> Option<f64>,
+    ) -> Self {
         let lost_load: Option<f64> = flows.keys().map(|region| load(*region)).sum();
         // The sum of the flows into a region, each weighted by `weight` of its source.
         let inflow = |to: RegionId, weight: &dyn Fn(RegionId) -> Option<f64>| {
@@ -75,9 +79,12 @@ impl LossForecast {
             flows.values().flatten().map(|(to, flow)| (*to, &flow.outlets)).collect();
         let destination = |(&to, outlets): (&RegionId, &&BTreeSet<RegionId>)| {
             // While this region has its worst case, the others have their best.
-            let room = outlets.iter().filter_map(|other| Some((capacity(*other)? - after(*other)?.low).max(0.0)));
+            let room =
+                outlets.iter().filter_map(|other| Some((capacity(*other)? - after(*other)?.low).max(0.0)));
             let room: f64 = room.sum();
-            let excess = |(load, capacity): (Range, f64)| (load.high - capacity - room.min(SPILL_MAX * load.high)).max(0.0);
+            let excess = |(load, capacity): (Range, f64)| {
+                (load.high - capacity - room.min(SPILL_MAX * load.high)).max(0.0)
+            };
             Destination {
                 region: config.regions.name(to).to_string(),
                 share: inflow(to, &fraction).unwrap_or_default(),
@@ -88,7 +95,8 @@ impl LossForecast {
         };
         let destinations: Vec<Destination> = outlets.iter().map(destination).collect();
         // Destinations may count on the same room, so the total is checked too.
-        let all: BTreeSet<RegionId> = outlets.iter().flat_map(|(to, outlets)| outlets.iter().chain([to])).copied().collect();
+        let all: BTreeSet<RegionId> =
+            outlets.iter().flat_map(|(to, outlets)| outlets.iter().chain([to])).copied().collect();
         let total = all.iter().filter_map(|id| Some(after(*id)?.low - capacity(*id)?)).sum::<f64>();
         let worst = destinations.iter().filter_map(|it| it.shortfall).fold(total.max(0.0), f64::max);
         let is_known = worst > 0.0 || destinations.iter().all(|it| it.shortfall.is_some());
@@ -107,7 +115,8 @@ impl LossForecast {
 
     /// Whether the load would fit, in a few words.
     pub fn verdict(&self) -> String {
-        let is_above = |it: &Destination| it.load.zip(it.capacity).is_some_and(|(load, most)| load.high > most.into());
+        let is_above =
+            |it: &Destination| it.load.zip(it.capacity).is_some_and(|(load, most)| load.high > most.into());
         match self.shortfall {
             None => "unknown".to_owned(),
             Some(shortfall) if shortfall > 0.0 => format!("up to {} too much", show_load(shortfall)),
@@ -126,7 +135,12 @@ impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.load.zip(self.capacity) {
             Some((load, capacity)) => write!(f, "{} at {} of {capacity}", self.region, load.show(show_load)),
-            None => write!(f, "{} with {} % of it", self.region, self.share.show(|it| format!("{:.0}", it * 100.0))),
+            None => write!(
+                f,
+                "{} with {} % of it",
+                self.region,
+                self.share.show(|it| format!("{:.0}", it * 100.0))
+            ),
         }
     }
 }

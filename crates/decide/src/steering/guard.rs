@@ -22,7 +22,8 @@ impl StateView<'_> {
         }
         // The load of a region that was drained a moment ago has not arrived anywhere yet.
         let is_draining = |id: RegionId| {
-            let is_drained = self.traffic.override_of(id).is_some_and(|order| order.kind == OverrideKind::Drain);
+            let is_drained =
+                self.traffic.override_of(id).is_some_and(|order| order.kind == OverrideKind::Drain);
             is_drained && self.load(id, now).is_some()
         };
         let is_leaving = |id: &RegionId| *id == region || is_draining(*id);
@@ -39,7 +40,12 @@ impl StateView<'_> {
     }
 
     /// `percent`: the percentage of all clients that the drill moves; `None` for a whole drill.
-    pub(crate) fn against_overload_by_drill(&self, plan: &Plan, percent: Option<u32>, now: Mono) -> Option<Objection> {
+    pub(crate) fn against_overload_by_drill(
+        &self,
+        plan: &Plan,
+        percent: Option<u32>,
+        now: Mono,
+    ) -> Option<Objection> {
         let regions = &self.setup.config.regions;
         let measured = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
         let (from, to) = (measured(&plan.deactivate)?, measured(&plan.activate)?);
@@ -54,20 +60,26 @@ impl StateView<'_> {
                 _ => {}
             }
         }
-        let remaining = remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
+        let remaining =
+            remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
         let fraction = percent.map_or(1.0, |percent| f64::from(percent) / f64::from(percent + remaining));
-        let (load, capacity) = (own + leaving * fraction, f64::from(regions[to].capacity?) * f64::from(scale) / 100.0);
+        let (load, capacity) =
+            (own + leaving * fraction, f64::from(regions[to].capacity?) * f64::from(scale) / 100.0);
         (load > capacity).then(|| {
             let (load, capacity) = (show_load(load), show_load(capacity));
-            objection(format!("the drill could bring {} to a load of {load}, above its capacity of {capacity}", plan.activate))
+            objection(format!(
+                "the drill could bring {} to a load of {load}, above its capacity of {capacity}",
+                plan.activate
+            ))
         })
     }
 
     fn against_unknown_load(&self, regions: impl Iterator<Item = RegionId>, now: Mono) -> Option<Objection> {
         let unknown = regions.filter(|id| self.load(*id, now).is_none());
         let unknown: Vec<&str> = unknown.map(|id| &**self.setup.config.regions.name(id)).collect();
-        (!unknown.is_empty())
-            .then(|| objection(format!("the load of {} is not known, so a region may be overloaded", listed(&unknown))))
+        (!unknown.is_empty()).then(|| {
+            objection(format!("the load of {} is not known, so a region may be overloaded", listed(&unknown)))
+        })
     }
 
     fn load(&self, region: RegionId, now: Mono) -> Option<f64> {

@@ -99,7 +99,10 @@ impl Spill {
             return Vec::new();
         }
         let portions = |keeps: &BTreeMap<String, f64>| {
-            regions.iter().map(|region| keeps.get(*region).map_or(Portion::ALL, |it| Portion::of(*it))).collect()
+            regions
+                .iter()
+                .map(|region| keeps.get(*region).map_or(Portion::ALL, |it| Portion::of(*it)))
+                .collect()
         };
         let frozen = |region: &str| self.0.get(region)?.frozen.as_ref().map(portions);
         regions.iter().map(|region| Allowance { keep: self.keep(region), frozen: frozen(region) }).collect()
@@ -113,7 +116,9 @@ impl Spill {
 
     /// One round of control.
     pub(super) fn correct(&mut self, pool: &[Member<'_>], now: Mono) {
-        self.update(pool, now, |state, load, target, is_crowded| state.corrected(load, target, is_crowded, now));
+        self.update(pool, now, |state, load, target, is_crowded| {
+            state.corrected(load, target, is_crowded, now)
+        });
         for member in pool {
             if let Some(state) = self.0.get_mut(member.name).filter(|state| state.frozen.is_some())
                 && state.has_waited(FROZEN_FOR, now)
@@ -140,7 +145,8 @@ impl Spill {
         // If all regions are above their targets, moving clients only helps until the regions are equally full.
         let mean = known().filter_map(|it| it.load).sum::<f64>() / known().map(|it| it.capacity).sum::<f64>();
         let mean = if can_shed { mean } else { 0.0 };
-        let mut keeps: Vec<Keep> = pool.iter().map(|it| self.0.get(it.name).cloned().unwrap_or(Keep::ALL)).collect();
+        let mut keeps: Vec<Keep> =
+            pool.iter().map(|it| self.0.get(it.name).cloned().unwrap_or(Keep::ALL)).collect();
         for (member, state) in pool.iter().zip(&mut keeps) {
             let Some(load) = member.load else {
                 if state.frozen.is_none() {
@@ -159,7 +165,8 @@ impl Spill {
         }
         // Only the differences between keeps move clients, so the highest one is 1.
         let is_all_known = known().count() == pool.len();
-        let highest = keeps.iter().map(|it| it.keep).fold(if is_all_known { KEEP_MIN } else { 1.0 }, f64::max);
+        let highest =
+            keeps.iter().map(|it| it.keep).fold(if is_all_known { KEEP_MIN } else { 1.0 }, f64::max);
         for (member, mut state) in pool.iter().zip(keeps) {
             state.keep /= highest;
             match state.keep < 1.0 || state.frozen.is_some() {

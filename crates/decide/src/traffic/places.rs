@@ -34,8 +34,10 @@ pub(super) fn own_eligibility(
             (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
         let span = senses.place_could_change_in(config, service, region);
         eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
-        if config.services[service].steering.floor.is_some() && eligibility.known.is_some_and(Health::is_bad) {
-            let layers = std::iter::once(&config.regions[region].layers).chain(config.services[service].layers.get(&region));
+        if config.services[service].steering.floor.is_some() && eligibility.known.is_some_and(Health::is_bad)
+        {
+            let layers = std::iter::once(&config.regions[region].layers)
+                .chain(config.services[service].layers.get(&region));
             eligibility.fault = layers.map(|layers| senses.fault(layers)).max().unwrap_or_default();
         }
     }

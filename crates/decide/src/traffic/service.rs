@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, Service};
 use pointsman_region::{
-    Choice, Dial, Eligibility, Floor, Allowance, Membership, Note, Progress, Return, Returns, Scene, Serving, Steer,
+    Allowance, Choice, Dial, Eligibility, Floor, Membership, Note, Progress, Return, Returns, Scene, Serving,
+    Steer,
 };
 use serde::{Deserialize, Serialize};
 
@@ -66,7 +67,8 @@ impl ServiceState {
 
     /// Starts from the stored state.
     pub fn restored(config: &Config, id: ServiceId, memory: ServiceMemory) -> Self {
-        let region = |name: &str| config.regions.id(name).filter(|it| config.services[id].regions.contains(it));
+        let region =
+            |name: &str| config.regions.id(name).filter(|it| config.services[id].regions.contains(it));
         let mut state = Self {
             dial: memory.dial,
             left: memory.left,
@@ -90,7 +92,13 @@ impl ServiceState {
     }
 
     /// Decides which regions have their place in the service; returns whether the stored state has changed.
-    pub fn step(&mut self, config: &Config, service: &Service, eligibility: &Named<RegionId, Eligibility>, now: Now) -> bool {
+    pub fn step(
+        &mut self,
+        config: &Config,
+        service: &Service,
+        eligibility: &Named<RegionId, Eligibility>,
+        now: Now,
+    ) -> bool {
         let mut fully_fit = 0u32;
         service.regions.iter().for_each(|region| fully_fit += u32::from(eligibility[*region].fully_fit()));
         let (mut moved, mut leaving) = (false, Vec::new());
@@ -102,7 +110,8 @@ impl ServiceState {
             member.step(eligibility, self.returns.failback(service, region), alone, now.mono);
             match (before, member.is_in()) {
                 (false, true) => {
-                    let is_answered = self.chosen.as_ref().map_or(self.before.contains(&region), |it| it.has(region));
+                    let is_answered =
+                        self.chosen.as_ref().map_or(self.before.contains(&region), |it| it.has(region));
                     self.returns.joined(region, !is_answered, &service.steering, now.wall);
                 }
                 (true, false) => {

@@ -106,7 +106,13 @@ impl Primary {
         let region = region.to_owned();
         let expires = self.now.wall.checked_add(jiff::SignedDuration::from_hours(1)).unwrap();
         let what = match out {
-            true => OrderKind::Override { region, kind: OverrideKind::Drain, expires, even_if_empty: true, even_if_overloaded: false },
+            true => OrderKind::Override {
+                region,
+                kind: OverrideKind::Drain,
+                expires,
+                even_if_empty: true,
+                even_if_overloaded: false,
+            },
             false => OrderKind::Release { region },
         };
         let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };
@@ -117,7 +123,8 @@ impl Primary {
 
     fn probe(&mut self, finding: Finding) {
         let check = self.daemon.setup().config.checks.ids().next().unwrap();
-        let sample = Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
+        let sample =
+            Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
         self.daemon.sample(&sample, self.now);
         self.advance();
     }

@@ -51,7 +51,12 @@ pub enum Start<'a> {
 ///
 /// # Errors
 /// Why nothing can be predicted.
-pub fn predict(setup: &Arc<Setup>, start: Start<'_>, losses: &[Loss], loads: &BTreeMap<String, f64>) -> Result<Prediction, String> {
+pub fn predict(
+    setup: &Arc<Setup>,
+    start: Start<'_>,
+    losses: &[Loss],
+    loads: &BTreeMap<String, f64>,
+) -> Result<Prediction, String> {
     Ok(report::summarise(&play(setup, start, (losses, loads), Duration::ZERO)?, losses))
 }
 

@@ -80,9 +80,10 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
         ("Stage", "verify") | ("Steps", "wait") => Shape::Named("wait"),
         ("Declared", "default") => Shape::any_scalar(),
         ("When", "parameters") => Shape::Map(Box::new(Shape::any_scalar())),
-        ("Capacity", "percent") => {
-            Shape::Either(vec![shape_of::<u32>(forms), Shape::matching("^forecast$", "a number, or `forecast`")])
-        }
+        ("Capacity", "percent") => Shape::Either(vec![
+            shape_of::<u32>(forms),
+            Shape::matching("^forecast$", "a number, or `forecast`"),
+        ]),
         ("Dial", "steps") => shape_of::<shape::Steps>(forms),
         ("Hook" | "Http", "headers") | ("Exec", "env") => Shape::plain_or_secret(Shape::any_scalar()),
         ("Http", "expect") | ("UntilHttp", "status") => Shape::status(),

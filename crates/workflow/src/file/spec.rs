@@ -19,9 +19,9 @@ use pointsman_config::{Alias, Channel, ClusterKind, Config, HeaderValue, Invalid
 use super::shape::{self, Agent};
 use super::template;
 use crate::model::StageRole;
-use crate::{CapacityOp, 
-    ApprovalOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op, PagerdutyService,
-    Receiver, Shares, Side, Spec, Text,
+use crate::{
+    ApprovalOp, CapacityOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op,
+    PagerdutyService, Receiver, Shares, Side, Spec, Text,
 };
 
 const PERSONS_MAX: u32 = 10;
@@ -93,7 +93,10 @@ impl Reader<'_> {
         if matches!(&written.value, Value::Text(text) if text == "forecast") {
             if self.config.regions.values().filter(|region| region.load.is_some()).count() < 2 {
                 self.diagnostics
-                    .error(&written.place, "`percent: forecast` needs the load of the source and the target region")
+                    .error(
+                        &written.place,
+                        "`percent: forecast` needs the load of the source and the target region",
+                    )
                     .help("give both regions `capacity` and `load` in the configuration, or write a number");
             }
             return Some(None);
