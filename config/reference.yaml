@@ -744,6 +744,7 @@ regions:
         interval: 15s           # how often the server is queried; default: 15s; 50ms to 1h
         timeout: 5s             # default: 5s, or the interval if that is shorter
         bearer: {file: secrets/prometheus}            # `bearer`, `basic` and `tls` as in the prometheus check
+        # instead: basic: {user: pointsman, password: {file: secrets/prometheus-password}}
         tls: {ca: tls/ca.pem, cert: tls/probe.pem, key: tls/probe-key.pem}
       target: 80%               # the share of `capacity` that it should not exceed; default: 80%; 10% to 100%
       stale_after: 2m           # older load is unknown; default: 2m, or 4 intervals if longer; 1s to 24h
@@ -934,15 +935,6 @@ regions:
         at_least: 2             # required total weight of the passing checks
       replication:
         all: [petstore-db, reports-db]       # the same as a list
-  ap-south:
-    capacity: 50
-    load:
-      prometheus:
-        url: "https://prometheus.ap.example.com/"
-        query: "sum(nginx_connections_active)"
-        basic: {user: pointsman, password: {file: secrets/prometheus-password}}
-    layers:
-      reach: [{tcp: {address: "ap.example.com:443"}}]
 
 # Tests the site's own network. Without anchors, a timeout counts once an unrelated region has responded. If
 # regions that share no address stop responding together, the site is blind: it keeps its answers and starts

@@ -239,6 +239,7 @@ fn a_baseline_can_be_zero_or_late() {
 fn a_drill_says_how_much_had_left_when_it_ended() {
     let mut sites = single();
     step(&mut sites, &[("eu", 100.0), ("us", 40.0)]);
+    sites.world.agent("watch", &["hangs".to_owned()]);
     let expires = sites.now.after(Duration::from_secs(40)).wall;
     let drill =
         json!({"workflow": "move", "deactivate": "eu", "activate": "us", "percent": 10, "expires": expires});
@@ -307,6 +308,7 @@ fn errors_in_the_configuration_are_explained() {
     for (keys, message) in [
         (format!("load: {{{query}}}"), "needs a `capacity` above 0"),
         (format!("capacity: 0, load: {{{query}}}"), "needs a `capacity` above 0"),
+        (format!("capacity: ~, load: {{{query}}}"), "needs a `capacity` above 0"),
         (with(""), "exactly one source"),
         (with(&format!("{query}, push: {{token: {{env: T}}}}")), "exactly one source"),
         (with(&format!("{query}, target: 0.8")), "`0.8` is not a share between 10% and 100%"),

@@ -178,6 +178,10 @@ impl Found {
         let tree = yaml::parse(&SourceText::new(path, text)).unwrap();
         let mut found = Self::default();
         found.visit(&tree);
+        // A key that excludes the one above it, where the file has no place for a second example.
+        for other in whole.lines().filter_map(|line| line.trim_start().strip_prefix("# instead: ")) {
+            found.visit(&yaml::parse(&SourceText::new(path, other)).unwrap());
+        }
         found
     }
 

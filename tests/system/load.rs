@@ -126,7 +126,9 @@ fn pushed_load_is_shown_until_it_is_stale() {
     assert_has(&daemon.cli(&["status"]).out, &["west 50 200 25 % 80 %", "last error: a report was refused"]);
     assert_has(&daemon.cli(&["probe", "west/load"]).out, &["load: 50 of 200 (25 %)"]);
     assert_eq!(["load", "capacity", "utilisation_ratio"].map(metric), [50.0, 200.0, 0.25].map(Some));
-    until("the page", PATIENCE, || daemon.get("/v1/page/region?name=west")["load"]["view"]["value"] == 50.0);
+    until("the page", PATIENCE, || {
+        daemon.get("/v1/page/region?name=west")["view"]["load"]["view"]["value"] == 50.0
+    });
 
     // The regions change their numbers.
     site.configure([("east", PUSH), ("west", &PUSH.replace("}}}", "}}, stale_after: 3s}"))]);

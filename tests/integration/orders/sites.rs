@@ -231,7 +231,9 @@ impl Sites {
     fn conclude(&mut self, site: usize) {
         let (daemon, now) = (&mut self.daemons[site], self.now);
         for call in daemon.conclude(now).calls {
-            daemon.outcome(&call, self.world.call(&call).unwrap().1);
+            if let Some((_, outcome)) = self.world.call(&call) {
+                daemon.outcome(&call, outcome);
+            }
         }
         let aftermath = daemon.aftermath(now);
         for notice in aftermath.notices {

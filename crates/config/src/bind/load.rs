@@ -20,13 +20,12 @@ impl Binder<'_> {
     /// Reads the `load` of a region whose checks are bound.
     pub(super) fn load(&mut self, region: RegionId, load: Placed<spec::Load>) -> Option<Load> {
         let Placed { value: load, place } = load;
-        if self.regions[region].capacity.is_none_or(|capacity| capacity == 0) {
-            let name = self.regions.name(region);
+        let name = self.regions.name(region);
+        let is_declared = self.declared.contains(&("regions.capacity", name.to_string()));
+        if !is_declared || self.regions[region].capacity == Some(0) {
             self.diagnostics
                 .error(&place, format!("region `{name}` has `load`, so it needs a `capacity` above 0"))
-                .help(
-                    "write the most load that the region can carry, in the same unit, as in `capacity: 5000`",
-                );
+                .help("write the most load that the region can carry, as in `capacity: 5000`");
         }
         let target = load.target.map_or(Some(TARGET), |target| self.load_target(&target));
         let source = match (load.prometheus, load.push) {

@@ -186,6 +186,11 @@ impl<'a> Binder<'a> {
                 declared.insert((section, key.text.clone()));
             }
         }
+        if let Some(Node { value: Value::Map(regions), .. }) = tree.get("regions") {
+            let has_value = |node: &Node| !matches!(node.value, Value::Null);
+            let sized = regions.iter().filter(|(_, region)| region.get("capacity").is_some_and(has_value));
+            declared.extend(sized.map(|(key, _)| ("regions.capacity", key.text.clone())));
+        }
         let roles = tree.get("api").and_then(|api| api.get("roles"));
         declared.extend(roles.into_iter().flat_map(Node::keys).map(|key| ("api.roles", key.text.clone())));
         Self {
