@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Read as _};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use pointsman_base::{Timestamp, show_span};
+use pointsman_base::{Timestamp, rounded_span};
 use pointsman_geo::without_embedding;
 use pointsman_io::Clock;
 use pointsman_latency::{Map, MapError, Sample, SampleError, Samples, build};
@@ -201,7 +201,7 @@ fn refusal(arguments: &BuildArguments, lines: &Lines, map: &Map) -> Option<Strin
             "{malformed} of {total} lines are malformed; check the log format, and decompress the files"
         ))
     } else if valid == 0 {
-        let window = show_span(arguments.window);
+        let window = rounded_span(arguments.window);
         Some(format!("no sample is from the last {window} ({outside_window} are older, or in the future)"))
     } else if map.entries().len() == 0 {
         let needed = arguments.min_samples;

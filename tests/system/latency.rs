@@ -111,11 +111,14 @@ fn the_daemon_follows_the_map_and_survives_a_bad_one() {
 fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     let mut daemon = prepare("latency-guard", "reload_guard: {enforce: true}\n");
     assert!(build(&daemon, &samples(10, 80, 35), &[]).succeeded());
+    daemon.write("old.map", &map(&daemon));
     daemon.start();
     assert!(build(&daemon, &samples(8, 35, 80), &[]).succeeded());
     until("the map to be refused", PATIENCE, || trouble(&daemon).contains("removes 2 and moves 8 of"));
     assert_eq!(daemon.addresses(NAME), [US]);
-    assert_says(&daemon.cli(&["diff"]), "such as 127.0.0.0/21");
+    let (old, new) = (daemon.directory().join("old.yaml"), daemon.config());
+    daemon.write("old.yaml", &fs::read_to_string(&new).unwrap().replace("latency.map", "old.map"));
+    assert_says(&daemon.cli(&["diff", old.to_str().unwrap(), new.to_str().unwrap()]), "such as 127.0.0.0/21");
     let refusal = trouble(&daemon);
     let hash = refusal.split("--accept ").nth(1).unwrap().split('`').next().unwrap();
     let said = daemon.cli(&["reload", "--accept", hash]);
@@ -169,7 +172,7 @@ fn bad_input_is_reported_and_never_replaces_the_map() {
     let config = daemon.config();
     for (samples, more, code, text) in [
         (other.clone() + &"nonsense\n".repeat(61), &[][..], 1, "61 of 121 lines are malformed"),
-        (String::new(), &[], 1, "no sample is from the last 7d"),
+        (String::new(), &[], 1, "no sample is from the last 7 d"),
         (other.clone(), &["--at", "2020-01-01T00:00:00Z", "-o", "json"], 1, "\"outside_window\": 60"),
         (other.clone(), &["--min-samples", "64"], 1, "no group of clients has 64 samples"),
         (

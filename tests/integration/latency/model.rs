@@ -103,7 +103,7 @@ fn run(seed: u64, forged_percent: u8) {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("POINTSMAN_TEST_TIMES").map_or(1, |times| times.parse().unwrap())
+    0..pointsman_test_support::times(1).into()
 }
 
 #[test]

@@ -36,8 +36,8 @@ fn the_map_orders_regions_and_distance_fills_in() {
     let service = config.services.values().next().unwrap();
     let audience = Audience::new(service, &world).unwrap();
     for (client, order, reason) in [
-        ("81.2.69.142", "us ap eu af sa", "us 30 ms, ap 60 ms, eu 90 ms, af 9"),
-        ("81.2.69.142", "us ap eu af sa", "(medians of 900 samples for country GB)"),
+        ("81.2.69.142", "us ap eu sa af", "us 30 ms, ap 60 ms, eu 90 ms, sa 9"),
+        ("81.2.69.142", "us ap eu sa af", "(medians of 900 samples for country GB)"),
         ("216.160.83.56", "ap us eu sa af", "for as US/209"),
         (
             "89.160.20.112",
