@@ -669,6 +669,9 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let config = config.replacen("    failback:", &format!("    layers: {own}\n    failback:"), 1);
     let config =
         config.replace("gtm.example.com.zone}", "gtm.example.com.zone, dnssec: {parent: {servers: []}}}");
+    // A latency map, for the same reason.
+    world.daemon.write("latency.map", include_str!("../../config/latency.map"));
+    let config = config + "geo: {latency: latency.map}\n";
     // A certificate for clients over TLS, for the same reason.
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["ns1.example.com".to_owned()]).unwrap();
