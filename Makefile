@@ -81,6 +81,7 @@ bench:
 	cargo bench --bench table
 	cargo bench --bench checks
 	cargo bench --bench sizes
+	cargo bench --bench steering
 
 # The same beside gdnsd, Knot, NSD, PowerDNS and BIND, which it installs (about half an hour).
 bench-peers:

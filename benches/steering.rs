@@ -1,7 +1,8 @@
 //! The cost of steering by load: a round of the controller, a flip, and a query compared with `sticky`.
 //!
 //! Run it with `cargo bench --bench steering`. Everything runs in this process.
-#![allow(clippy::expect_used, reason = "a benchmark")]
+#![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
+#![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 
 use std::fmt::Write as _;
 use std::hint::black_box;

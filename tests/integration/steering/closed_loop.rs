@@ -5,6 +5,7 @@
 //! with 5000 s; those of a dead region follow at once. Load is a mean over 30 s that is 30 s old, with 2 % noise.
 //!
 //! `--nocapture` prints the figures that docs/how-to/steer-by-load.md quotes.
+#![allow(clippy::print_stdout, reason = "the manual quotes these figures")]
 
 use std::sync::Arc;
 use std::time::Duration;
