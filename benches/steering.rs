@@ -110,14 +110,17 @@ fn query_cost(table: &Table) -> f64 {
 }
 
 fn main() {
-    let spilling = setup(SERVICES, SPILL);
-    let times: Vec<_> =
-        (0..RUNS).map(|_| Site::new(&spilling)).map(|mut it| [it.round(false), it.round(true)]).collect();
-    let millis =
-        |nth: usize, part: usize| median(times.iter().map(|it| it[nth][part].as_secs_f64() * 1e3).collect());
-    println!("{SERVICES} services that spill, medians of {RUNS}:");
-    println!("  a round: new table after {:.1} ms, recorded after {:.1} ms", millis(0, 0), millis(0, 1));
-    println!("  a flip with the forecast: new table after {:.1} ms", millis(1, 0));
+    for keys in [SPILL, "policy: {sticky: {among: [a, b, c]}}, spill: true"] {
+        let spilling = setup(SERVICES, keys);
+        let sites = (0..RUNS).map(|_| Site::new(&spilling));
+        let times: Vec<_> = sites.map(|mut it| [it.round(false), it.round(true)]).collect();
+        let millis = |nth: usize, part: usize| {
+            median(times.iter().map(|it| it[nth][part].as_secs_f64() * 1e3).collect())
+        };
+        println!("{SERVICES} services with `{keys}`, medians of {RUNS}:");
+        println!("  a round: new table after {:.1} ms, recorded after {:.1} ms", millis(0, 0), millis(0, 1));
+        println!("  a flip with the forecast: new table after {:.1} ms", millis(1, 0));
+    }
 
     let sites =
         [SPILL, "policy: {sticky: {among: {a: 9, b: 1, c: 0}}}"].map(|keys| Site::new(&setup(1, keys)));

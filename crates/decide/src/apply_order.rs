@@ -40,10 +40,30 @@ impl Daemon {
         {
             return Ok(first);
         }
+        if is_outdated && self.setup.config.regions.values().any(|region| region.load.is_some()) {
+            self.check_overload_here(&order, now)?;
+        }
         match self.hand_over(&order, claim.as_ref(), now)? {
             Some(elsewhere) => Ok(elsewhere),
             None => self.order_here(&order, claim.as_ref(), now),
         }
+    }
+
+    /// Applies the guard against overload, which a leader of an earlier release does not have.
+    fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), String> {
+        let view = self.view();
+        let objection = match &order.what {
+            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
+                view.against_overload_by_drain(view.region(region)?, now.mono)
+            }
+            OrderKind::Drill { workflow, activate, deactivate, percent, whole, .. } => {
+                let earnest = self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
+                let plan = if *whole { earnest } else { self.drill(&earnest, *percent, Duration::ZERO)? };
+                view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
+            }
+            _ => None,
+        };
+        view.pass(&order.what, objection.into_iter().collect(), &order.reason, now).map(drop)
     }
 
     /// Carries out an order that was given at this site.

@@ -316,11 +316,15 @@ impl Traffic {
         self.services[service].scene(config, self.eligibility_in(service), self.steer(config, service), now)
     }
 
-    /// Whether any service that follows health answers a region.
-    pub(crate) fn is_answered(&self, config: &Config, region: RegionId) -> bool {
-        let mut following =
+    /// The regions that any service which follows health answers.
+    pub(crate) fn answered(&self, config: &Config) -> IdSet<RegionId> {
+        let mut answered = IdSet::default();
+        let following =
             self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
-        following.any(|(_, state)| state.chosen.as_ref().is_some_and(|choice| choice.has(region)))
+        for choice in following.filter_map(|(_, state)| state.chosen.as_ref()) {
+            choice.each_region(&mut |region| answered.insert(region));
+        }
+        answered
     }
 
     /// What a service answers; `None` before the first step.

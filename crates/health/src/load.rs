@@ -17,12 +17,13 @@ impl Reading {
     /// Accepts a number as load.
     ///
     /// # Errors
-    /// The number is negative or not finite.
+    /// The number is negative, too large or NaN.
     pub fn checked(self) -> Result<Self, String> {
-        match self.value.is_finite() && self.value >= 0.0 {
+        // The upper limit keeps sums of loads finite.
+        match (0.0..=1e15).contains(&self.value) {
             // Without the sign of -0.
             true => Ok(Self { value: self.value.abs(), ..self }),
-            false => Err(format!("{} is not a load: it must be a finite number, 0 or more", self.value)),
+            false => Err(format!("{} is not a load: it must be a number from 0 to 1e15", self.value)),
         }
     }
 }

@@ -107,7 +107,7 @@ impl Choice {
     }
 
     /// Calls `show` for each region that some client may get. A region may be passed more than once.
-    pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
         self.outcomes.iter().for_each(|outcome| outcome.pick.each_region(show));
     }
 }

@@ -201,7 +201,9 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
         // clients to a region that their policy does not have.
         if scene.dial.is_some() {
             let own = own.get_or_insert_with(|| tree.regions());
-            if let Some(pick) = dialled(own, tree, scene, may) {
+            if let Some(pick) =
+                dialled(own, tree, scene, |region| may(region) || readmitted.contains(&region))
+            {
                 return (pick, Rule::Policy { among, dialled: true });
             }
         }

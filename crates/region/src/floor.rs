@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Named, RegionId};
-use pointsman_config::{Region, Service};
+use pointsman_config::{Policy, Region, Service};
 
 use super::{Eligibility, Fault, Membership};
 
@@ -29,12 +29,16 @@ impl Floor<'_> {
     /// clients come first, so that no client is moved from one failing region to another.
     pub fn readmit(&self, service: &Service) -> Vec<RegionId> {
         let Some(percent) = service.steering.floor else { return Vec::new() };
+        if self.members.values().all(Membership::is_in) {
+            return Vec::new();
+        }
         let weight = weights(service, self.regions);
         let needed = service.regions.iter().map(&weight).sum::<u64>() * u64::from(percent);
         let is_member = |region: &&RegionId| self.members.get(region).is_none_or(Membership::is_in);
         let mut have: u64 = service.regions.iter().filter(is_member).map(&weight).sum();
         let out = service.regions.iter().filter(|region| !is_member(region));
-        let mut candidates: Vec<RegionId> = out.copied().filter(|region| self.may_readmit(*region)).collect();
+        let mut candidates: Vec<RegionId> =
+            out.copied().filter(|region| weight(region) > 0 && self.may_readmit(*region)).collect();
         candidates.sort_by_key(|region| {
             (
                 !self.eligibility[*region].fit(),
@@ -65,12 +69,29 @@ impl Floor<'_> {
     }
 }
 
-/// The capacity of each region, or 1 unless all regions of the service have one.
+/// The capacity of each region, or 1 unless all regions of the service have one. A last resort counts as 0, because it
+/// gets no clients while any other region does.
 pub(crate) fn weights<'a>(
-    service: &Service,
+    service: &'a Service,
     regions: &'a Named<RegionId, Region>,
 ) -> impl Fn(&RegionId) -> u64 + use<'a> {
     let has_capacity = |region: &RegionId| regions[*region].capacity.is_some_and(|capacity| capacity > 0);
     let by_capacity = service.regions.iter().all(has_capacity);
-    move |region| regions[*region].capacity.filter(|_| by_capacity).map_or(1, u64::from)
+    move |region| match is_regular(&service.policy, *region) {
+        true => regions[*region].capacity.filter(|_| by_capacity).map_or(1, u64::from),
+        false => 0,
+    }
+}
+
+/// Whether a policy names a region that is not behind a weight of 0.
+fn is_regular(policy: &Policy, region: RegionId) -> bool {
+    match policy {
+        Policy::Weighted(parts) => parts.iter().any(|(weight, part)| *weight > 0 && is_regular(part, region)),
+        Policy::Sticky(sticky) => {
+            sticky.among.iter().any(|(weight, _, part)| *weight > 0 && is_regular(part, region))
+        }
+        Policy::Region(only) => *only == region,
+        _ if policy.parts().next().is_none() => policy.regions().contains(&region),
+        _ => policy.parts().any(|part| is_regular(part, region)),
+    }
 }

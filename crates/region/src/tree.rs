@@ -1,5 +1,7 @@
 //! A policy as it applies to one class of clients, with everything that depends on their location already decided.
 
+use std::hash::{Hash as _, Hasher};
+
 use pointsman_base::{RegionId, stable_hash};
 use pointsman_config::{Fastest, GeoPolicy, Location, Policy, Service, StickyPrefix, Who};
 use pointsman_geo::Facts;
@@ -131,6 +133,25 @@ impl Tree {
                 prefix.longer(longest(&mut among.iter().map(|(_, _, part)| part)))
             }
         }
+    }
+
+    /// Hashes what decides the shares of regions. That is everything except which clients `sticky` binds to them.
+    pub fn hash_shares(&self, hasher: &mut impl Hasher) {
+        std::mem::discriminant(self).hash(hasher);
+        let mut part = |weight: usize, part: &Self| {
+            weight.hash(hasher);
+            part.hash_shares(hasher);
+        };
+        match self {
+            Self::Region(region) => region.hash(hasher),
+            Self::Rule(inner) => part(0, inner),
+            Self::Several { count, of } => part(*count, of),
+            Self::First(parts) | Self::All(parts) => parts.iter().for_each(|it| part(parts.len(), it)),
+            Self::Lot(parts) => parts.iter().for_each(|(weight, it)| part(*weight as usize, it)),
+            Self::Sticky { among, .. } => among.iter().for_each(|(_, weight, it)| part(*weight as usize, it)),
+        }
+        // Marks the end, so that nested parts differ from consecutive ones.
+        hasher.write_u8(u8::MAX);
     }
 
     /// Its regions, each once, in order of preference.

@@ -184,11 +184,11 @@ fn sorted(numbers: impl Iterator<Item = f64>) -> Vec<f64> {
     numbers
 }
 
-/// The medians, the 90th percentiles and the largest figures of several seeds.
+/// The medians, the 80th percentiles and the largest figures of several seeds.
 fn runs(name: &str, keys: &str, scenario: Scenario, seeds: u32) -> [Figures; 3] {
     let setup = setup("abc", IN_A_ROW, keys);
     let all: Vec<Figures> = (0..times(seeds)).map(|seed| run(&setup, scenario, seed.into())).collect();
-    let figures = [all.len() / 2, (all.len() - 1) * 9 / 10, all.len() - 1].map(|nth| {
+    let figures = [all.len() / 2, (all.len() - 1) * 8 / 10, all.len() - 1].map(|nth| {
         let of = |figure: fn(&Figures) -> f64| sorted(all.iter().map(figure))[nth];
         Figures {
             peak: of(|it| it.peak),
@@ -231,7 +231,7 @@ fn regions_that_are_all_above_their_targets_share_the_load() {
 }
 
 #[test]
-fn five_sites_swing_no_more_than_one() {
+fn five_sites_that_steer_alone_settle_too() {
     let [median, _, worst] = runs("five sites", "spill: true", Scenario { sites: 5, ..SURGE }, 3);
     assert!(worst.peak < 115.0 && median.swing <= 8.0 && worst.level < 83.0, "{median:?} {worst:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_decide::OrderKind;
+use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_region::OverrideKind;
 use pointsman_test_support::times;
 
@@ -34,6 +34,17 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
     let mut without = Site::new(&setup("ABCDEF", ALL, ""));
     without.turn("abcde", State::Errors);
     assert_eq!(without.answered(), "f");
+}
+
+#[test]
+fn a_last_resort_does_not_count_and_a_dial_keeps_the_floor() {
+    let mut site = Site::new(&setup("ABC", "{weighted: {a: 1, b: 1, c: 0}}", "serve_at_least: 60%"));
+    site.turn("a", State::Errors);
+    assert_eq!(site.answered(), "ab");
+    let shares = [("a".to_owned(), 10), ("b".to_owned(), 90)].into();
+    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
+        .unwrap();
+    assert_eq!(site.answered(), "ab");
 }
 
 #[test]

@@ -71,6 +71,10 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     site.order(drain(&site, 'a')).unwrap();
     assert_has(&site.order(drain(&site, 'c')).unwrap_err(), "b at 110 of 100");
 
+    let mut site = loaded("{failover: [a, b, c]}", "", &[0.0, 90.0, 50.0]);
+    site.order(drain(&site, 'a')).unwrap();
+    assert_has(&site.order(drain(&site, 'b')).unwrap_err(), "c at 140 of 100");
+
     let mut site = loaded(IN_A_ROW, "", &[55.0]);
     assert_has(&site.order(drain(&site, 'a')).unwrap_err(), "the load of b is not known");
     site.turn("a", State::Dead);
@@ -108,19 +112,38 @@ fn a_drill_is_guarded_and_a_real_move_is_not() {
     site.order(drill(50, false).overriding(Guard::Overloaded)).unwrap();
 }
 
+/// The percentage and the need of the `capacity` stage of a move from a to b.
+fn requested(mut site: Site) -> (u32, Option<(f64, f64)>) {
+    let (workflow, activate, deactivate) = ("move".to_owned(), Some("b".to_owned()), "a".to_owned());
+    site.order(OrderKind::Run {
+        workflow,
+        activate,
+        deactivate,
+        parameters: [].into(),
+        even_if: EvenIf::default(),
+    })
+    .unwrap();
+    let [Op::Capacity(op)] = site.calls.as_slice() else { panic!("{:?}", site.calls) };
+    (op.percent, op.need.map(|need| (need.load, need.shortfall)))
+}
+
 #[test]
 fn a_capacity_stage_is_sized_by_the_load_before_the_loss() {
-    let mut site = loaded("{failover: [a, b]}", "switched_by: workflow, failback: manual", &[80.0, 40.0]);
-    site.turn("a", State::Dead);
-    site.loads.remove(&'a');
-    site.run(600);
-    site.restart();
-    site.tick();
-    let (workflow, activate, deactivate) = ("move".to_owned(), Some("b".to_owned()), "a".to_owned());
-    let run =
-        OrderKind::Run { workflow, activate, deactivate, parameters: [].into(), even_if: EvenIf::default() };
-    site.order(run).unwrap();
-    let [Op::Capacity(op)] = site.calls.as_slice() else { panic!("{:?}", site.calls) };
-    let need = op.need.unwrap();
-    assert_eq!((op.percent, need.load, need.shortfall), (150, 120.0, 20.0));
+    let site = || loaded("{failover: [a, b]}", "switched_by: workflow, failback: manual", &[80.0, 40.0]);
+    assert_eq!(requested(site()), (150, Some((120.0, 20.0))));
+
+    let mut slow = site();
+    slow.report(&[3.0, 40.0]);
+    slow.run(180);
+    slow.turn("a", State::Dead);
+    slow.run(1800);
+    slow.restart();
+    slow.tick();
+    assert_eq!(requested(slow), (150, Some((120.0, 20.0))), "the loss was detected late");
+
+    let mut missed = site();
+    missed.restart();
+    missed.loads.insert('a', 3.0);
+    missed.turn("a", State::Dead);
+    assert_eq!(requested(missed), (100, None), "the region failed while no daemon ran");
 }

@@ -98,6 +98,10 @@ fn the_only_fit_region_and_operators_skip_the_ramp() {
     site.run(70);
     assert_eq!(site.answered(), "a", "it has all clients already");
 
+    let mut site = returning("{geo: {rules: [{networks: [at-a], to: {failover: [a, b]}}], default: c}}");
+    site.turn("b", State::Dead);
+    assert_eq!(site.percent(10, 'a'), 100.0, "no client leaves its rule because of a ramp");
+
     let mut site = returning(LIST);
     site.order(site.overriding('a', OverrideKind::Force)).unwrap();
     assert_eq!(site.answered(), "a");

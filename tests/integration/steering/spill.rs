@@ -155,3 +155,19 @@ fn a_flip_applies_the_forecast_in_the_same_table() {
     assert_near(site.percent(10, 'b'), 100.0 * 80.0 / 105.0);
     assert_eq!(site.percent(10, 'a'), 0.0);
 }
+
+#[test]
+fn each_loss_is_anticipated_once_and_losses_add_up() {
+    let policy =
+        "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: {failover: [b, c, d]}}}";
+    let mut site = Site::new(&setup("abcd", policy, SPILL));
+    site.report(&[30.0, 30.0, 40.0, 0.0]);
+    site.turn("a", State::Dead);
+    assert_eq!(site.percent(10, 'c'), 100.0);
+    site.turn("b", State::Dead);
+    assert_near(site.percent(10, 'c'), 80.0);
+    site.states.insert('a', State::Healthy);
+    site.tick();
+    site.turn("a", State::Dead);
+    assert_near(site.percent(10, 'c'), 80.0);
+}

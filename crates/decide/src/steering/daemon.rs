@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use pointsman_base::{Mono, RegionId};
+use pointsman_base::{IdSet, Mono, RegionId};
 use pointsman_config::Config;
 use pointsman_region::{Allowance, SPILL_ROUND};
 use pointsman_workflow::{CapacityNeed, Op, Plan};
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::LossForecast;
+use super::before_loss::{BeforeLoss, Peaks};
 use super::flows::{Departure, Flows, Routes};
 use super::spill::{Member, Spill};
 use crate::{Daemon, Event};
@@ -23,8 +24,11 @@ pub(crate) const KEY: &str = "steering/load";
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
     stored: Stored,
-    /// The regions with `load` that were fit at the last conclusion.
-    fit: BTreeSet<String>,
+    peaks: Peaks,
+    /// The regions that were answered at the last conclusion.
+    answered: IdSet<RegionId>,
+    /// The loads that were anticipated since the last round, and are not measured yet.
+    expected: BTreeMap<RegionId, f64>,
     next_round: Option<Mono>,
     /// The time of the last conclusion, for plans, which are made without a time.
     concluded: Mono,
@@ -37,8 +41,7 @@ pub(crate) struct Balancer {
 #[serde(default)]
 struct Stored {
     spill: Spill,
-    /// For each region that is out of service: the load of all regions just before it left.
-    before_loss: BTreeMap<String, BTreeMap<String, f64>>,
+    before_loss: BeforeLoss,
 }
 
 impl Balancer {
@@ -55,7 +58,7 @@ impl Balancer {
 
     /// Forgets what refers to regions and services by number.
     pub(crate) fn reconfigured(&mut self) {
-        (self.pools, self.losses) = Default::default();
+        (self.pools, self.losses, self.answered, self.expected) = Default::default();
     }
 
     pub(super) fn spill(&self) -> &Spill {
@@ -74,7 +77,8 @@ impl Daemon {
     pub(crate) fn balance(&mut self, now: Mono) -> bool {
         let config = Arc::clone(&self.setup.config);
         self.balancer.concluded = now;
-        if self.balancer.losses.0 != self.traffic.revision() {
+        let is_changed = self.balancer.losses.0 != self.traffic.revision();
+        if is_changed {
             self.balancer.losses = (self.traffic.revision(), OnceLock::new());
         }
         if config.regions.values().all(|region| region.load.is_none())
@@ -83,7 +87,8 @@ impl Daemon {
             return false;
         }
         let before = self.balancer.stored.clone();
-        let gone = self.note_departures(&config, now);
+        self.note_loads(&config, now);
+        let gone = if is_changed && self.traffic.spills() { self.departures(&config) } else { Vec::new() };
         let is_forced = |name: &str| {
             config.regions.id(name).and_then(|id| self.traffic.eligibility_of(id)).is_some_and(|it| it.forced)
         };
@@ -116,25 +121,30 @@ impl Daemon {
         self.traffic.set_allowances(self.balancer.allowances(&config))
     }
 
-    /// Returns the regions with `load` that have gone out of service since the last call, and remembers the loads.
-    fn note_departures(&mut self, config: &Config, now: Mono) -> Vec<RegionId> {
-        let measured = || config.regions.iter().filter(|(_, region)| region.load.is_some()).map(|(id, _)| id);
-        let name = |id: RegionId| config.regions.name(id).to_string();
-        let is_fit = |id: &RegionId| self.traffic.eligibility_of(*id).is_some_and(|it| it.fit());
-        let was_fit =
-            std::mem::replace(&mut self.balancer.fit, measured().filter(is_fit).map(name).collect());
-        let gone: Vec<_> = measured().filter(|id| !is_fit(id) && was_fit.contains(&name(*id))).collect();
-        let load = |id: RegionId| match gone.contains(&id) {
-            true => self.readings.before_loss(config, id, now),
-            false => self.readings.fresh(config, id, now).map(|reading| reading.value),
-        };
-        let before_loss = &mut self.balancer.stored.before_loss;
-        for id in &gone {
-            before_loss.insert(name(*id), measured().filter_map(|id| Some((name(id), load(id)?))).collect());
+    fn note_loads(&mut self, config: &Config, now: Mono) {
+        let mut out = Vec::new();
+        for (id, name) in config.regions.ids().zip(config.regions.names()) {
+            let Some(eligibility) =
+                self.traffic.eligibility_of(id).filter(|_| config.regions[id].load.is_some())
+            else {
+                continue;
+            };
+            // Before its first probe, a region may have failed while no daemon ran.
+            let is_working =
+                eligibility.fit() && (!eligibility.unmeasured || config.regions[id].layers.is_empty());
+            if let Some(reading) = self.readings.fresh(config, id, now).filter(|_| is_working) {
+                self.balancer.peaks.note(name, reading.value, now);
+            }
+            out.extend((!eligibility.fit()).then_some(name));
         }
-        before_loss
-            .retain(|region, _| measured().any(|id| **config.regions.name(id) == **region && !is_fit(&id)));
-        gone
+        self.balancer.stored.before_loss.update(&out, &mut self.balancer.peaks, now);
+    }
+
+    /// The regions that have left all answers since the last call, because they are no longer fit.
+    fn departures(&mut self, config: &Config) -> Vec<RegionId> {
+        let before = std::mem::replace(&mut self.balancer.answered, self.traffic.answered(config));
+        let is_unfit = |id: RegionId| self.traffic.eligibility_of(id).is_some_and(|it| !it.fit());
+        before.iter().filter(|id| !self.balancer.answered.contains(*id) && is_unfit(*id)).collect()
     }
 
     fn control(&mut self, config: &Config, gone: &[RegionId], now: Mono) {
@@ -146,9 +156,12 @@ impl Daemon {
             _ => Vec::new(),
         };
         let mut gains: BTreeMap<RegionId, f64> = BTreeMap::new();
+        let mut expected = std::mem::take(&mut self.balancer.expected);
+        expected.retain(|_, _| !gone.is_empty());
+        let at_least = |id: RegionId, load: f64| expected.get(&id).map_or(load, |it| it.max(load));
         if !gone.is_empty() && !pools.is_empty() {
             for (from, flows) in routes().flows(gone, Departure::Past) {
-                let load = self.readings.before_loss(config, from, now).unwrap_or_default();
+                let load = at_least(from, self.readings.before_loss(config, from, now).unwrap_or_default());
                 flows.iter().for_each(|(to, flow)| *gains.entry(*to).or_default() += load * flow.likely);
             }
         }
@@ -158,7 +171,10 @@ impl Daemon {
                 name: config.regions.name(*id),
                 capacity: region.capacity?.into(),
                 target: region.load.as_ref()?.target,
-                load: self.readings.fresh(config, *id, now).map(|reading| reading.value + gain),
+                load: self
+                    .readings
+                    .fresh(config, *id, now)
+                    .map(|reading| at_least(*id, reading.value) + gain),
             })
         };
         let spill = &mut self.balancer.stored.spill;
@@ -170,7 +186,12 @@ impl Daemon {
             if gone.is_empty() {
                 spill.correct(&members, now);
             } else if pool.iter().any(|id| gains.get(id).is_some_and(|gain| *gain > 0.0)) {
+                let keeps: Vec<f64> = members.iter().map(|it| spill.keep(it.name).fraction()).collect();
                 spill.anticipate(&members, now);
+                for (member, before) in members.iter().zip(keeps) {
+                    let load = member.load.map(|load| load * spill.keep(member.name).fraction() / before);
+                    self.balancer.expected.extend(config.regions.id(member.name).zip(load));
+                }
             }
         }
         self.balancer.pools = Some((layout, pools));
@@ -230,8 +251,13 @@ impl Daemon {
         let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else {
             return;
         };
-        let loads = self.balancer.stored.before_loss.get(&plan.deactivate).unwrap_or(&present);
-        let Some((from, to)) = loads.get(&plan.deactivate).zip(loads.get(&plan.activate)) else { return };
+        let loads = self.balancer.stored.before_loss.of(&plan.deactivate).unwrap_or(&present);
+        // A source without load has more likely lost its clients already than never had any.
+        let Some((from, to)) =
+            loads.get(&plan.deactivate).filter(|load| **load > 0.0).zip(loads.get(&plan.activate))
+        else {
+            return;
+        };
         let load = (from + to).max(present.get(&plan.activate).copied().unwrap_or_default());
         let need = CapacityNeed { load, shortfall: (load - capacity).max(0.0) };
         for stage in &mut plan.stages {

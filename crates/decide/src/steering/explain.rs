@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Index as _, Mono, Now, Prefix, RegionId, ServiceId, listed, rounded_up_span};
-use pointsman_region::{Pick, Portion, Reason};
+use pointsman_region::{Pick, Portion, Reason, Rule};
 use pointsman_table::rank_of;
 
 use super::SteeringView;
@@ -41,6 +41,13 @@ impl Daemon {
     pub(crate) fn explain_steering(&self, id: ServiceId, reasons: &mut [Reason], now: Now) {
         let config = &self.setup.config;
         let (service, steer) = (&config.services[id], self.traffic.steer(config, id));
+        let outcomes = self.traffic.choice(id).into_iter().flat_map(|choice| &choice.outcomes);
+        let mut rules = outcomes.map(|outcome| outcome.rule);
+        if !service.steering.moves_clients()
+            || !rules.any(|rule| matches!(rule, Rule::Policy { dialled: false, .. }))
+        {
+            return;
+        }
         for (region, reason) in service.regions.iter().zip(reasons) {
             if let Some(end) = steer.returns.ramp_ends(*region, &service.steering) {
                 let left =

@@ -3,13 +3,15 @@
 //! Pointsman knows the load of a region, but not which service or class of clients causes it. So a flow is a range:
 //! its ends are the cases in which all of the load comes from the class that moves least or most in that direction.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
-use pointsman_region::{Among, Choice, Eligibility, Membership, Pick, Rule, Scene, Steer, Tree, choose};
+use pointsman_region::{
+    Among, Audience, Choice, Eligibility, Membership, Pick, Rule, Scene, Steer, Tree, choose,
+};
 
 use crate::{Setup, Traffic};
 
@@ -49,20 +51,28 @@ pub(super) struct Routes<'a> {
 impl<'a> Routes<'a> {
     pub(super) fn new(setup: &'a Setup, traffic: &'a Traffic, now: Mono) -> Self {
         let mut routes = Self { setup, traffic, services: Vec::new(), now };
-        let mut seen = HashSet::new();
+        let (mut seen, mut shapes) = (HashSet::new(), HashMap::new());
         let decided = setup.config.services.ids().filter(|id| traffic.choice(*id).is_some());
-        routes.services = decided.filter(|id| seen.insert(routes.digest(*id))).collect();
+        routes.services = decided.filter(|id| seen.insert(routes.digest(*id, &mut shapes))).collect();
         routes
     }
 
-    /// A hash of everything that decides where the clients of a service go.
-    fn digest(&self, id: ServiceId) -> u64 {
+    /// A hash of everything that decides where the clients of a service go. `shapes` caches the hashes of the
+    /// classes that services share.
+    fn digest(&self, id: ServiceId, shapes: &mut HashMap<*const Audience, u64>) -> u64 {
         let (service, scene, mut hasher) =
             (&self.setup.config.services[id], self.scene(id), DefaultHasher::new());
         match self.trees(id) {
-            [only] => only.hash(&mut hasher),
-            // Services with the same policy share their classes.
-            _ => Arc::as_ptr(&self.setup.audiences[id.position()]).hash(&mut hasher),
+            [only] => only.hash_shares(&mut hasher),
+            trees => {
+                let shape =
+                    shapes.entry(Arc::as_ptr(&self.setup.audiences[id.position()])).or_insert_with(|| {
+                        let mut hasher = DefaultHasher::new();
+                        trees.iter().for_each(|tree| tree.hash_shares(&mut hasher));
+                        hasher.finish()
+                    });
+                shape.hash(&mut hasher);
+            }
         }
         (service.switched_by == SwitchedBy::Health, service.steering.spill).hash(&mut hasher);
         (scene.dial.map(|dial| &dial.shares), scene.steer.readmitted).hash(&mut hasher);
@@ -132,23 +142,37 @@ impl<'a> Routes<'a> {
             let readmitted: Vec<_> =
                 present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
             let steer = Steer { readmitted: &readmitted, ..present.steer };
-            let assume = |known: Health, member: Membership| {
+            // All of the regions are out of service, except for `serving`.
+            let assume = |serving: Option<RegionId>| {
                 let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
-                for region in gone.iter().filter(|region| service.regions.contains(region)) {
-                    let (known, drained, forced, quarantined) = (Some(known), false, false, false);
-                    eligibility[*region] =
-                        Eligibility { known, drained, forced, quarantined, ..eligibility[*region] };
-                    members.insert(*region, member.clone());
+                for &region in gone.iter().filter(|region| service.regions.contains(region)) {
+                    let (known, member) = match serving == Some(region) {
+                        true => (Some(Health::Healthy), Membership::In),
+                        false => (Some(Health::Unreachable), Membership::restored_out()),
+                    };
+                    let (drained, forced, quarantined) = (false, false, false);
+                    eligibility[region] =
+                        Eligibility { known, drained, forced, quarantined, ..eligibility[region] };
+                    members.insert(region, member);
                 }
                 (eligibility, members)
             };
-            let (eligibility, members) = assume(Health::Healthy, Membership::In);
-            let with = Scene { eligibility: &eligibility, members: &members, steer, ..present };
-            let before = (departure != Departure::Loss).then(|| choose(service, self.trees(id), &with));
-            let (eligibility, members) = assume(Health::Unreachable, Membership::restored_out());
+            let (eligibility, members) = assume(None);
             let assumed = Scene { eligibility: &eligibility, members: &members, steer, ..present };
             let after = (departure != Departure::Past).then(|| choose(service, self.trees(id), &assumed));
-            let [before, after] = [&before, &after].map(|choice| choice.as_ref().unwrap_or(chosen));
+            let (after, classes) = (after.as_ref().unwrap_or(chosen), self.trees(id).len());
+            let mut all_moves = moves(chosen, after, gone, classes);
+            // A region that has just left the answers still has the clients that it would get if it served.
+            let has_left = |region: &&RegionId| !chosen.has(**region) && !present.eligibility[**region].fit();
+            for &from in gone.iter().filter(has_left).filter(|_| departure != Departure::Loss) {
+                let (eligibility, members) = assume(Some(from));
+                let before = choose(
+                    service,
+                    self.trees(id),
+                    &Scene { eligibility: &eligibility, members: &members, ..assumed },
+                );
+                all_moves.extend(moves(&before, after, &[from], classes));
+            }
             let is_left = |region: &RegionId| !gone.contains(region) && eligibility[*region].fit();
             let targets: Vec<RegionId> = match (service.switched_by, departure) {
                 (SwitchedBy::Workflow, Departure::Loss) => {
@@ -156,7 +180,7 @@ impl<'a> Routes<'a> {
                 }
                 _ => Vec::new(),
             };
-            for (from, shares) in moves(before, after, gone, self.trees(id).len()) {
+            for (from, shares) in all_moves {
                 let cases = cases.entry(from).or_default();
                 match targets.as_slice() {
                     [] => cases.push(

@@ -17,7 +17,7 @@ impl StateView<'_> {
     pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {
         let config = &self.setup.config;
         config.regions[region].load.as_ref()?;
-        if !self.traffic.is_answered(config, region) || self.load(region, now) == Some(0.0) {
+        if !self.traffic.answered(config).contains(region) || self.load(region, now) == Some(0.0) {
             return None;
         }
         // The load of a region that was drained a moment ago has not arrived anywhere yet.

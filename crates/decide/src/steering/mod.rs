@@ -4,6 +4,7 @@
 //! region keeps, `forecast` adds up the load after a loss, and `daemon` connects them with the rest of the state. Load
 //! only ever changes portions and refuses orders; it never changes health and never starts a workflow.
 
+mod before_loss;
 mod daemon;
 mod explain;
 mod flows;

@@ -101,7 +101,7 @@ impl ServiceState {
     ) -> bool {
         let mut fully_fit = 0u32;
         service.regions.iter().for_each(|region| fully_fit += u32::from(eligibility[*region].fully_fit()));
-        let (mut moved, mut leaving) = (false, Vec::new());
+        let (mut moved, mut has_lost_one, mut leaving) = (false, false, Vec::new());
         for &region in &service.regions {
             let eligibility = &eligibility[region];
             let alone = fully_fit == u32::from(eligibility.fully_fit());
@@ -116,6 +116,8 @@ impl ServiceState {
                 }
                 (true, false) => {
                     self.returns.left(region, !eligibility.drained && !eligibility.quarantined);
+                    has_lost_one |=
+                        self.returns.any_ramps() && self.chosen.as_ref().is_some_and(|it| it.has(region));
                     leaving.extend(service.steering.floor.map(|_| region));
                 }
                 _ => continue,
@@ -126,7 +128,11 @@ impl ServiceState {
             let is_alone = self.members.values().filter(|member| member.is_in()).count() < 2;
             moved |= self.returns.end_ramps(|region| {
                 let is_member = self.members.get(&region).is_some_and(Membership::is_in);
-                !is_member || eligibility[region].forced || (is_alone && self.readmitted.is_empty())
+                // A ramp keeps clients where they are. It must not send those of a lost region past their first choice.
+                !is_member
+                    || has_lost_one
+                    || eligibility[region].forced
+                    || (is_alone && self.readmitted.is_empty())
             });
         }
         let (regions, members) = (&config.regions, &self.members);

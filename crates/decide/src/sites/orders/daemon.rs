@@ -388,7 +388,9 @@ impl Daemon {
         match &mut order.what {
             // The operator could not know where the writer is now.
             OrderKind::Dial { even_if, .. } => even_if.standby = false,
-            OrderKind::Override { region, .. } => {
+            OrderKind::Override { region, even_if_overloaded, .. } => {
+                // The site has checked the load before it drained the region. The load has moved since then.
+                *even_if_overloaded = true;
                 let region = self.view().region(region)?;
                 replaced = self.traffic.end_override(region).map(|before| (region, before));
             }
