@@ -60,7 +60,11 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     }
     for elsewhere in service.elsewhere.iter().take(ELSEWHERE_MAX) {
         let answers = describe_answers(&elsewhere.answers);
-        out.push_str(&format!("  elsewhere    {answers} ({} classes of clients)\n", elsewhere.classes));
+        out.push_str(&format!(
+            "  elsewhere    {answers} ({} class{} of clients)\n",
+            elsewhere.classes,
+            if elsewhere.classes == 1 { "" } else { "es" }
+        ));
     }
     if let Some(more) = service.elsewhere.len().checked_sub(ELSEWHERE_MAX + 1) {
         out.push_str(&format!("               and {} more; --output json has them all\n", more + 1));

@@ -112,6 +112,9 @@ impl Daemon {
                 );
                 match kind {
                     OverrideKind::Drain => {
+                        let spill =
+                            "these are the shares before spill, which may move further clients at once";
+                        notes.extend(traffic.spills().then(|| spill.to_owned()));
                         let stays: Vec<_> =
                             self.ways_out(region, now).ok()?.into_iter().flat_map(|way| way.what).collect();
                         notes.extend(

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use pointsman_base::{Index as _, RegionId};
 
-use super::{Pick, Portion, Returns, Tree};
+use super::{Pick, Portion, Returns, Sticky, Tree};
 
 /// The shortest time between two corrections of spill.
 pub const SPILL_ROUND: Duration = Duration::from_secs(30);
@@ -117,11 +117,17 @@ impl Steer<'_> {
                 reach.retain(|to| rank >= self.lowest_spilled(from, *to));
             }
         });
+        let is_refused = |region| rank >= self.keep(region);
+        // A region with stale load keeps its own clients, but takes none of a region that the pick has besides it.
+        let has_closed = ramped.any(|region| !is_refused(region) && !reach.contains(&region));
         let takes = |region| {
-            let is_choice = ramped.has(region) || (reach.contains(&region) && stays(region));
-            is_choice && has_returned(region) && rank < self.keep(region)
+            let is_choice = reach.contains(&region) && (ramped.has(region) || stays(region));
+            is_choice && has_returned(region) && !is_refused(region)
         };
-        let Some(spilled) = tree.prefer(&takes, stays) else { return ramped };
+        let Some(mut spilled) = tree.prefer(&takes, stays) else { return ramped };
+        if has_closed {
+            spilled = ramped.replacing(&is_refused, &spilled);
+        }
         spilled.each_region(&mut |region| self.note_limits(region, limits));
         spilled
     }
@@ -143,6 +149,29 @@ impl Limits {
         if limit > self.rank {
             self.next = self.next.min(limit);
         }
+    }
+}
+
+impl Pick {
+    /// This pick, with another one for the clients of some regions. Regions that are answered together stay.
+    fn replacing(&self, is_replaced: &impl Fn(RegionId) -> bool, other: &Self) -> Self {
+        let replaced = match self {
+            Self::One(shares) => {
+                let pick = |region| if is_replaced(region) { other.clone() } else { Self::certain(region) };
+                Self::lot(shares.iter().map(|(region, share)| (pick(*region), *share)).collect())
+            }
+            Self::Lot(parts) => Self::lot(
+                parts.iter().map(|(pick, share)| (pick.replacing(is_replaced, other), *share)).collect(),
+            ),
+            Self::Sticky(sticky) => {
+                let among = sticky.among.iter();
+                let among =
+                    among.map(|(name, weight, pick)| (*name, *weight, pick.replacing(is_replaced, other)));
+                Self::sticky(Sticky { among: among.collect(), ..*sticky })
+            }
+            Self::All(_) | Self::Ranked(_) | Self::Nodata | Self::Servfail => None,
+        };
+        replaced.unwrap_or_else(|| self.clone())
     }
 }
 

@@ -39,8 +39,8 @@ pub(super) const PART: usize = 16;
 pub(super) const WEIGHTED_HEAD: usize = 4;
 pub(super) const STICKY_HEAD: usize = 12;
 
-/// Longest chain of decisions. Policies are refused before they get this deep.
-pub(super) const DEPTH_MAX: usize = 16;
+/// Longest chain of decisions. A policy has at most 8 levels, and spill can put it inside itself once.
+pub(super) const DEPTH_MAX: usize = 20;
 
 /// What one service answers until the next flip. Cheap to clone: tables share it until a flip changes it.
 #[derive(Clone, Debug)]

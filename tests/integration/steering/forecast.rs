@@ -35,11 +35,14 @@ fn the_forecast_follows_the_policy_and_not_the_total() {
     assert_eq!(forecasts(&site), ["a: c at 100 of 100: fits", "c: a at 100 of 100: fits"]);
     site.loads.clear();
     site.run(130);
-    assert_eq!(forecasts(&site)[0], "a: c with 100 % of it: unknown");
+    assert_eq!(forecasts(&site)[0], "a: c with 100 % of the lost load: unknown");
 
     let first = |policy: &str, keys: &str, loads: &[f64]| forecasts(&loaded(policy, keys, loads)).remove(0);
     assert_eq!(first(IN_A_ROW, "spill: true", &[55.0, 50.0, 45.0]), "a: b at 105 of 100: fits with spill");
-    assert_eq!(first(IN_A_ROW, "spill: true", &[75.0, 70.0, 70.0]), "a: b at 145 of 100: up to 15 too much");
+    assert_eq!(
+        first(IN_A_ROW, "spill: true", &[75.0, 70.0, 70.0]),
+        "a: b at 145 of 100: up to 15 too much after spill"
+    );
     assert_eq!(
         first("{weighted: {a: 1, b: 3, c: 1}}", "", &[20.0, 60.0, 20.0]),
         "a: b at 75 of 100, c at 25 of 100: fits"
@@ -74,6 +77,15 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     let mut site = loaded("{failover: [a, b, c]}", "", &[0.0, 90.0, 50.0]);
     site.order(drain(&site, 'a')).unwrap();
     assert_has(&site.order(drain(&site, 'b')).unwrap_err(), "c at 140 of 100");
+
+    // In rolling maintenance, the region that was released last is still on its ramp.
+    let keys = "spill: true, failback: {auto: {after: 0s, over: 10m}}";
+    let mut site = loaded("{sticky: {among: [a, b, c]}}", keys, &[70.0, 70.0, 5.0]);
+    site.order(drain(&site, 'c')).unwrap();
+    site.order(OrderKind::Release { region: "c".into() }).unwrap();
+    assert_has(&site.order(drain(&site, 'b')).unwrap_err(), "too much");
+    site.run(600);
+    site.order(drain(&site, 'b')).unwrap();
 
     let mut site = loaded(IN_A_ROW, "", &[55.0]);
     assert_has(&site.order(drain(&site, 'a')).unwrap_err(), "the load of b is not known");
@@ -131,6 +143,9 @@ fn requested(mut site: Site) -> (u32, Option<(f64, f64)>) {
 fn a_capacity_stage_is_sized_by_the_load_before_the_loss() {
     let site = || loaded("{failover: [a, b]}", "switched_by: workflow, failback: manual", &[80.0, 40.0]);
     assert_eq!(requested(site()), (150, Some((120.0, 20.0))));
+
+    let three = loaded("{weighted: {a: 1, b: 1, c: 1}}", "failback: manual", &[40.0, 40.0, 40.0]);
+    assert_eq!(requested(three), (150, Some((120.0, 20.0))), "the dial moves the clients of c too");
 
     let mut slow = site();
     slow.report(&[3.0, 40.0]);

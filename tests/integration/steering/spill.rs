@@ -109,13 +109,17 @@ fn dials_and_forced_regions_take_precedence() {
     assert_eq!(site.answered(), "a");
 
     let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
-    let shares = [("a".to_owned(), 100)].into();
-    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
-        .unwrap();
-    assert_eq!(site.answered(), "a");
-    site.run(600);
-    site.order(OrderKind::ReleaseDial { service: "s".into() }).unwrap();
-    assert_eq!(site.answered(), "a", "the keep has not fallen while it had no effect");
+    let mut dial_for = |seconds| {
+        let (service, shares) = ("s".to_owned(), [("a".to_owned(), 100)].into());
+        site.order(OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() }).unwrap();
+        assert_eq!(site.answered(), "a");
+        site.run(seconds);
+        site.order(OrderKind::ReleaseDial { service: "s".into() }).unwrap();
+        site.percent(10, 'a')
+    };
+    // The keep stays as it is during a short dial, and is forgotten during a long one.
+    assert_near(dial_for(120), 70.0);
+    assert_eq!(dial_for(700), 100.0);
 }
 
 #[test]
@@ -141,6 +145,18 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     assert!(site.daemon.steering_views()[0].frozen);
     site.run(1000);
     assert_eq!(site.answered(), "a", "the clients have returned slowly");
+}
+
+#[test]
+fn a_stale_region_takes_no_spill_from_a_policy_that_shares_clients() {
+    let mut site = loaded("{sticky: {among: [a, b, c]}}", &[10.0, 10.0, 10.0]);
+    site.loads.remove(&'b');
+    site.run(180);
+    let before = site.answers(10);
+    site.loads.insert('a', 200.0);
+    site.run(150);
+    assert!(site.percent(10, 'a') < 22.0);
+    assert!(before.iter().zip(site.answers(10)).all(|(old, new)| *old == new || (old == "a" && new == "c")));
 }
 
 #[test]

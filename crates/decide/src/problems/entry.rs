@@ -115,7 +115,7 @@ impl Entry for ServedZone {
     fn severity(&self) -> Option<Severity> {
         match self.refused.is_some() || !self.update_problems.is_empty() {
             true => Some(Severity::Critical),
-            false => self.withheld.is_some().then_some(Severity::Warning),
+            false => (self.transfers && self.withheld.is_some()).then_some(Severity::Warning),
         }
     }
 }

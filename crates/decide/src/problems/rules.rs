@@ -279,7 +279,7 @@ fn names(status: &Status) -> Vec<Problem> {
         let problem = Problem::new(Kind::Alias, severity, about, summary).because(&alias.why);
         Some(problem.affecting_clients(severity == Critical))
     });
-    let withheld = status.zones.iter().filter_map(|zone| {
+    let withheld = status.zones.iter().filter(|zone| zone.transfers).filter_map(|zone| {
         let (why, about) = (zone.withheld.as_ref()?, Subject::Zone(zone.name.clone()));
         let summary = format!("transfers of {} are withheld", zone.name);
         Some(Problem::new(Kind::TransfersWithheld, Warning, about, summary).because(why))

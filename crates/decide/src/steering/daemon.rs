@@ -1,75 +1,19 @@
 //! Runs the controller of spill, and answers questions about the forecast.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use pointsman_base::{IdSet, Mono, RegionId};
+use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
-use pointsman_region::{Allowance, SPILL_ROUND};
+use pointsman_region::SPILL_ROUND;
 use pointsman_workflow::{CapacityNeed, Op, Plan};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::LossForecast;
-use super::before_loss::{BeforeLoss, Peaks};
-use super::flows::{Departure, Flows, Routes};
-use super::spill::{Member, Spill};
+use super::balancer::{KEY, Stored};
+use super::flows::{Departure, Routes};
+use super::spill::Member;
 use crate::{Daemon, Event};
-
-/// The key of the stored state. Each site has its own.
-pub(crate) const KEY: &str = "steering/load";
-
-/// What a site derives from load.
-#[derive(Debug, Default)]
-pub(crate) struct Balancer {
-    stored: Stored,
-    peaks: Peaks,
-    /// The regions that were answered at the last conclusion.
-    answered: IdSet<RegionId>,
-    /// The loads that were anticipated since the last round, and are not measured yet.
-    expected: BTreeMap<RegionId, f64>,
-    next_round: Option<Mono>,
-    /// The time of the last conclusion, for plans, which are made without a time.
-    concluded: Mono,
-    /// Finding these visits every service, so they are kept for as long as the number of `Traffic` stays the same.
-    pools: Option<(u64, Vec<BTreeSet<RegionId>>)>,
-    losses: (u64, OnceLock<Vec<BTreeMap<RegionId, Flows>>>),
-}
-
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Stored {
-    spill: Spill,
-    before_loss: BeforeLoss,
-}
-
-impl Balancer {
-    /// A value that cannot be read is dropped, because the controller finds the keeps again within minutes.
-    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let stored = state.get(KEY).and_then(|value| Stored::deserialize(value).ok());
-        Self { stored: stored.unwrap_or_default(), ..Self::default() }
-    }
-
-    /// The stored state; `None` if there is nothing to store.
-    pub(crate) fn state(&self) -> Option<Value> {
-        (self.stored != Stored::default()).then(|| serde_json::json!(self.stored))
-    }
-
-    /// Forgets what refers to regions and services by number.
-    pub(crate) fn reconfigured(&mut self) {
-        (self.pools, self.losses, self.answered, self.expected) = Default::default();
-    }
-
-    pub(super) fn spill(&self) -> &Spill {
-        &self.stored.spill
-    }
-
-    /// The allowance of each region; empty if all of them keep all of their clients.
-    pub(crate) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        self.stored.spill.allowances(&config.regions.names().collect::<Vec<_>>())
-    }
-}
 
 impl Daemon {
     /// Corrects spill if a round is due, or at once if a region has gone out of service. It follows each step of
@@ -100,7 +44,7 @@ impl Daemon {
             self.control(&config, &gone, now);
             self.balancer.next_round = Some(now + self.round_span(&config, now));
         }
-        self.balancer.stored.spill.retain(|name| !forced.contains(&name));
+        self.balancer.stored.spill.forget(|name| forced.contains(&name) || !self.traffic.spills());
         if self.balancer.stored == before {
             return false;
         }
@@ -178,9 +122,8 @@ impl Daemon {
             })
         };
         let spill = &mut self.balancer.stored.spill;
-        spill.retain(|name| {
-            config.regions.id(name).is_some_and(|id| pools.iter().any(|pool| pool.contains(&id)))
-        });
+        let is_pooled = |id: RegionId| pools.iter().any(|pool| pool.contains(&id));
+        spill.expire(|name| config.regions.id(name).is_some_and(is_pooled), now);
         for pool in &pools {
             let members: Vec<Member<'_>> = pool.iter().filter_map(member).collect();
             if gone.is_empty() {
@@ -244,7 +187,7 @@ impl Daemon {
     }
 
     /// Tells the `capacity` stages for a plan's target region how much load to expect. A workflow moves its services to
-    /// one region, so the whole load of the source region is expected there.
+    /// one region, so the whole load of the regions that they leave is expected there.
     pub(crate) fn add_capacity_needs(&self, plan: &mut Plan) {
         let (config, present) = (&self.setup.config, self.loads(self.balancer.concluded));
         let Some(target) = config.regions.get(&plan.activate) else { return };
@@ -258,7 +201,13 @@ impl Daemon {
         else {
             return;
         };
-        let load = (from + to).max(present.get(&plan.activate).copied().unwrap_or_default());
+        let others = self
+            .view()
+            .other_sources(plan)
+            .into_iter()
+            .filter_map(|id| loads.get(&**config.regions.name(id)));
+        let load =
+            (from + to + others.sum::<f64>()).max(present.get(&plan.activate).copied().unwrap_or_default());
         let need = CapacityNeed { load, shortfall: (load - capacity).max(0.0) };
         for stage in &mut plan.stages {
             if let Op::Capacity(op) = stage.op.inner_mut()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{
-    Among, Audience, Choice, Eligibility, Membership, Pick, Rule, Scene, Steer, Tree, choose,
+    Among, Audience, Choice, Eligibility, Membership, Pick, Portion, Rule, Scene, Steer, Tree, choose,
 };
 
 use crate::{Setup, Traffic};
@@ -193,7 +193,9 @@ impl<'a> Routes<'a> {
                 let known = outlets.entry(region).or_insert_with(|| reach.clone());
                 known.retain(|other| *other != region && reach.contains(other));
             };
-            for (home, reach) in self.reaches(id, assumed) {
+            for (home, mut reach) in self.reaches(id, assumed) {
+                // A ramp comes before spill.
+                reach.retain(|region| steer.returns.portion(*region) == Portion::ALL);
                 home.regions().into_iter().for_each(|region| narrow(region, &reach));
             }
             targets.into_iter().for_each(|region| narrow(region, &BTreeSet::new()));

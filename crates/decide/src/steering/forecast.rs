@@ -115,12 +115,20 @@ impl LossForecast {
 
     /// Whether the load would fit, in a few words.
     pub fn verdict(&self) -> String {
-        let is_above =
-            |it: &Destination| it.load.zip(it.capacity).is_some_and(|(load, most)| load.high > most.into());
+        let excess = |it: &Destination| {
+            it.load.zip(it.capacity).map_or(0.0, |(load, most)| load.high - f64::from(most))
+        };
         match self.shortfall {
             None => "unknown".to_owned(),
-            Some(shortfall) if shortfall > 0.0 => format!("up to {} too much", show_load(shortfall)),
-            Some(_) if self.destinations.iter().any(is_above) => "fits with spill".to_owned(),
+            Some(shortfall) if shortfall > 0.0 => {
+                let spill = if self.destinations.iter().any(|it| excess(it) > shortfall) {
+                    " after spill"
+                } else {
+                    ""
+                };
+                format!("up to {} too much{spill}", show_load(shortfall))
+            }
+            Some(_) if self.destinations.iter().any(|it| excess(it) > 0.0) => "fits with spill".to_owned(),
             Some(_) => "fits".to_owned(),
         }
     }
@@ -137,7 +145,7 @@ impl fmt::Display for Destination {
             Some((load, capacity)) => write!(f, "{} at {} of {capacity}", self.region, load.show(show_load)),
             None => write!(
                 f,
-                "{} with {} % of it",
+                "{} with {} % of the lost load",
                 self.region,
                 self.share.show(|it| format!("{:.0}", it * 100.0))
             ),

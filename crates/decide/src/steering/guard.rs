@@ -1,9 +1,9 @@
 //! The guard against drains and drills that would overload a region. It applies only to regions with `load`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Mono, RegionId, listed};
-use pointsman_region::OverrideKind;
+use pointsman_region::{Choice, OverrideKind};
 use pointsman_workflow::{Op, Plan};
 
 use super::LossForecast;
@@ -62,6 +62,7 @@ impl StateView<'_> {
         }
         let remaining =
             remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
+        let own = own + self.other_sources(plan).into_iter().filter_map(|id| self.load(id, now)).sum::<f64>();
         let fraction = percent.map_or(1.0, |percent| f64::from(percent) / f64::from(percent + remaining));
         let (load, capacity) =
             (own + leaving * fraction, f64::from(regions[to].capacity?) * f64::from(scale) / 100.0);
@@ -72,6 +73,24 @@ impl StateView<'_> {
                 plan.activate
             ))
         })
+    }
+
+    /// The regions besides its source that a plan's dials take all clients of a service from.
+    pub(super) fn other_sources(&self, plan: &Plan) -> BTreeSet<RegionId> {
+        let config = &self.setup.config;
+        let mut sources = BTreeSet::new();
+        for dial in
+            plan.stages.iter().filter_map(|stage| if let Op::Dial(it) = &stage.op { Some(it) } else { None })
+        {
+            let choices = dial.services().filter_map(|name| self.traffic.choice(config.services.id(name)?));
+            sources.extend(choices.flat_map(Choice::regions).filter(|region| {
+                let name = &**config.regions.name(*region);
+                name != plan.activate
+                    && name != plan.deactivate
+                    && dial.shares.get(name).is_none_or(|share| *share == 0)
+            }));
+        }
+        sources
     }
 
     fn against_unknown_load(&self, regions: impl Iterator<Item = RegionId>, now: Mono) -> Option<Objection> {

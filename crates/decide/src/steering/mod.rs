@@ -4,6 +4,7 @@
 //! region keeps, `forecast` adds up the load after a loss, and `daemon` connects them with the rest of the state. Load
 //! only ever changes portions and refuses orders; it never changes health and never starts a workflow.
 
+mod balancer;
 mod before_loss;
 mod daemon;
 mod explain;
@@ -13,6 +14,6 @@ mod guard;
 mod spill;
 mod view;
 
-pub(crate) use daemon::{Balancer, KEY};
+pub(crate) use balancer::{Balancer, KEY};
 pub use forecast::{Destination, LossForecast, Range};
 pub use view::SteeringView;

@@ -29,6 +29,9 @@ pub(super) const KEEP_MIN: f64 = 0.2;
 /// After this time without load, a region gets its clients back.
 const FROZEN_FOR: Duration = Duration::from_secs(15 * 60);
 
+/// A keep that has no effect is forgotten after this time. A short dial or outage must not undo minutes of control.
+const IDLE_FOR: Duration = Duration::from_secs(10 * 60);
+
 /// The regions that spill or have stale load, by name. All others keep all of their clients.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Spill(BTreeMap<String, Keep>);
@@ -45,10 +48,13 @@ struct Keep {
     /// When the keep last fell, or the load became stale. A restart begins these waits again.
     #[serde(skip)]
     since: Option<Mono>,
+    /// Since when the keep has had no effect.
+    #[serde(skip)]
+    idle_since: Option<Mono>,
 }
 
 impl Keep {
-    const ALL: Self = Self { keep: 1.0, returns: false, frozen: None, since: None };
+    const ALL: Self = Self { keep: 1.0, returns: false, frozen: None, since: None, idle_since: None };
 
     fn has_waited(&mut self, span: Duration, now: Mono) -> bool {
         now.since(*self.since.get_or_insert(now)) >= span
@@ -108,10 +114,17 @@ impl Spill {
         regions.iter().map(|region| Allowance { keep: self.keep(region), frozen: frozen(region) }).collect()
     }
 
-    /// Forgets the regions whose keep has no effect. Otherwise it would fall unchecked, and move many clients at once
-    /// when it has an effect again.
-    pub(super) fn retain(&mut self, can_spill: impl Fn(&str) -> bool) {
-        self.0.retain(|region, _| can_spill(region));
+    /// Gives regions all of their clients back at once.
+    pub(super) fn forget(&mut self, is_forgotten: impl Fn(&str) -> bool) {
+        self.0.retain(|region, _| !is_forgotten(region));
+    }
+
+    /// Forgets the keeps that have had no effect for some time. Until then they stay as they are.
+    pub(super) fn expire(&mut self, can_spill: impl Fn(&str) -> bool, now: Mono) {
+        self.0.retain(|region, state| {
+            state.idle_since = (!can_spill(region)).then(|| state.idle_since.unwrap_or(now));
+            state.idle_since.is_none_or(|since| now.since(since) < IDLE_FOR)
+        });
     }
 
     /// One round of control.
