@@ -99,14 +99,9 @@ fn of_execution(sites: &Sites, site: usize, workflow: &str) -> Option<Drain> {
 }
 
 fn drain_eu(sites: &mut Sites, site: usize) {
-    sites
-        .give(
-            site,
-            ALICE,
-            None,
-            &sites.overriding("drain", "eu", 24).overriding(pointsman_decide::Guard::Overloaded),
-        )
-        .unwrap();
+    let mut drain = sites.overriding("drain", "eu", 24);
+    drain["override"]["even_if_overloaded"] = true.into();
+    sites.give(site, ALICE, None, &drain).unwrap();
 }
 
 /// The share of clients that is still there: 70 % follow DNS within 30 s, 20 % within 400 s, and 10 % within 5000 s.
