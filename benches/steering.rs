@@ -45,8 +45,8 @@ impl Site {
         site
     }
 
-    /// Lets 30 s pass with region a above its target. Returns the times until the new table and until the aftermath.
-    fn round(&mut self, loses_a: bool) -> [Duration; 2] {
+    /// Lets 30 s pass with region a above its target. Returns the time until the new table.
+    fn round(&mut self, loses_a: bool) -> Duration {
         self.now = self.now.after(Duration::from_secs(30));
         let config = Arc::clone(&self.daemon.setup().config);
         for ((check, region), value) in config.checks.ids().zip(config.regions.ids()).zip([110.0, 30.0, 10.0])
@@ -65,9 +65,8 @@ impl Site {
         let started = Instant::now();
         black_box(self.daemon.conclude(self.now));
         let published = started.elapsed();
-        self.daemon.record_answers(self.now);
         black_box(self.daemon.aftermath(self.now));
-        [published, started.elapsed()]
+        published
     }
 }
 
@@ -114,12 +113,10 @@ fn main() {
         let spilling = setup(SERVICES, keys);
         let sites = (0..RUNS).map(|_| Site::new(&spilling));
         let times: Vec<_> = sites.map(|mut it| [it.round(false), it.round(true)]).collect();
-        let millis = |nth: usize, part: usize| {
-            median(times.iter().map(|it| it[nth][part].as_secs_f64() * 1e3).collect())
-        };
+        let millis = |nth: usize| median(times.iter().map(|it| it[nth].as_secs_f64() * 1e3).collect());
         println!("{SERVICES} services with `{keys}`, medians of {RUNS}:");
-        println!("  a round: new table after {:.1} ms, recorded after {:.1} ms", millis(0, 0), millis(0, 1));
-        println!("  a flip with the forecast: new table after {:.1} ms", millis(1, 0));
+        println!("  a round: new table after {:.1} ms", millis(0));
+        println!("  a flip with the forecast: new table after {:.1} ms", millis(1));
     }
 
     let sites =
