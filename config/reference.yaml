@@ -76,7 +76,7 @@ listen:                         # required; addresses to listen on
 #     storefront:
 #       allow: [read, dial, run]               # required; any of: read, drain, force, release, dial, run,
 #                               # drill, approve, steer, resolve, test_readiness, override_guards, automation,
-#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade
+#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade, drain_site
 #       services: [storefront]  # the services that its orders may affect; default: all
 #       regions: [eu-west, us-east]            # the regions that its orders may affect; default: all
 #       workflows: [failover]   # the workflows that it may run and steer; default: all
@@ -103,6 +103,10 @@ dns:                            # DNS server settings
   tcp_idle: 10s                 # an idle connection is closed after this long; default: 10s
   open_after: 10s               # longest wait for the first check results before DNS is served; default: 10s
   # The keys above need a restart. The rest of `dns` can be reloaded.
+  shutdown_delay: 0s            # after SIGTERM, report "not ready" and keep answering for this long;
+                                # default: 0s; at most 5m
+  announce_after: 30s           # anycast: after a start, a drain or a fault, the site is a last resort for
+                                # this long; default: 30s; at most 5m
   resolvers: ["127.0.0.1:53"]   # resolve alias targets and DS records, tried in order; at most 3; default
                                 # port: 53; default: those of /etc/resolv.conf
   nsid: fra1                    # returned to queries that request it (RFC 5001); default: none

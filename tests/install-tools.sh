@@ -58,6 +58,7 @@ lego:lego
 python3-certbot-dns-rfc2136:certbot
 prometheus:promtool
 prometheus-alertmanager:prometheus-alertmanager
+bird2:bird
 iproute2:ip
 iptables:iptables
 systemd:systemd-analyze
@@ -68,6 +69,7 @@ if [ "${1:-}" = --long ]; then
     # A local DynamoDB comes from npm.
     wanted="$wanted
 npm:npm
+exabgp:exabgp
 debhelper:dh
 debootstrap:debootstrap
 default-jdk-headless:javac"

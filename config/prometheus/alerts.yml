@@ -304,6 +304,22 @@ groups:
           summary: "No failover workflow can start at {{ $labels.instance }}: automation is off"
           description: "Run `pointsman automation on --reason REASON` when the maintenance is over."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanautomationoff"
+      - alert: PointsmanSiteWithdrawn
+        expr: max by (instance) (pointsman_anycast_state{state="withdraw"}) == 1 and on (instance) max by (instance) (pointsman_serving) == 1 unless on (instance) max by (instance) (pointsman_site_drained) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is withdrawn from anycast, and nobody has drained it"
+          description: "`pointsman site anycast` at that site shows the reason."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansitewithdrawn"
+      - alert: PointsmanDrainedSiteAnnounced
+        expr: max by (instance) (pointsman_site_drained) == 1 and on (instance) max by (instance) (pointsman_anycast_state{state="last_resort"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is drained, but may get queries: it knows of no other site that is announced"
+          description: "Pause the maintenance, and check the other sites and etcd."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandrainedsiteannounced"
       - alert: PointsmanReloadFailed
         expr: min by (instance) (pointsman_config_reload_success) == 0
         labels: {severity: warning}

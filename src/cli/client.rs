@@ -106,26 +106,8 @@ fn ask_for<T: DeserializeOwned>(
     query: &[(&str, &str)],
     body: Option<&impl Serialize>,
 ) -> Result<T, Exit> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
-    if common.remote.is_used() && common.control.is_some() {
-        return Err(Exit::No(
-            "`--server` and `--control` both name a daemon: leave one out, or unset its variable".to_owned(),
-        ));
-    }
     let request = request(method, path, query, body).map_err(Exit::Missing)?;
-    let (status, answer) = match common.remote.is_used() {
-        true => runtime.block_on(remote::send(&common.remote, &request, timeout))?,
-        false => runtime.block_on(send(&socket(common)?, request, timeout))?,
-    };
-    // Only an unknown route has no explanation.
-    if status == StatusCode::NOT_FOUND && answer.is_empty() {
-        let why =
-            "the daemon is too old for this command or option, so nothing was done; run `pointsman upgrade`";
-        return Err(Exit::Missing(why.to_owned()));
-    }
+    let (status, answer) = deliver(common, request, timeout)??;
     if !status.is_success() {
         let problem: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let detail = match problem["detail"].as_str() {
@@ -138,7 +120,59 @@ fn ask_for<T: DeserializeOwned>(
             None => exit,
         });
     }
-    serde_json::from_slice(&answer).map_err(|why| {
+    parse(&answer)
+}
+
+/// Fetches a view whose HTTP status is part of the result. The inner error says why the daemon cannot be reached.
+pub(super) fn poll<T: DeserializeOwned>(
+    common: &Common,
+    path: &str,
+    timeout: Duration,
+) -> Result<Result<T, String>, Exit> {
+    let request = request(Method::GET, path, &[], None::<&()>).map_err(Exit::Missing)?;
+    match deliver(common, request, timeout) {
+        Ok(Ok((_, answer))) => parse(&answer).map(Ok),
+        Ok(Err(unreachable)) => Ok(Err(unreachable.message().to_owned())),
+        // Exit code 1 belongs to the caller's result.
+        Err(Exit::No(why)) => Err(Exit::Missing(why)),
+        Err(exit) => Err(exit),
+    }
+}
+
+/// Returns status and body of the answer. The inner error: the daemon cannot be reached.
+fn deliver(
+    common: &Common,
+    request: Outgoing,
+    timeout: Duration,
+) -> Result<Result<(StatusCode, Vec<u8>), Exit>, Exit> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
+    if common.remote.is_used() && common.control.is_some() {
+        return Err(Exit::No(
+            "`--server` and `--control` both name a daemon: leave one out, or unset its variable".to_owned(),
+        ));
+    }
+    let answered = match common.remote.is_used() {
+        true => runtime.block_on(remote::send(&common.remote, &request, timeout)),
+        false => runtime.block_on(send(&socket(common)?, request, timeout)),
+    };
+    match answered {
+        // Only an unknown route has no explanation.
+        Ok((StatusCode::NOT_FOUND, answer)) if answer.is_empty() => Err(too_old()),
+        answered => Ok(answered),
+    }
+}
+
+pub(super) fn too_old() -> Exit {
+    let why =
+        "the daemon is too old for this command or option, so nothing was done; run `pointsman upgrade`";
+    Exit::Missing(why.to_owned())
+}
+
+fn parse<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Exit> {
+    serde_json::from_slice(answer).map_err(|why| {
         Exit::Missing(format!(
             "cannot parse the daemon's response; it may run another version of Pointsman: {why}"
         ))

@@ -18,6 +18,8 @@ pub(super) enum Exit {
     Missing(String),
     /// The command has waited in vain for the effect of its order: exit code 4.
     TimedOut(String),
+    /// The site should be announced only as a last resort: exit code 5.
+    LastResort,
     /// One of these, with more facts.
     Detailed(Box<Self>, Box<Details>),
 }
@@ -54,6 +56,7 @@ impl Exit {
     pub(super) fn message(&self) -> &str {
         match self {
             Self::No(message) | Self::Missing(message) | Self::TimedOut(message) => message,
+            Self::LastResort => "",
             Self::Detailed(exit, _) => exit.message(),
         }
     }
@@ -78,6 +81,7 @@ impl Exit {
             Self::No(message) => (1, pasted(common, &message), None),
             Self::Missing(message) => (3, message, None),
             Self::TimedOut(message) => (4, message, None),
+            Self::LastResort => (5, String::new(), None),
             Self::Detailed(exit, details) => {
                 let (code, message, _) = exit.into_parts(common);
                 (code, message, Some(*details))

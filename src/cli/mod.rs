@@ -32,6 +32,7 @@ mod remote;
 mod report;
 mod schema;
 mod serve;
+mod site;
 mod status;
 mod status_filter;
 mod status_load;
@@ -91,6 +92,7 @@ pub fn run() -> ExitCode {
             order::give_or_preview(&common, why, dry_run, order::dial(service, shares, expires, even_if))
         }
         Command::Automation(automation) => order::automation(&common, automation),
+        Command::Site(command) => site::run(&common, command),
         Command::Guard(arguments) => guard::run(&common, arguments),
         Command::Agent(command) => agent::run(&common, command),
         Command::Workflow(command) => workflow::run(&common, command),

@@ -3,23 +3,29 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_admin::{self as admin, Ports};
-use pointsman_base::Diagnostics;
+use pointsman_base::{Diagnostics, show_span};
 use pointsman_config::{Balanced, Carries, Config, Mode};
-use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
+use pointsman_control::{self as control, End, Handle, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
 use pointsman_io::{Certificate, PemFiles};
-use pointsman_log::warn;
+use pointsman_log::{info, warn};
 use pointsman_serve::Sockets;
 use pointsman_sys::{self as sys, Format, Origin, PassedSockets, Predecessor, Starting, Succession, Systemd};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Sleep, sleep};
 
 use super::args::Common;
 use super::exit::{Done, Exit};
 use super::text::{colour, complain};
 use super::upgrade;
+
+/// Time that systemd is asked to wait after `dns.shutdown_delay`: `TimeoutStopSec` of the shipped unit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     let refused = |diagnostics: Diagnostics| {
@@ -28,7 +34,12 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         Exit::unusable(&diagnostics, format!("{config} {what}; nothing was started"))
     };
     let starting = Systemd::new().starting();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // Health checkers must be answered while the control loop occupies one worker.
+    if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
+        runtime.worker_threads(2);
+    }
+    let runtime = runtime
         .enable_all()
         .thread_name("control")
         .build()
@@ -241,6 +252,7 @@ async fn serve(
         });
     }
     let mut asked_to_stop = false;
+    let mut delay_ends: Option<Pin<Box<Sleep>>> = None;
     loop {
         tokio::select! {
             ended = &mut daemon => {
@@ -262,9 +274,19 @@ async fn serve(
                 // The outcome is logged where it is decided.
                 tokio::spawn(async move { reloader.upgrade(UPGRADE_WAIT_DEFAULT).await });
             }
-            Some(()) = terminate.recv() => { asked_to_stop = true; handle.stop().await; }
+            Some(()) = terminate.recv() => {
+                delay_ends = if asked_to_stop { None } else { delay_stop(&handle, systemd) };
+                asked_to_stop = true;
+                if delay_ends.is_none() {
+                    handle.stop().await;
+                }
+            }
+            Some(()) = async { delay_ends.as_mut()?.await; Some(()) } => {
+                delay_ends = None;
+                handle.stop().await;
+            }
             Some(()) = interrupt.recv() => {
-                if asked_to_stop {
+                if asked_to_stop && delay_ends.take().is_none() {
                     warn!("interrupted twice: not waiting for calls that are under way");
                     return Err(Exit::No(String::new()));
                 }
@@ -273,6 +295,22 @@ async fn serve(
             }
         }
     }
+}
+
+/// Reports that the daemon stops, and returns the end of `dns.shutdown_delay`; `None` if there is nothing to wait for.
+fn delay_stop(handle: &Handle, systemd: Systemd) -> Option<Pin<Box<Sleep>>> {
+    let delay = handle.config().dns_options.shutdown_delay;
+    if delay.is_zero() || !handle.is_serving() {
+        return None;
+    }
+    handle.report_stopping();
+    systemd.stopping_within(delay + STOP_TIMEOUT);
+    let shown = show_span(delay);
+    info!(
+        event = "daemon.stop_delayed",
+        "pointsman is not ready any more, and stops in {shown} or at the next signal"
+    );
+    Some(Box::pin(sleep(delay)))
 }
 
 /// Copies of all sockets, for a process that takes over later.

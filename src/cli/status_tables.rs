@@ -69,9 +69,16 @@ fn sites(status: &Status) -> Table {
             };
             let since = site.away_since.map(|since| format!("no contact for {}", ago(since, status.at)));
             let blind = site.blind.as_ref().map(|why| format!("blind: {why}"));
+            let anycast =
+                site.anycast.filter(|cause| cause.is_notable()).map(|it| format!("it {}", it.describe()));
             let lies = site.region.as_ref().map(|region| format!("in region {region}"));
-            let words: Vec<String> =
-                since.into_iter().chain(blind).chain(site.differs.iter().cloned()).chain(lies).collect();
+            let words: Vec<String> = since
+                .into_iter()
+                .chain(anycast)
+                .chain(blind)
+                .chain(site.differs.iter().cloned())
+                .chain(lies)
+                .collect();
             vec![
                 site.name.as_str().into(),
                 painted(state, colour),

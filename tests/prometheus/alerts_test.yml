@@ -670,3 +670,32 @@ tests:
               summary: "The clock of site fra1 differs from another site's by more than 2 s"
               description: "Order expiry is corrected for the skew, but schedules and signatures are not. Check time synchronisation."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclockskew"
+
+  # fra1 fails its own query, ams1 is drained and withdrawn, and nyc1 is drained and needed.
+  - interval: 1m
+    input_series:
+      - {series: 'pointsman_serving{instance="fra1"}', values: '1x7'}
+      - {series: 'pointsman_serving{instance="ams1"}', values: '1x7'}
+      - {series: 'pointsman_site_drained{instance="fra1"}', values: '0x7'}
+      - {series: 'pointsman_site_drained{instance="ams1"}', values: '1x7'}
+      - {series: 'pointsman_site_drained{instance="nyc1"}', values: '1x7'}
+      - {series: 'pointsman_anycast_state{instance="fra1",state="withdraw"}', values: '1x7'}
+      - {series: 'pointsman_anycast_state{instance="ams1",state="withdraw"}', values: '1x7'}
+      - {series: 'pointsman_anycast_state{instance="nyc1",state="last_resort"}', values: '1x7'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: PointsmanSiteWithdrawn
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: fra1}
+            exp_annotations:
+              summary: "fra1 is withdrawn from anycast, and nobody has drained it"
+              description: "`pointsman site anycast` at that site shows the reason."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansitewithdrawn"
+      - eval_time: 6m
+        alertname: PointsmanDrainedSiteAnnounced
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: nyc1}
+            exp_annotations:
+              summary: "nyc1 is drained, but may get queries: it knows of no other site that is announced"
+              description: "Pause the maintenance, and check the other sites and etcd."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandrainedsiteannounced"

@@ -13,6 +13,7 @@ mod agents;
 mod alertmanager;
 mod aliases;
 mod answer_counts;
+mod anycast;
 mod api;
 mod bus;
 mod changes;

@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
 use pointsman_control::telemetry;
+use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
 use serde::Deserialize;
 
@@ -21,7 +22,8 @@ pub const SETTLED_MAX: usize = 100;
 const INDEX: &str = "pointsman\n\
     /                         in a browser: the status page\n\
     /healthz                  200 while the control loop responds\n\
-    /readyz                   200 while DNS is served\n\
+    /readyz                   200 while DNS is served and the daemon is not stopping\n\
+    /v1/anycast               whether to announce this site by BGP; 503 means withdraw\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
@@ -53,7 +55,20 @@ pub(super) async fn healthz(State(shared): State<Shared>) -> Result<&'static str
     Ok("ok\n")
 }
 
+/// It does not wait for the control loop.
+pub(super) async fn anycast(State(shared): State<Shared>) -> Response {
+    let announcement = shared.handle.announcement();
+    let status = match announcement.state {
+        Advice::Announce | Advice::LastResort => StatusCode::OK,
+        Advice::Withdraw => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, Json(announcement)).into_response()
+}
+
 pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
+    if shared.handle.is_stopping() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
+    }
     match within(shared.handle.query(|_, running| running.serving)).await {
         Ok(true) => "serving\n".into_response(),
         Ok(false) => (StatusCode::SERVICE_UNAVAILABLE, "not serving yet\n").into_response(),

@@ -28,5 +28,5 @@ pub(super) async fn preview(
 
 /// Earlier releases ignore fields of an order that they do not know, and do not have this route.
 pub(super) async fn features() -> Json<Value> {
-    Json(json!({"features": ["idempotency_key", "question", "preview"]}))
+    Json(json!({"features": ["idempotency_key", "question", "preview", "site_drain"]}))
 }

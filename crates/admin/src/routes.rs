@@ -30,7 +30,8 @@ fn table() -> Vec<Route> {
     let own = [
         get("/", Public, api::index, "The status page in a browser; otherwise a list of paths").returns(TEXT),
         get("/healthz", Public, api::healthz, "200 while the control loop responds").returns(TEXT),
-        get("/readyz", Public, api::readyz, "200 while DNS is served").returns(TEXT),
+        get("/readyz", Public, api::readyz, "200 while DNS is served and the daemon is not stopping").returns(TEXT),
+        get("/v1/anycast", Public, api::anycast, "The advice for a BGP speaker; 503 means withdraw"),
         get("/v1/alone", Public, api::alone, "200 while the site cannot reach etcd, otherwise 409").returns(TEXT),
 
         get("/metrics", READ, api::scrape, "Metrics for Prometheus").returns(TEXT),

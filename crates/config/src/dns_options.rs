@@ -1,6 +1,7 @@
 //! Client-facing DNS options: server identity, cookies and rate limits. A reload can change all of them.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use pointsman_base::{Prefix, SecretRef, SourceSpan};
 
@@ -33,6 +34,10 @@ pub struct DnsOptions {
     pub dnstap: Option<Dnstap>,
     /// Counters of answers by service and region. Off by default.
     pub count_answers: Option<CountAnswers>,
+    /// For how long the daemon keeps answering after SIGTERM, while it reports that it is not ready.
+    pub shutdown_delay: Duration,
+    /// For how long nothing must be wrong before the site is announced normally, instead of as a last resort.
+    pub announce_after: Duration,
 }
 
 /// Which services have their answers counted by region.

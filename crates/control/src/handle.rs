@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
+use pointsman_decide::anycast::Announcement;
 use pointsman_decide::view::Unconfirmed;
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Setup};
 use pointsman_dns::Counts;
@@ -17,6 +18,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::{By, Readiness};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::beacon::Beacon;
 use super::pending_upgrade::UpgradeObstacle;
 
 /// Control messages that may be queued; further senders wait.
@@ -161,6 +163,7 @@ pub struct Handle {
     pub(super) serving: watch::Receiver<bool>,
     pub(super) tests: mpsc::Sender<TestRequest>,
     pub(super) config: watch::Sender<Arc<Config>>,
+    pub(super) beacon: Beacon,
 }
 
 impl Handle {
@@ -178,6 +181,26 @@ impl Handle {
     /// The configuration in force. It is read without a message, so that failed logins cannot keep the loop busy.
     pub fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config.borrow())
+    }
+
+    /// The advice for a BGP speaker. It is read without a message, so that a busy loop cannot withdraw the site.
+    pub fn announcement(&self) -> Announcement {
+        self.beacon.announcement()
+    }
+
+    /// Whether DNS is served.
+    pub fn is_serving(&self) -> bool {
+        *self.serving.borrow()
+    }
+
+    /// Whether the daemon has reported that it stops.
+    pub fn is_stopping(&self) -> bool {
+        self.beacon.is_stopping()
+    }
+
+    /// Reports at once that the daemon is not ready and should be withdrawn. It works as before until [`Self::stop`].
+    pub fn report_stopping(&self) {
+        self.beacon.report_stopping();
     }
 
     /// Inbox for the reports that targets push.
@@ -308,6 +331,7 @@ impl Handle {
 
     /// Stops the daemon; agent calls in flight get up to [`STOP_WAIT`](super::STOP_WAIT) to end.
     pub async fn stop(&self) {
+        self.report_stopping();
         // An error means that the daemon has stopped already.
         let _ = self.messages.send(ControlMessage::Stop).await;
     }
@@ -320,18 +344,26 @@ pub(super) struct WeakHandle {
     serving: watch::Receiver<bool>,
     tests: mpsc::Sender<TestRequest>,
     config: watch::Sender<Arc<Config>>,
+    beacon: Beacon,
 }
 
 impl WeakHandle {
     /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
     pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving, tests, config } = handle;
-        Self { messages: messages.downgrade(), inbox, serving, tests, config }
+        let Handle { messages, inbox, serving, tests, config, beacon } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests, config, beacon }
     }
 
     pub(super) fn upgrade(&self) -> Option<Handle> {
         let (inbox, serving) = (self.inbox.clone(), self.serving.clone());
         let (tests, config) = (self.tests.clone(), self.config.clone());
-        Some(Handle { messages: self.messages.upgrade()?, inbox, serving, tests, config })
+        Some(Handle {
+            messages: self.messages.upgrade()?,
+            inbox,
+            serving,
+            tests,
+            config,
+            beacon: self.beacon.clone(),
+        })
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! - `run`: the loop itself
 //! - `handle`: how other tasks send it messages
+//! - `beacon`: publishes the advice for BGP speakers, and tests the DNS sockets
 //! - `calls`: agent calls in flight
 //! - `notices`: messages to notification channels in flight
 //! - `restore`: reads back what an earlier process stored
@@ -24,6 +25,7 @@
 //! - `event_log`, `telemetry`, `unmeasured`: log lines and metrics
 
 mod aliases;
+mod beacon;
 mod calls;
 mod catch_up;
 mod change;

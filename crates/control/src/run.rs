@@ -22,6 +22,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
 pub(super) use self::upgrade::no_upgrade;
 
+use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
 use super::catch_up::CatchUp;
 use super::fences::Fences;
@@ -35,6 +36,7 @@ use super::unmeasured::Unmeasured;
 use super::{aliases, keys, ready, schedules, updates};
 use pointsman_base::Mono;
 use pointsman_config::Mode;
+use pointsman_decide::anycast::ProcessState;
 use pointsman_decide::{Amended, Daemon, Setup, SharedEvent, Ticket};
 use pointsman_dns::Counts;
 use pointsman_io::Clock;
@@ -97,7 +99,15 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     let inbox = Inbox::default();
     let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
     let config = watch::Sender::new(Arc::clone(&options.setup.config));
-    let handle = Handle { messages: sender, inbox: inbox.clone(), serving: is_serving, tests, config };
+    let beacon = Beacon::default();
+    let handle = Handle {
+        messages: sender,
+        inbox: inbox.clone(),
+        serving: is_serving,
+        tests,
+        config,
+        beacon: beacon.clone(),
+    };
     tokio::spawn(aliases::run(handle.clone()));
     tokio::spawn(keys::run(handle.clone()));
     tokio::spawn(ready::run(handle.clone(), test_requests));
@@ -108,7 +118,15 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
         let mut next = (options, None);
         loop {
             let (options, service) = next;
-            let control = match Control::new(options, &inbox, serving.clone(), updates.clone(), service).await
+            let control = match Control::new(
+                options,
+                &inbox,
+                serving.clone(),
+                beacon.clone(),
+                updates.clone(),
+                service,
+            )
+            .await
             {
                 Ok((control, inputs)) => control.run(&mut messages, inputs).await,
                 Err(why) => {
@@ -137,6 +155,7 @@ enum Ended {
 /// The DNS server and the table that it answers from.
 struct Service {
     server: Server,
+    socket_tests: Option<SocketTests>,
     table: Arc<ArcSwap<Table>>,
 }
 
@@ -166,6 +185,9 @@ struct Control {
     table: Arc<ArcSwap<Table>>,
     sockets: Option<Sockets>,
     server: Option<Server>,
+    socket_tests: Option<SocketTests>,
+    beacon: Beacon,
+    process: watch::Receiver<ProcessState>,
     notifier: Option<Notifier>,
     counts: Counts,
     serving: watch::Sender<bool>,
@@ -266,6 +288,7 @@ impl Control {
                 signed = self.signatures.made(&setup, &image) => self.daemon.sign(signed),
                 // A panic is reported by the panic handler, and the next turn tries again.
                 Some(amended) = self.amending.join_next() => amended.into_iter().for_each(|it| self.daemon.amend(it)),
+                Ok(()) = self.process.changed() => {}
                 _ = tick.tick() => self.tick(),
                 () = after(wake) => {}
             }

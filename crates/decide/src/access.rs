@@ -80,6 +80,7 @@ impl OrderKind {
             Self::Release { .. } => vec![Action::Release],
             Self::Dial { .. } | Self::ReleaseDial { .. } => vec![Action::Dial],
             Self::AutomationOff { .. } | Self::AutomationOn => vec![Action::Automation],
+            Self::DrainSite { .. } | Self::ReleaseSite { .. } => vec![Action::DrainSite],
             Self::Run { .. } => vec![Action::Run],
             Self::Drill { whole: false, .. } => vec![Action::Drill],
             // A whole drill runs the workflow itself.
@@ -133,6 +134,8 @@ impl Daemon {
             }
             OrderKind::AutomationOff { .. }
             | OrderKind::AutomationOn
+            | OrderKind::DrainSite { .. }
+            | OrderKind::ReleaseSite { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
             | OrderKind::ResetUpdates { .. }

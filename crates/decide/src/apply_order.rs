@@ -211,6 +211,10 @@ impl Daemon {
                     false => format!("automation is on; these workflows may start now: {}", listed(&held)),
                 }))
             }
+            OrderKind::DrainSite { site, expires, .. } => {
+                self.drain_site(&site, expires, order, now).map(done)
+            }
+            OrderKind::ReleaseSite { site } => self.release_site(&site, order, now).map(done),
             OrderKind::Run { workflow, activate, deactivate, parameters, even_if: _ } => {
                 let plan = self.plan(&workflow, activate.as_deref(), &deactivate, &parameters)?;
                 let given = parameters.iter().map(|(name, value)| format!("{name}={value}"));

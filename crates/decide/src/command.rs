@@ -28,6 +28,10 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::ReleaseDial { service } => format!("dial {} --release", q(service)),
         OrderKind::AutomationOff { expires } => format!("automation off --expires {}", span(*expires, now)),
         OrderKind::AutomationOn => "automation on".to_owned(),
+        OrderKind::DrainSite { site, expires, .. } => {
+            format!("site drain {} --expires {}", q(site), span(*expires, now))
+        }
+        OrderKind::ReleaseSite { site } => format!("site release {}", q(site)),
         OrderKind::Adopt => "store adopt".to_owned(),
         OrderKind::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
         OrderKind::Update { zone, .. } => format!("zone export {}", q(zone)),

@@ -46,6 +46,7 @@ impl Daemon {
             }
         }
         self.watch_for_stalls(now);
+        self.advise(now);
         self.moved.extend(&moved);
         // Changed addresses of alias targets have their own event.
         moved.answers.extend(&self.aliases.take_changed());

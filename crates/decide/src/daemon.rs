@@ -53,6 +53,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::aliases::{Aliases, Changed, Lookup};
+use super::anycast::Anycast;
 use super::arming::Arming;
 use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial};
@@ -156,6 +157,7 @@ pub struct Daemon {
     pub(super) oversight: Oversight,
     pub(super) notices: Notices,
     pub(super) arming: Arming,
+    pub(super) anycast: Anycast,
     pub(super) traffic: Traffic,
     pub(super) balancer: Balancer,
     pub(super) aliases: Aliases,
@@ -233,7 +235,7 @@ impl Daemon {
         traffic.set_allowances(balancer.allowances(config));
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
         let arming = Arming::new(&state, head);
-        let answers = Answers::restored(&state);
+        let (answers, anycast) = (Answers::restored(&state), Anycast::restored(&state));
         let off = value(&state, StateKey::Automation);
         let positions = Positions::restored(&state);
         let drains = Drains::restored(&state);
@@ -263,6 +265,7 @@ impl Daemon {
             oversight,
             notices,
             arming,
+            anycast,
             traffic,
             balancer,
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
@@ -493,8 +496,9 @@ impl Daemon {
         self.sites.as_ref()?.keys_of(zone)
     }
 
-    /// Records whether this site serves DNS, for the other sites.
+    /// Records whether this site serves DNS, for the other sites and for BGP speakers.
     pub fn serves(&mut self, serving: bool) {
+        self.anycast.is_serving = serving;
         if let Some(sites) = &mut self.sites {
             sites.serving = serving;
         }

@@ -304,6 +304,10 @@ pub enum SitesEvent {
     ClockSkew,
     /// A failover should have started and has not.
     Stalled,
+    /// A site was drained.
+    Drained,
+    /// The drain of a site was released, or has expired.
+    Released,
 }
 
 /// The current answer of one service.
@@ -403,6 +407,8 @@ impl Event {
             Self::Sites { what: SitesEvent::CopyDiscarded, .. } => "store.copy_discarded",
             Self::Sites { what: SitesEvent::ClockSkew, .. } => "site.clock_skew",
             Self::Sites { what: SitesEvent::Stalled, .. } => "workflow.stalled",
+            Self::Sites { what: SitesEvent::Drained, .. } => "site.drained",
+            Self::Sites { what: SitesEvent::Released, .. } => "site.released",
             Self::Store { .. } => "store",
         }
     }

@@ -107,6 +107,7 @@ impl Claim {
         let expires = match &mut timeless.what {
             OrderKind::Override { expires, .. }
             | OrderKind::AutomationOff { expires }
+            | OrderKind::DrainSite { expires, .. }
             | OrderKind::Drill { expires, .. }
             | OrderKind::Dial { expires: Some(expires), .. } => Some(std::mem::take(expires)),
             _ => None,

@@ -26,6 +26,8 @@ pub(super) enum StateKey<'a> {
     Dial(&'a str),
     /// Automation is switched off.
     Automation,
+    /// The newest order that drained or released a site.
+    SiteDrain(&'a str),
     /// The newest operator's order that concerned another key, which follows.
     Ordered(&'a str),
     /// The region in which a cluster's writer was last seen.
@@ -63,6 +65,7 @@ impl<'a> StateKey<'a> {
             Some(("release", name)) => Self::Release(name),
             Some(("service", name)) => Self::Service(name),
             Some(("dial", name)) => Self::Dial(name),
+            Some(("site-drain", name)) => Self::SiteDrain(name),
             Some(("ordered", subject)) => Self::Ordered(subject),
             Some(("writer", name)) => Self::Writer(name),
             Some(("update", name)) => Self::Update(name),
@@ -102,6 +105,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Service(name) => ("service/", name),
             Self::Dial(name) => ("dial/", name),
             Self::Automation => ("automation", ""),
+            Self::SiteDrain(name) => ("site-drain/", name),
             Self::Ordered(subject) => ("ordered/", subject),
             Self::Writer(name) => ("writer/", name),
             Self::Update(name) => ("update/", name),
@@ -134,7 +138,8 @@ mod tests {
     fn keys_are_written_as_they_are_read() {
         let keys = "region/eu place/shop/eu group/db health/eu override/eu release/eu service/shop dial/shop automation \
                     ordered/dial/shop writer/db update/example.com. zone/example.com. keys/example.com. store/disarmed \
-                    records/example.com./a.example.com./A store/ahead store/lineage store/filling store/unverified";
+                    records/example.com./a.example.com./A store/ahead store/lineage store/filling store/unverified \
+                    site-drain/fra1";
         for text in keys.split_whitespace() {
             let key = StateKey::parse(text);
             assert!(!matches!(key, StateKey::Other(_)), "{text}");

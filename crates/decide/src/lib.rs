@@ -18,6 +18,7 @@ mod access;
 mod admit;
 mod alias_state;
 mod aliases;
+pub mod anycast;
 mod apply_order;
 mod arming;
 mod bulletin;

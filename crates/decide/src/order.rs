@@ -69,6 +69,21 @@ pub enum OrderKind {
     },
     /// Lets workflows start and continue again.
     AutomationOn,
+    /// Withdraws a site from anycast.
+    DrainSite {
+        /// Name of the site.
+        site: String,
+        /// When it ends.
+        expires: Timestamp,
+        /// Accept that no other site may be announced, now or later.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        even_if_last: bool,
+    },
+    /// Ends the drain of a site.
+    ReleaseSite {
+        /// Name of the site.
+        site: String,
+    },
     /// Starts a workflow.
     Run {
         /// Name of the workflow.
@@ -200,12 +215,14 @@ pub enum Guard {
     Contradictory,
     /// No region gets more load than its capacity.
     Overloaded,
+    /// Some site stays announced.
+    Last,
 }
 
 impl Guard {
     /// All guards.
-    pub const ALL: [Self; 5] =
-        [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded];
+    pub const ALL: [Self; 6] =
+        [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded, Self::Last];
 
     /// The command-line flag that overrides it.
     pub fn flag(self) -> &'static str {
@@ -215,6 +232,7 @@ impl Guard {
             Self::Standby => "--even-if-standby",
             Self::Contradictory => "--even-if-contradictory",
             Self::Overloaded => "--even-if-overloaded",
+            Self::Last => "--even-if-last",
         }
     }
 }
@@ -253,13 +271,14 @@ impl OrderKind {
     fn flag(&mut self, guard: Guard) -> Option<&mut bool> {
         match (self, guard) {
             (Self::Override { even_if_empty, .. }, Guard::Empty) => Some(even_if_empty),
+            (Self::DrainSite { even_if_last, .. }, Guard::Last) => Some(even_if_last),
             (
                 Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. },
                 Guard::Overloaded,
             ) => Some(even_if_overloaded),
             (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
                 match guard {
-                    Guard::Empty | Guard::Overloaded => None,
+                    Guard::Empty | Guard::Overloaded | Guard::Last => None,
                     Guard::Unfit => Some(&mut even_if.unfit),
                     Guard::Standby => Some(&mut even_if.standby),
                     Guard::Contradictory => Some(&mut even_if.contradictory),

@@ -259,6 +259,8 @@ impl Daemon {
             generation: self.publisher.generation,
             serving,
             blind: self.senses.self_check.blind().map(|blind| blind.description.clone()),
+            anycast: Some(self.announcement().clone()),
+            site_drains: self.site_drains(),
             anchors: view::anchors(config, &self.senses, now),
             automation: self.automation(),
             disarmed: self.disarmed(),

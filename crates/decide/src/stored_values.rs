@@ -4,6 +4,7 @@ use pointsman_region::{Known, Override};
 use serde::de::DeserializeOwned;
 
 use super::ServiceMemory;
+use super::anycast::SiteOrder;
 use super::arming::Ahead;
 use super::dial_book::StoredDial;
 use super::keys::StateKey;
@@ -28,6 +29,7 @@ impl StateKey<'_> {
             Self::Service(_) => is::<ServiceMemory>(text),
             Self::Dial(_) => is::<StoredDial>(text),
             Self::Automation => is::<Off>(text),
+            Self::SiteDrain(_) => is::<SiteOrder>(text),
             Self::Ordered(_) => is::<Stamp>(text),
             Self::Update(_) => is::<ZoneHead>(text),
             Self::Records(set) => read_set(set, Some(text)).map(drop).map_err(serde::de::Error::custom),

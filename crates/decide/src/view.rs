@@ -14,6 +14,7 @@ use pointsman_sign::ZoneView;
 use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
+use super::anycast::{Announcement, Cause, SiteDrain};
 use super::load::LoadView;
 use super::oversight::{AlertView, ProtectionView};
 use super::steering::{LossForecast, SteeringView};
@@ -37,6 +38,12 @@ pub struct Status {
     pub generation: Generation,
     /// DNS is being served.
     pub serving: bool,
+    /// The advice for a BGP speaker; `None` from a release that gives none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anycast: Option<Announcement>,
+    /// The sites that operators have drained.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub site_drains: Vec<SiteDrain>,
     /// Why this site is blind; `None` if it is not. A blind site keeps its answers and starts no workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
@@ -117,6 +124,9 @@ pub struct SiteView {
     pub away_since: Option<Timestamp>,
     /// It serves DNS, as it last said.
     pub serving: bool,
+    /// The cause of its advice to a BGP speaker; `None` if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anycast: Option<Cause>,
     /// The program's version there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,

@@ -16,6 +16,7 @@ use pointsman_table::Table;
 use super::dnstap::Tap;
 use super::mmsg::Batch;
 use super::published::Published;
+use super::self_query::{self, is_self_query};
 use super::update::{UpdateRequest, Updates};
 
 /// How often a thread that waits for queries checks whether it should stop. A prime, so that it does not stay
@@ -80,6 +81,9 @@ impl Worker {
             }
             let dnstap = table.dns_runtime().dns_options.dnstap.as_ref();
             let replies = batch.answer(|nth, query, client, reply| {
+                if is_self_query(query, client) {
+                    return self_query::reply(reply);
+                }
                 let asker = Asker { client, transport: Transport::Udp };
                 let length = answer(query, reply, table, &asker, &mut worker);
                 if length.is_none() && std::mem::take(&mut worker.is_update) {

@@ -62,6 +62,12 @@ impl Systemd {
         notify(&[NotifyState::Stopping]);
     }
 
+    /// Reports that the daemon is stopping, and asks systemd to wait this long even if `TimeoutStopSec` is shorter.
+    pub fn stopping_within(&self, span: Duration) {
+        let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX);
+        notify(&[NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(micros)]);
+    }
+
     /// Reports that another process is the service's main process from now on.
     pub fn succeeded_by(&self, process: u32) {
         notify(&[NotifyState::MainPid(process)]);

@@ -15,6 +15,7 @@ mod predict;
 mod reference;
 mod remote;
 mod schema;
+mod site;
 mod workflow;
 
 pub use agent::AgentCommand;
@@ -29,6 +30,7 @@ pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use predict::{TestArguments, WhatIfArguments};
 pub use remote::{Remote, Server, TOKEN_VARIABLE};
 pub use schema::{FileKind, SchemaArguments};
+pub use site::SiteCommand;
 pub use workflow::{Guarded, Resolution, Steered, WorkflowCommand};
 
 use std::net::IpAddr;
@@ -233,6 +235,9 @@ pub enum Command {
     /// Switches automation off and on. While it is off, no workflow starts or continues. Answers still follow health.
     #[command(subcommand)]
     Automation(AutomationCommand),
+    /// Shows whether this site should be announced by BGP, and drains and releases sites.
+    #[command(subcommand)]
+    Site(SiteCommand),
     /// Checks, starts, shows and steers workflows.
     #[command(subcommand)]
     Workflow(WorkflowCommand),

@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use pointsman_workflow::State;
 
+pub(crate) use self::trio::first_release;
+pub(crate) use self::world::room;
 use self::world::{LEASE, MOVE, PATIENCE, SITES, World};
 use crate::common::daemon::Daemon;
 use crate::common::{now, until};

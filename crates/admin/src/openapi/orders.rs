@@ -37,6 +37,8 @@ fn samples() -> Vec<OrderKind> {
         OrderKind::ReleaseDial { service: text() },
         OrderKind::AutomationOff { expires },
         OrderKind::AutomationOn,
+        OrderKind::DrainSite { site: text(), expires, even_if_last: true },
+        OrderKind::ReleaseSite { site: text() },
         OrderKind::Run {
             workflow: text(),
             activate: Some(text()),

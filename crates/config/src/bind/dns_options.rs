@@ -1,8 +1,9 @@
 //! The part of `dns:` that concerns clients.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use pointsman_base::Prefix;
+use pointsman_base::{Prefix, show_span};
 
 use super::{Binder, Placed, spec};
 use crate::{
@@ -26,6 +27,9 @@ const SERIES_DEFAULT: usize = 1000;
 const SERIES_MAX: usize = 1_000_000;
 /// How many `resolvers` there may be, as in resolv.conf(5).
 const RESOLVERS_MAX: usize = 3;
+/// The longest `shutdown_delay` and `announce_after`.
+const DELAY_MAX: Duration = Duration::from_secs(300);
+const ANNOUNCE_AFTER_DEFAULT: Duration = Duration::from_secs(30);
 
 impl Binder<'_> {
     pub(super) fn dns_options(&mut self, dns: &spec::Dns) -> DnsOptions {
@@ -59,7 +63,19 @@ impl Binder<'_> {
                     .map(|names| names.value.iter().map(|name| name.value.clone()).collect()),
                 series_max: self.within(&count.series_max, 0..=SERIES_MAX, SERIES_DEFAULT),
             }),
+            shutdown_delay: self.dns_delay(dns.shutdown_delay.as_ref()).unwrap_or_default(),
+            announce_after: self.dns_delay(dns.announce_after.as_ref()).unwrap_or(ANNOUNCE_AFTER_DEFAULT),
         }
+    }
+
+    fn dns_delay(&mut self, delay: Option<&Placed<spec::Span>>) -> Option<Duration> {
+        let delay = delay?;
+        if delay.value.0 > DELAY_MAX {
+            self.diagnostics
+                .error(&delay.place, format!("the delay is longer than {}", show_span(DELAY_MAX)))
+                .help("to withdraw a site for longer, use `pointsman site drain`");
+        }
+        Some(delay.value.0)
     }
 
     /// Checks the names in `count_answers`. The services must have been read.

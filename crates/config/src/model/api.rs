@@ -134,6 +134,8 @@ pub enum Action {
     TestReadiness,
     /// Switch automation off or on.
     Automation,
+    /// Drain or release a site.
+    DrainSite,
     /// Discard dynamic updates.
     ResetUpdates,
     /// Adopt fencing tokens, or a site's copy of the shared state.
@@ -164,6 +166,7 @@ impl Action {
             Self::Resolve => "resolve",
             Self::TestReadiness => "test_readiness",
             Self::Automation => "automation",
+            Self::DrainSite => "drain_site",
             Self::ResetUpdates => "reset_updates",
             Self::Adopt => "adopt",
             Self::Reload => "reload",
@@ -204,6 +207,7 @@ impl ApiRole {
             Action::ExportZones
             | Action::ReadConfig
             | Action::Automation
+            | Action::DrainSite
             | Action::ResetUpdates
             | Action::Adopt
             | Action::Reload

@@ -52,6 +52,8 @@ pub struct Dns {
     pub tcp_connections_per_client_max: Option<Placed<usize>>,
     pub tcp_idle: Option<Span>,
     pub open_after: Option<Span>,
+    pub shutdown_delay: Option<Placed<Span>>,
+    pub announce_after: Option<Placed<Span>>,
     pub resolvers: Vec<Placed<String>>,
     pub nsid: Option<Placed<String>>,
     pub chaos: Chaos,

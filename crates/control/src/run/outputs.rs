@@ -16,6 +16,7 @@ use crate::{event_log, telemetry};
 impl Control {
     pub(super) fn decide(&mut self) {
         let now = Clock.now();
+        self.daemon.note_process(self.process.borrow_and_update().clone());
         let effects = self.daemon.conclude(now);
         if let Some(table) = effects.publish {
             let zones = Arc::clone(table.zones());
@@ -26,6 +27,7 @@ impl Control {
             }
             telemetry::concluded(Clock.mono().since(now.mono));
         }
+        self.beacon.publish(self.daemon.announcement());
         // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
         // calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);

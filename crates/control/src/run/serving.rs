@@ -40,6 +40,7 @@ impl Control {
             Ok(server) => self.server = Some(server),
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
         }
+        self.socket_tests = Some(self.beacon.test_sockets(addresses.clone()));
         self.daemon.serves(true);
         self.daemon.record_answers(opened);
         // The next turn writes that frame.
@@ -102,6 +103,7 @@ impl Control {
         self.daemon.stop();
         self.daemon.keep_writers(true, Clock.now());
         self.daemon.keep(ALIVE, &Clock.now().wall);
+        self.daemon.keep_announcement();
     }
 
     pub(super) async fn stop_probes(&mut self) {
@@ -123,6 +125,7 @@ impl Control {
     /// one, which serves from the state that this one leaves.
     pub(super) fn give_up(&mut self, why: &str) {
         error!(target: LOG_TARGET, event = "daemon.broken", "{why}; exiting so that the service manager restarts the daemon");
+        self.beacon.report_stopping();
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
     }
@@ -135,6 +138,7 @@ impl Control {
             );
         }
         self.calls.abort();
+        self.socket_tests = None;
         self.leave(true).await;
         self.end_recording(FrameKind::Stop);
         // Dropping these joins their threads, which would block this one.

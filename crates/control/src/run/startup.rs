@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::{Control, Inputs, LOG_TARGET, Options, Service, publish};
+use crate::beacon::Beacon;
 use crate::calls::Calls;
 use crate::catch_up::{self, CatchUp};
 use crate::fences::Fences;
@@ -37,6 +38,7 @@ impl Control {
         options: Options,
         inbox: &Inbox,
         serving: watch::Sender<bool>,
+        beacon: Beacon,
         updates: UpdateSender,
         service: Option<Service>,
     ) -> Result<(Self, Inputs), StoreError> {
@@ -82,6 +84,9 @@ impl Control {
             SharedStore::connect(etcd, Identity::of(&setup.config, instance))
         });
         daemon.serves(service.is_some());
+        if service.is_some() || (succeeds && sockets.is_some()) {
+            daemon.continues_to_serve();
+        }
         if new && shared.is_none() {
             let directory = setup.config.state_directory().display();
             warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: earlier dials, overrides and executions are unknown");
@@ -93,12 +98,12 @@ impl Control {
         daemon.sign(signed);
         let effects = daemon.conclude(now);
         let compiled = effects.publish.expect("the first conclusion always compiles a table");
-        let (server, table) = match service {
-            Some(Service { server, table }) => {
+        let (server, socket_tests, table) = match service {
+            Some(Service { server, socket_tests, table }) => {
                 publish(&table, compiled);
-                (Some(server), table)
+                (Some(server), socket_tests, table)
             }
-            None => (None, Arc::new(ArcSwap::new(compiled))),
+            None => (None, None, Arc::new(ArcSwap::new(compiled))),
         };
         let net = Net::new();
         let guards = shared.as_ref().zip(setup.config.store.etcd.clone());
@@ -112,6 +117,9 @@ impl Control {
             table,
             sockets,
             server,
+            socket_tests,
+            process: beacon.process(),
+            beacon,
             notifier: None,
             counts: Counts::default(),
             serving,

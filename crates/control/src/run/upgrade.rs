@@ -42,7 +42,7 @@ impl Control {
     /// Starts a successor in the background; nothing else changes until it is prepared and no stage is running.
     pub(super) fn upgrade(&mut self, wait: Duration, reply: Reply) {
         let refused = match &self.succession {
-            _ if self.is_stopping() => "the daemon is stopping",
+            _ if self.is_stopping() || self.beacon.is_stopping() => "the daemon is stopping",
             _ if self.upgrade.is_some() => "an upgrade is under way",
             None => "this daemon cannot hand over",
             Some(_) => {
@@ -87,7 +87,7 @@ impl Control {
         // A successor may start from the saved configuration, so that must be the served one.
         let is_due = |upgrade: &mut PendingUpgrade| upgrade.successor.is_some() && !self.is_saving;
         let Some(mut upgrade) = self.upgrade.take_if(is_due) else { return };
-        if self.is_stopping() {
+        if self.is_stopping() || self.beacon.is_stopping() {
             return drop(upgrade.reply.send(Err("the daemon is stopping".to_owned())));
         }
         if upgrade.has_waited && upgrade.reply.is_closed() {
@@ -182,6 +182,7 @@ impl Control {
                 self.systemd.succeeded_by(id);
                 let _ =
                     reply.send(Ok(format!("process {id} has taken over; the store changed hands in {took}")));
+                self.socket_tests = None;
                 let server = self.server.take();
                 let mut ending = tokio::spawn(async move {
                     // At once, because this table misses the updates that the successor acknowledges. Dropping the
@@ -219,10 +220,10 @@ impl Control {
 
     /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
-        let Self { daemon, table, server, sockets, listener, systemd, succession, .. } = self;
+        let Self { daemon, table, server, socket_tests, sockets, listener, systemd, succession, .. } = self;
         let (setup, signed) = (Arc::clone(daemon.setup()), daemon.signed().cloned());
         let options = Options { setup, signed, sockets, listener, systemd, succession, succeeds: false };
-        Ended::Again(Box::new(options), server.map(|server| Service { server, table }))
+        Ended::Again(Box::new(options), server.map(|server| Service { server, socket_tests, table }))
     }
 
     /// Answers a control message while the store is another process's: the state can be read but not changed.

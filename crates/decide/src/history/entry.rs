@@ -63,6 +63,10 @@ pub enum Topic {
     DialRelease,
     /// Automation was switched off or on.
     Automation,
+    /// A site was drained.
+    SiteDrain,
+    /// The drain of a site was released or expired.
+    SiteRelease,
     /// An execution, a stage or an obligation got an order.
     Steer,
     /// The fencing tokens of the databases were adopted.
@@ -103,6 +107,8 @@ impl Topic {
             | Self::Dial
             | Self::DialRelease
             | Self::Automation
+            | Self::SiteDrain
+            | Self::SiteRelease
             | Self::Steer
             | Self::Adopt
             | Self::ZoneReset

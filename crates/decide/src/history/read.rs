@@ -10,6 +10,7 @@ use pointsman_workflow::{
 use super::entry::{EVENT_KINDS, Entry, Topic};
 use super::remark::Remark;
 use crate::Daemon;
+use crate::anycast::describe_order;
 
 /// The most ended executions that are taken from the control loop: as many as a shared store keeps.
 const SHARED_ENDED_MAX: usize = 1000;
@@ -52,7 +53,8 @@ impl Entries {
     pub fn wants(kind: &str) -> bool {
         EVENT_KINDS.contains(&kind)
             || WORKFLOW_KINDS.contains(&kind)
-            || [Remark::RELOAD_REFUSED, Remark::RELOAD_CONFIRMED, Remark::STEERED].contains(&kind)
+            || [Remark::RELOAD_REFUSED, Remark::RELOAD_CONFIRMED, Remark::STEERED, Remark::SITE_DRAIN]
+                .contains(&kind)
     }
 
     /// Reads one record of a wanted kind.
@@ -75,6 +77,10 @@ impl Entries {
     fn add_remark(&mut self, at: Timestamp, remark: Remark) {
         match remark {
             Remark::Steered { order } => self.add_order(at, order),
+            Remark::SiteDrain { site, expires, owner, reason } => {
+                let topic = if expires.is_some() { Topic::SiteDrain } else { Topic::SiteRelease };
+                self.ready.push(Entry::new(at, topic, describe_order(&site, expires)).by(owner, reason));
+            }
             Remark::ReloadConfirmed { owner, reason } => {
                 self.ready
                     .push(Entry::new(at, Topic::ReloadConfirmed, "confirmed".to_owned()).by(owner, reason));

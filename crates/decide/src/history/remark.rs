@@ -1,5 +1,6 @@
 //! Journal records that only the history reads. They are not logged, and earlier releases skip them.
 
+use pointsman_base::Timestamp;
 use pointsman_workflow::Order;
 use serde::{Deserialize, Serialize};
 
@@ -19,12 +20,15 @@ pub(crate) enum Remark {
     ReloadConfirmed { owner: Option<String>, reason: Option<String> },
     /// An order to an execution. The shared store forgets it when the execution ends, so each site keeps a copy.
     Steered { order: Order },
+    /// A site was drained until `expires`, or its drain has ended.
+    SiteDrain { site: String, expires: Option<Timestamp>, owner: Option<String>, reason: String },
 }
 
 impl Remark {
     pub const RELOAD_REFUSED: &str = "history.reload_refused";
     pub const RELOAD_CONFIRMED: &str = "history.reload_confirmed";
     pub const STEERED: &str = "history.steered";
+    pub const SITE_DRAIN: &str = "history.site_drain";
 
     /// The record's kind in the journal.
     pub fn kind(&self) -> &'static str {
@@ -32,6 +36,7 @@ impl Remark {
             Self::ReloadRefused { .. } => Self::RELOAD_REFUSED,
             Self::ReloadConfirmed { .. } => Self::RELOAD_CONFIRMED,
             Self::Steered { .. } => Self::STEERED,
+            Self::SiteDrain { .. } => Self::SITE_DRAIN,
         }
     }
 }

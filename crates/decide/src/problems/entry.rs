@@ -7,6 +7,7 @@ use pointsman_region::Duty;
 use pointsman_sign::{ParentView, ZoneView};
 use serde::Serialize;
 
+use crate::anycast::Cause;
 use crate::oversight::ProtectionView;
 use crate::view::{CheckView, GroupView, RegionView, ServedZone, SiteView, WorkflowView};
 use crate::{AliasState, AliasView};
@@ -107,7 +108,7 @@ impl Entry for SiteView {
             return Some(Severity::Critical);
         }
         let is_odd = !self.connected || !self.serving || self.blind.is_some() || !self.differs.is_empty();
-        is_odd.then_some(Severity::Warning)
+        (is_odd || self.anycast.is_some_and(Cause::is_notable)).then_some(Severity::Warning)
     }
 }
 

@@ -50,6 +50,8 @@ pub enum ProblemKind {
     Services,
     /// This site does not serve DNS, or is blind.
     ThisSite,
+    /// A site is drained, or this site is stopping or fails its own query.
+    Anycast,
     /// Another site is lost or differs, or this site cannot reach the shared store.
     Site,
     /// The state directory or the shared store is new, behind or nearly full.

@@ -16,7 +16,7 @@ use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
-use super::{load_rules, service_rules};
+use super::{anycast_rules, load_rules, service_rules};
 use crate::command::suggested;
 use crate::oversight::AlertKind;
 use crate::view::{GroupView, RegionView, SiteView, Status};
@@ -36,6 +36,7 @@ pub fn problems(
     }
     found.extend(service_rules::services(services));
     found.extend(this_site(status));
+    found.extend(anycast_rules::anycast(status));
     found.extend(store(status));
     found.extend(databases(status));
     found.extend(workflows(status));
@@ -232,6 +233,9 @@ fn old_latency_map(status: &Status) -> Option<Problem> {
 
 /// The state of a site, as words that follow its name.
 pub(crate) fn describe_site(site: &SiteView) -> &'static str {
+    if let Some(cause) = site.anycast.filter(|cause| site.connected && cause.is_notable()) {
+        return cause.describe();
+    }
     match (site.connected, site.serving) {
         (false, _) if site.here => "cannot reach the shared store",
         (false, _) if site.away_since.is_some() => "is lost",

@@ -100,6 +100,7 @@ impl Content {
                 StateKey::Service(service) if value.get("dial").is_some() => StateKey::Dial(service),
                 key @ (StateKey::Override(_)
                 | StateKey::Automation
+                | StateKey::SiteDrain(_)
                 | StateKey::Update(_)
                 | StateKey::Records(_)) => key,
                 StateKey::Other(key)

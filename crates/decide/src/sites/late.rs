@@ -27,6 +27,8 @@ pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         OrderKind::Run { .. }
         | OrderKind::Drill { .. }
         | OrderKind::EndDrill { .. }
+        | OrderKind::DrainSite { .. }
+        | OrderKind::ReleaseSite { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
         | OrderKind::ShareKeys { .. }

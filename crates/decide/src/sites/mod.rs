@@ -26,6 +26,7 @@
 //! until it can hand them to the leader. It does the same while the store is behind its copy (`recovery`).
 
 mod answered;
+mod anycast;
 mod clocks;
 mod content;
 mod copy_report;

@@ -58,7 +58,8 @@ impl Daemon {
             held: if leads { self.automation().because } else { Vec::new() },
             reads_set_keys: true,
             reads_strict_orders: true,
-            eligible: self.is_eligible(),
+            anycast: Some(self.anycast.current.cause),
+            eligible: self.is_eligible() && !self.is_retiring(),
             due: self.contested_triggers(),
             stalled: self.stalled_triggers().take(LISTED_MAX).collect(),
             unable: unable.map(|(service, regions)| (service.clone(), regions.clone())).collect(),
@@ -109,6 +110,13 @@ impl Daemon {
             && !(has_others && (is_blind || is_lost))
     }
 
+    /// Whether this site leaves the leadership to another one, because it stops when `dns.shutdown_delay` is over.
+    fn is_retiring(&self) -> bool {
+        self.anycast.process.is_stopping
+            && !self.setup.config.dns_options.shutdown_delay.is_zero()
+            && self.sites.as_ref().is_some_and(Sites::has_heir)
+    }
+
     /// Whether this site should hold the key `leader`.
     pub(super) fn wants_to_lead(&self, own: &SiteReport, now: Now) -> bool {
         let Some(sites) = &self.sites else { return false };
@@ -130,6 +138,9 @@ impl Daemon {
                 && own.mode == Mode::Act
                 && self.engine.executions(now).any(|view| view.state != State::Paused)
         };
+        if self.is_retiring() {
+            return self.is_eligible() && is_busy();
+        }
         own.eligible && (!others.any(|other| here.yields_to(other)) || is_busy())
     }
 

@@ -8,6 +8,7 @@ use pointsman_region::Why;
 use serde::{Deserialize, Serialize};
 
 use super::copy_report::CopyReport;
+use crate::anycast::Cause;
 
 /// What a site says about itself to all others.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -42,6 +43,9 @@ pub struct SiteReport {
     /// Whether its release honours idempotency keys, questions and credentials in the orders of other sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_strict_orders: bool,
+    /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anycast: Option<Cause>,
     /// Whether it is fit to lead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) eligible: bool,

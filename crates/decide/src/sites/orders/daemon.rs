@@ -46,6 +46,13 @@ impl Daemon {
     /// No site can.
     pub(crate) fn needs_leader(&self, order: &Order, claim: Option<&Claim>) -> Result<bool, String> {
         let Some(sites) = self.sites.as_ref().filter(|sites| !sites.leads()) else { return Ok(false) };
+        if matches!(order.what, OrderKind::DrainSite { .. } | OrderKind::ReleaseSite { .. })
+            && let Some(leader) = sites.leader_without_site_drains()
+        {
+            return Err(format!(
+                "the leader site {leader} runs a release that is too old to drain or release sites, so nothing was done: upgrade {leader}"
+            ));
+        }
         match (sites.cut_off(), sites.alone()) {
             (Some(_), _) if may_be_owed(&order.what) => Ok(false),
             (_, Some(why)) => {

@@ -1,0 +1,21 @@
+//! Gauges for the advice to BGP speakers.
+
+use metrics::{describe_gauge, gauge};
+use pointsman_decide::Daemon;
+use pointsman_decide::anycast::Advice;
+
+pub(super) fn describe() {
+    describe_gauge!(
+        "pointsman_anycast_state",
+        "1 for the advice to a BGP speaker: announce, last_resort or withdraw."
+    );
+    describe_gauge!("pointsman_site_drained", "1 while an operator has drained this site.");
+}
+
+pub(super) fn refresh(daemon: &Daemon) {
+    for state in Advice::ALL {
+        gauge!("pointsman_anycast_state", "state" => state.as_str())
+            .set(u8::from(daemon.announcement().state == state));
+    }
+    gauge!("pointsman_site_drained").set(u8::from(daemon.own_drain().is_some()));
+}

@@ -1,0 +1,230 @@
+//! The rule: announce, announce as a last resort, or withdraw.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::drain::SiteDrain;
+
+/// What a BGP speaker should do with this site's route.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Advice {
+    /// Announce it.
+    Announce,
+    /// Announce it so that routers prefer any other site.
+    LastResort,
+    /// Do not announce it.
+    Withdraw,
+}
+
+impl Advice {
+    /// All values.
+    pub const ALL: [Self; 3] = [Self::Announce, Self::LastResort, Self::Withdraw];
+
+    /// As written in JSON and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Announce => "announce",
+            Self::LastResort => "last_resort",
+            Self::Withdraw => "withdraw",
+        }
+    }
+}
+
+/// The cause of an [`Advice`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// Nothing is wrong.
+    Serving,
+    /// Nothing is wrong, but for less than `dns.announce_after`.
+    Settling,
+    /// The site assumes that its own network has failed.
+    Blind,
+    /// The site cannot use the shared store.
+    Alone,
+    /// The site is drained, but knows of no other site that is announced.
+    DrainSuspended,
+    /// The site is drained.
+    Drained,
+    /// A DNS socket does not answer the daemon's own query.
+    SocketFails,
+    /// The daemon was asked to stop.
+    Stopping,
+    /// DNS is not served.
+    NotServing,
+    /// A cause of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl Cause {
+    /// What a BGP speaker should do.
+    pub fn advice(self) -> Advice {
+        match self {
+            Self::Serving => Advice::Announce,
+            Self::Settling | Self::Blind | Self::Alone | Self::DrainSuspended => Advice::LastResort,
+            Self::Drained | Self::SocketFails | Self::Stopping | Self::NotServing | Self::Other => {
+                Advice::Withdraw
+            }
+        }
+    }
+
+    /// Whether a drained site can rely on a site in this state. Two drained sites must not rely on each other, or both
+    /// would come and go together.
+    pub(super) fn takes_queries(self) -> bool {
+        self.advice() != Advice::Withdraw && self != Self::DrainSuspended
+    }
+
+    /// The state, as words that follow a site's name.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Serving => "serves DNS",
+            Self::Settling => "is a last resort until `dns.announce_after` has passed",
+            Self::Blind => "is blind",
+            Self::Alone => "cannot use the shared store",
+            Self::DrainSuspended => "is drained, but announced as a last resort",
+            Self::Drained => "is drained",
+            Self::SocketFails => "does not answer its own DNS query",
+            Self::Stopping => "is stopping",
+            Self::NotServing => "does not serve DNS",
+            Self::Other => "is in a state that this release does not know",
+        }
+    }
+
+    /// Whether operators should see this state, and no other field of a site's status shows it.
+    pub fn is_notable(self) -> bool {
+        matches!(self, Self::DrainSuspended | Self::Drained | Self::SocketFails | Self::Stopping)
+    }
+}
+
+/// The advice for this site, with its reason.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Announcement {
+    /// What a BGP speaker should do.
+    pub state: Advice,
+    /// Why, for programs.
+    pub cause: Cause,
+    /// Why, for people.
+    pub reason: String,
+}
+
+impl Announcement {
+    fn of(cause: Cause) -> Self {
+        Self { state: cause.advice(), cause, reason: format!("this site {}", cause.describe()) }
+    }
+
+    fn because(cause: Cause, detail: impl fmt::Display) -> Self {
+        Self { reason: format!("this site {}: {detail}", cause.describe()), ..Self::of(cause) }
+    }
+}
+
+impl Default for Announcement {
+    fn default() -> Self {
+        Self::of(Cause::NotServing)
+    }
+}
+
+impl fmt::Display for Announcement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.state.as_str(), self.reason)
+    }
+}
+
+/// What the process knows without its control loop, which may be busy.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ProcessState {
+    /// It was asked to stop. An upgrade does not count.
+    pub is_stopping: bool,
+    /// Which DNS socket does not answer, and why; `None` if all do.
+    pub socket_failure: Option<String>,
+}
+
+impl ProcessState {
+    /// The withdrawal that takes the place of any other advice.
+    pub fn withdrawal(&self) -> Option<Announcement> {
+        match &self.socket_failure {
+            _ if self.is_stopping => Some(Announcement::of(Cause::Stopping)),
+            Some(why) => Some(Announcement::because(Cause::SocketFails, why)),
+            None => None,
+        }
+    }
+}
+
+/// Everything that the advice depends on. The health of regions is left out on purpose.
+#[derive(Debug)]
+pub(super) struct Facts<'a> {
+    pub process: &'a ProcessState,
+    pub is_serving: bool,
+    pub drain: Option<&'a SiteDrain>,
+    /// Another site is known to take queries.
+    pub is_covered: bool,
+    pub blind: Option<&'a str>,
+    /// Why the shared store cannot be used.
+    pub alone: Option<&'a str>,
+}
+
+impl Facts<'_> {
+    /// What prevents a normal announcement; `None` if nothing does.
+    pub(super) fn obstacle(&self) -> Option<Announcement> {
+        if let Some(withdrawal) = self.process.withdrawal() {
+            return Some(withdrawal);
+        }
+        let suspended = |why: &str| Announcement::because(Cause::DrainSuspended, why);
+        Some(match (self.drain, self.blind, self.alone) {
+            _ if !self.is_serving => Announcement::of(Cause::NotServing),
+            // Without the store, the drain could not be released either.
+            (Some(_), _, Some(_)) => suspended("without the shared store, it cannot see the other sites"),
+            (Some(drain), ..) if self.is_covered || drain.even_if_last => {
+                Announcement::because(Cause::Drained, drain)
+            }
+            (Some(_), ..) => suspended("no other site is known to be announced"),
+            (None, Some(why), _) => Announcement::because(Cause::Blind, why),
+            (None, None, Some(why)) => Announcement::because(Cause::Alone, why),
+            (None, None, None) => return None,
+        })
+    }
+}
+
+/// The advice for a site without an obstacle.
+pub(super) fn unobstructed(has_settled: bool) -> Announcement {
+    Announcement::of(if has_settled { Cause::Serving } else { Cause::Settling })
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_base::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn only_a_cause_of_its_own_withdraws_a_site() {
+        for case in 0..1 << 8 {
+            let [is_stopping, fails, is_serving, is_drained, even_if_last, is_covered, is_blind, is_alone] =
+                std::array::from_fn(|bit| case >> bit & 1 == 1);
+            let process = ProcessState { is_stopping, socket_failure: fails.then(String::new) };
+            let (site, owner, reason) = Default::default();
+            let drain = SiteDrain { site, owner, reason, expires: Timestamp::UNIX_EPOCH, even_if_last };
+            let facts = Facts {
+                process: &process,
+                is_serving,
+                drain: is_drained.then_some(&drain),
+                is_covered,
+                blind: is_blind.then_some(""),
+                alone: is_alone.then_some(""),
+            };
+            let is_safely_drained = is_drained && !is_alone && (is_covered || even_if_last);
+            let expected = match is_stopping || fails || !is_serving || is_safely_drained {
+                true => Some(Advice::Withdraw),
+                false => (is_drained || is_blind || is_alone).then_some(Advice::LastResort),
+            };
+            assert_eq!(facts.obstacle().map(|it| it.state), expected, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn a_cause_of_a_later_release_is_read_and_not_relied_on() {
+        assert!(!serde_json::from_str::<Cause>("\"later\"").unwrap().takes_queries());
+    }
+}

@@ -1,0 +1,265 @@
+//! Keeps the advice and the drains of sites current, and carries out the orders for sites.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::{Expiry, Mono, Now, Timestamp, no_such};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::advice::{Advice, Announcement, Cause, Facts, ProcessState, unobstructed};
+use super::drain::{SiteDrain, SiteOrder, describe_order};
+use crate::history::Remark;
+use crate::keys::StateKey;
+use crate::objection::{Objection, Obstacle};
+use crate::sites::Sites;
+use crate::text::moment;
+use crate::vet::expiry;
+use crate::{Daemon, Event, Guard, Order, SitesEvent};
+
+/// Local state key: whether the previous process was announced normally when it closed the store.
+const ANNOUNCED: &str = "anycast/announced";
+
+/// For how long nothing has prevented a normal announcement.
+#[derive(Clone, Copy, Debug, Default)]
+enum Calm {
+    #[default]
+    No,
+    Since(Mono),
+    LongEnough,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Anycast {
+    pub current: Announcement,
+    pub process: ProcessState,
+    pub is_serving: bool,
+    /// Queries were answered on this site's sockets before this state machine began.
+    continues: bool,
+    was_announced: bool,
+    calm: Calm,
+    /// The orders in the embedded store. They count only if the sites share no store.
+    embedded: BTreeMap<String, SiteOrder>,
+    /// The newest order for each site, with the end of its drain while that is in force. `None` before the first
+    /// conclusion.
+    known: Option<BTreeMap<String, (SiteOrder, Option<Expiry>)>>,
+}
+
+impl Anycast {
+    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
+        let embedded = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
+            StateKey::SiteDrain(site) => Some((site.to_owned(), SiteOrder::deserialize(value).ok()?)),
+            _ => None,
+        });
+        let was_announced = state.get(ANNOUNCED).and_then(Value::as_bool).unwrap_or(true);
+        Self { embedded: embedded.collect(), was_announced, ..Self::default() }
+    }
+}
+
+impl Daemon {
+    /// The advice for a BGP speaker, as of the last conclusion.
+    pub fn announcement(&self) -> &Announcement {
+        &self.anycast.current
+    }
+
+    /// Records what the process knows about itself.
+    pub fn note_process(&mut self, process: ProcessState) {
+        self.anycast.process = process;
+    }
+
+    /// Stores the advice for the process that continues to serve.
+    pub fn keep_announcement(&mut self) {
+        self.outbox.put(ANNOUNCED, &(self.anycast.current.state == Advice::Announce));
+    }
+
+    /// Records that queries have been answered all along, as in an upgrade, so that the advice does not change.
+    pub fn continues_to_serve(&mut self) {
+        self.anycast.continues = true;
+        if self.anycast.was_announced {
+            self.anycast.calm = Calm::LongEnough;
+        }
+    }
+
+    /// The drains of sites that are in force.
+    pub fn site_drains(&self) -> Vec<SiteDrain> {
+        let known = self.anycast.known.iter().flatten().filter(|(_, (_, ends))| ends.is_some());
+        known.filter_map(|(site, (order, _))| order.drain_of(site)).collect()
+    }
+
+    /// The drain of this site.
+    pub fn own_drain(&self) -> Option<SiteDrain> {
+        self.site_drains().into_iter().find(|drain| drain.site == self.setup.config.site.name)
+    }
+
+    pub(crate) fn advise(&mut self, now: Now) {
+        self.follow_site_orders(now);
+        let (config, drain) = (&self.setup.config, self.own_drain());
+        // The predecessor has just used the store, so the time until the first connection says nothing.
+        let is_resuming = self.anycast.continues && self.sites.as_ref().is_some_and(Sites::is_connecting);
+        let is_other = |site: &&String| **site != config.site.name;
+        let takes_queries = |site: &String| self.cause_at(site).is_ok_and(Cause::takes_queries);
+        let facts = Facts {
+            process: &self.anycast.process,
+            is_serving: self.anycast.is_serving || self.anycast.continues,
+            drain: drain.as_ref(),
+            is_covered: is_resuming || config.sites.iter().filter(is_other).any(takes_queries),
+            blind: self.senses.self_check.blind().map(|blind| blind.description.as_str()),
+            alone: self.sites.as_ref().and_then(Sites::cut_off).filter(|_| !is_resuming),
+        };
+        let obstacle = facts.obstacle();
+        let since = match self.anycast.calm {
+            Calm::No => Some(now.mono),
+            Calm::Since(since) => Some(since),
+            Calm::LongEnough => None,
+        };
+        self.anycast.calm = match since {
+            _ if obstacle.is_some() => Calm::No,
+            Some(since) if now.mono.since(since) < config.dns_options.announce_after => Calm::Since(since),
+            _ => Calm::LongEnough,
+        };
+        let has_settled = matches!(self.anycast.calm, Calm::LongEnough);
+        self.anycast.current = obstacle.unwrap_or_else(|| unobstructed(has_settled));
+    }
+
+    /// The state of a site, or words after its name that say why it is not known.
+    fn cause_at(&self, site: &str) -> Result<Cause, &'static str> {
+        match &self.sites {
+            _ if site == self.setup.config.site.name => Ok(self.anycast.current.cause),
+            None => Err("shares no store with this site"),
+            Some(sites) => match sites.report_of(site) {
+                Some(report) => report.anycast.ok_or("runs a release that does not report its state"),
+                None => Err("is disconnected"),
+            },
+        }
+    }
+
+    /// Puts stored orders into force, and ends drains that have expired.
+    fn follow_site_orders(&mut self, now: Now) {
+        let is_first = self.anycast.known.is_none();
+        let mut before = self.anycast.known.take().unwrap_or_default();
+        let (mut known, mut news) = (BTreeMap::new(), Vec::new());
+        for site in &self.setup.config.sites {
+            let stored = match &self.sites {
+                Some(sites) => sites.written_order_for(site),
+                None => self.anycast.embedded.get(site).cloned(),
+            };
+            let Some(order) = stored else { continue };
+            let mut ends = match before.remove(site).filter(|(before, _)| *before == order) {
+                Some((_, ends)) => ends,
+                None => {
+                    news.push((site.clone(), order.expires, Some(order.owner.clone()), order.reason.clone()));
+                    order.expires.map(Expiry::from)
+                }
+            };
+            if ends.take_if(|ends| ends.is_over(now)).is_some() {
+                news.push((site.clone(), None, None, format!("expired: {}", order.reason)));
+            }
+            known.insert(site.clone(), (order, ends));
+        }
+        self.anycast.known = Some(known);
+        // The previous process has reported what was stored before the start.
+        for (site, expires, owner, reason) in news.into_iter().filter(|_| !is_first) {
+            let what = if expires.is_some() { SitesEvent::Drained } else { SitesEvent::Released };
+            let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
+            let words = format!("{}{by}: {reason}", describe_order(&site, expires));
+            self.events.push(Event::Sites { what, words });
+            if self.storeless.is_none() {
+                self.outbox.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
+            }
+        }
+    }
+
+    /// A site's drain, also if it is not written yet. The guard must see the order that came just before.
+    fn ordered_drain(&self, site: &str, now: Now) -> Option<SiteDrain> {
+        let order = match &self.sites {
+            Some(sites) => sites.newest_order_for(site)?,
+            None => self.anycast.embedded.get(site)?.clone(),
+        };
+        let is_in_force = match self.anycast.known.as_ref().and_then(|known| known.get(site)) {
+            Some((known, ends)) if *known == order => ends.is_some(),
+            _ => order.expires > Some(now.wall),
+        };
+        order.drain_of(site).filter(|_| is_in_force)
+    }
+
+    fn check_site_name(&self, site: &str) -> Result<(), String> {
+        let config = &self.setup.config;
+        if !config.sites.iter().any(|known| known == site) {
+            return Err(no_such("site", site, &Vec::from_iter(config.sites.iter().map(String::as_str))));
+        }
+        match self.sites.is_some() || site == config.site.name {
+            true => Ok(()),
+            false => Err(format!("the sites share no store: give this order at {site}")),
+        }
+    }
+
+    /// Objects unless another site is known to be announced normally.
+    fn against_draining_site(&self, site: &str, now: Now) -> Option<Objection> {
+        let mut states = Vec::new();
+        for other in self.setup.config.sites.iter().filter(|other| *other != site) {
+            let state = match self.cause_at(other) {
+                _ if self.ordered_drain(other, now).is_some() => Cause::Drained.describe(),
+                Ok(Cause::Serving) => return None,
+                Ok(cause) => cause.describe(),
+                Err(why) => why,
+            };
+            states.push(format!("{other} {state}"));
+        }
+        let states = if states.is_empty() { "there is no other site".to_owned() } else { states.join("; ") };
+        let why = format!("{site} may be the last site that is announced: {states}");
+        Some(Objection::new(Obstacle::Guard(Guard::Last), why))
+    }
+
+    /// Drains a site, and returns the answer for the operator.
+    pub(crate) fn drain_site(
+        &mut self,
+        site: &str,
+        expires: Timestamp,
+        order: Order,
+        now: Now,
+    ) -> Result<String, String> {
+        self.check_site_name(site)?;
+        expiry(expires, now)?;
+        let report = self.sites.as_ref().and_then(|sites| sites.report_of(site));
+        if report.is_some_and(|report| report.anycast.is_none()) {
+            return Err(format!(
+                "{site} runs a release that is too old to be drained, so nothing was done: upgrade it, or stop its BGP speaker"
+            ));
+        }
+        let even_if_last = order.what.overrides(Guard::Last);
+        // The flag has an effect even if the guard does not object, so the journal always has it.
+        let reason = match self.against_draining_site(site, now) {
+            None if even_if_last => format!("{} ({})", order.reason, Guard::Last.flag()),
+            objection => self.view().pass(&order.what, Vec::from_iter(objection), &order.reason, now)?,
+        };
+        self.store_site_order(
+            site,
+            SiteOrder { owner: order.owner, reason, expires: Some(expires), even_if_last },
+        );
+        let effect = match self.cause_at(site) {
+            Err(_) => "it is disconnected, so it is not withdrawn before it reaches the shared store",
+            Ok(_) if even_if_last => "it stays withdrawn even if no other site is announced",
+            Ok(_) => "it returns as a last resort if no other site is announced",
+        };
+        Ok(format!("site {site} is drained until {}; {effect}", moment(expires)))
+    }
+
+    /// Ends the drain of a site, and returns the answer for the operator.
+    pub(crate) fn release_site(&mut self, site: &str, order: Order, now: Now) -> Result<String, String> {
+        self.check_site_name(site)?;
+        let drain = self.ordered_drain(site, now);
+        let drain = drain.ok_or_else(|| format!("nothing to release: site {site} is not drained"))?;
+        let Order { owner, reason, .. } = order;
+        self.store_site_order(site, SiteOrder { owner, reason, expires: None, even_if_last: false });
+        Ok(format!("site {site} is released; it was drained: {drain}"))
+    }
+
+    fn store_site_order(&mut self, site: &str, order: SiteOrder) {
+        match &mut self.sites {
+            Some(sites) => sites.share_order_for(site, &order),
+            None => {
+                self.outbox.put(StateKey::SiteDrain(site), &order);
+                self.anycast.embedded.insert(site.to_owned(), order);
+            }
+        }
+    }
+}

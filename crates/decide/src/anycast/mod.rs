@@ -1,0 +1,15 @@
+//! Decides whether a BGP speaker should announce this site's anycast address.
+//!
+//! Invariant: a site is withdrawn only for a cause that is its own. Blindness, the loss of etcd and the loss of regions
+//! can hit all sites together, so they never withdraw one.
+//!
+//! `advice` has the rule, `drain` the order `pointsman site drain` and its guard, and `daemon` keeps both current.
+
+mod advice;
+mod daemon;
+mod drain;
+
+pub use advice::{Advice, Announcement, Cause, ProcessState};
+pub(crate) use daemon::Anycast;
+pub use drain::SiteDrain;
+pub(crate) use drain::{SiteOrder, describe_order};
