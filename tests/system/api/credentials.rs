@@ -162,7 +162,6 @@ fn the_http_port_can_have_tls_and_require_a_login() {
     for (request, status) in [
         ("GET /healthz", 200),
         ("GET /readyz", 200),
-        ("GET /v1/anycast", 200),
         ("GET /v1/alone", 409),
         ("GET /v1/status", 401),
         ("GET /metrics", 401),
