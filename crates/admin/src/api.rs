@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
@@ -12,6 +12,7 @@ use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
 use serde::Deserialize;
 
+use super::access::Caller;
 use super::problem::{Problem, problem, within};
 use super::shared::Shared;
 use super::{answers, page};
@@ -56,8 +57,12 @@ pub(super) async fn healthz(State(shared): State<Shared>) -> Result<&'static str
 }
 
 /// It does not wait for the control loop.
-pub(super) async fn anycast(State(shared): State<Shared>) -> Response {
-    let announcement = shared.handle.announcement();
+pub(super) async fn anycast(State(shared): State<Shared>, caller: Option<Extension<Caller>>) -> Response {
+    let mut announcement = shared.handle.announcement();
+    // The details name operators and addresses, and this route needs no login.
+    if !matches!(caller, Some(Extension(Caller::Local { .. }))) {
+        announcement.reason = format!("this site {}", announcement.cause.describe());
+    }
     let status = match announcement.state {
         Advice::Announce | Advice::LastResort => StatusCode::OK,
         Advice::Withdraw => StatusCode::SERVICE_UNAVAILABLE,
