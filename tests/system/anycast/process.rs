@@ -95,8 +95,7 @@ fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counte
     until_advice(&site, "announce serving");
     assert!(!site.log().contains("own DNS query"), "{}", site.log());
     let metrics = site.metrics();
-    let counters: Vec<_> =
-        metrics.lines().filter(|line| line.starts_with("pointsman_quer")).collect();
+    let counters: Vec<_> = metrics.lines().filter(|line| line.starts_with("pointsman_quer")).collect();
     assert!(!counters.is_empty() && counters.iter().all(|line| line.ends_with(" 0")), "{counters:?}");
     let drop = ["-A", "INPUT", "-p", "udp", "--dport", "53", "-j", "DROP"];
     assert!(net.on(0, "iptables").args(drop).status().unwrap().success());
