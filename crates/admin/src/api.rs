@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
 use pointsman_control::telemetry;
+use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
 use serde::Deserialize;
 
+use super::access::Caller;
 use super::problem::{Problem, problem, within};
 use super::shared::Shared;
 use super::{answers, page};
@@ -21,7 +23,8 @@ pub const SETTLED_MAX: usize = 100;
 const INDEX: &str = "pointsman\n\
     /                         in a browser: the status page\n\
     /healthz                  200 while the control loop responds\n\
-    /readyz                   200 while DNS is served\n\
+    /readyz                   200 while DNS is served and the daemon is not stopping\n\
+    /v1/anycast               whether to announce this site by BGP; 503 means withdraw\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
     /v1/explain?name=NAME&client=ADDRESS   why a name is answered the way it is, to this client\n\
@@ -53,7 +56,24 @@ pub(super) async fn healthz(State(shared): State<Shared>) -> Result<&'static str
     Ok("ok\n")
 }
 
+/// It does not wait for the control loop.
+pub(super) async fn anycast(State(shared): State<Shared>, caller: Option<Extension<Caller>>) -> Response {
+    let mut announcement = shared.handle.announcement();
+    // The details name operators and addresses, and this route needs no login.
+    if !matches!(caller, Some(Extension(Caller::Local { .. }))) {
+        announcement.reason = format!("this site {}", announcement.cause.describe());
+    }
+    let status = match announcement.state {
+        Advice::Announce | Advice::LastResort => StatusCode::OK,
+        Advice::Withdraw => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, Json(announcement)).into_response()
+}
+
 pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
+    if shared.handle.is_stopping() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
+    }
     match within(shared.handle.query(|_, running| running.serving)).await {
         Ok(true) => "serving\n".into_response(),
         Ok(false) => (StatusCode::SERVICE_UNAVAILABLE, "not serving yet\n").into_response(),
