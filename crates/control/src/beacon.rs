@@ -12,6 +12,9 @@ use tokio::sync::watch;
 
 /// Pause between two tests of the DNS sockets. With the time that a test takes to fail, it is under a second.
 const TEST_EVERY: Duration = Duration::from_millis(250);
+/// A site that receives this many messages during a failed test is busy, and not broken. A flood can drop the test's
+/// queries, and a withdrawal would pass that flood on to the next site, until no site is left.
+const BUSY_FROM: u64 = 100;
 
 /// The control loop's last advice, and the facts that overrule it. All clones share them.
 #[derive(Clone, Debug, Default)]
@@ -53,8 +56,13 @@ impl Beacon {
         }
     }
 
-    /// Tests the sockets on a thread of its own, so that a busy runtime cannot make a test fail.
-    pub(super) fn test_sockets(&self, addresses: Vec<SocketAddr>) -> SocketTests {
+    /// Tests the sockets on a thread of its own, so that a busy runtime cannot make a test fail. `received`: the number
+    /// of UDP messages so far.
+    pub(super) fn test_sockets(
+        &self,
+        addresses: Vec<SocketAddr>,
+        received: impl Fn() -> u64 + Send + 'static,
+    ) -> SocketTests {
         let (held, holder) = channel();
         let (process, runtime) = (self.process.clone(), tokio::runtime::Handle::current());
         let test = move || {
@@ -63,7 +71,9 @@ impl Beacon {
                 // polls them until something wakes it. An empty task does.
                 runtime.spawn(async {});
                 let failure = addresses.iter().find_map(|address| {
-                    query_own_socket(*address).err().map(|why| format!("UDP {address}: {why}"))
+                    let before = received();
+                    let why = query_own_socket(*address).err().filter(|_| received() - before < BUSY_FROM)?;
+                    Some(format!("UDP {address}: {why}"))
                 });
                 process.send_if_modified(|process| {
                     std::mem::replace(&mut process.socket_failure, failure) != process.socket_failure

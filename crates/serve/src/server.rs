@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 
 use arc_swap::ArcSwap;
 use pointsman_config::{Carries, DnsLimits};
-use pointsman_dns::{Counts, Limiter};
+use pointsman_dns::{Counter, Counts, Limiter};
 use pointsman_io::Certificate;
 use pointsman_table::Table;
 use tokio_util::sync::CancellationToken;
@@ -106,6 +106,12 @@ impl Server {
             sum += published.load();
         }
         sum
+    }
+
+    /// Returns a function that tells any thread how many UDP messages were received so far.
+    pub fn udp_received(&self) -> impl Fn() -> u64 + Send + use<> {
+        let published = self.published.clone();
+        move || published.iter().map(|published| published.load()[Counter::Udp]).sum()
     }
 
     /// The counts of answers by service and region.

@@ -105,6 +105,24 @@ fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counte
     net.heal(0);
     until_advice(&site, "announce serving");
     assert!(now() - healed >= Duration::from_secs(2), "the return is damped");
+
+    // As in a flood, the daemon's own queries are lost while many others arrive.
+    let client = net.host(0).run(|| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let port = client.local_addr().unwrap().port().to_string();
+    let failures = site.log().matches("own DNS query").count();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for _ in 0..400 {
+                (0..20).for_each(|_| _ = client.send_to(&[0; 17], "127.0.0.1:53"));
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        });
+        let drop = ["-A", "INPUT", "-p", "udp", "--dport", "53", "!", "--sport", &port, "-j", "DROP"];
+        assert!(net.on(0, "iptables").args(drop).status().unwrap().success());
+        std::thread::sleep(Duration::from_secs(2));
+        assert_eq!(site.log().matches("own DNS query").count(), failures, "{}", site.log());
+    });
+    until_advice(&site, "withdraw socket_fails");
 }
 
 #[test]

@@ -37,10 +37,12 @@ impl Control {
         let limits = self.daemon.setup().config.dns.clone();
         let opened = Clock.now();
         match Server::start(sockets, Arc::clone(&self.table), &limits, Some(self.updates.clone())) {
-            Ok(server) => self.server = Some(server),
+            Ok(server) => {
+                self.socket_tests = Some(self.beacon.test_sockets(addresses.clone(), server.udp_received()));
+                self.server = Some(server);
+            }
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
         }
-        self.socket_tests = Some(self.beacon.test_sockets(addresses.clone()));
         self.daemon.serves(true);
         self.daemon.record_answers(opened);
         // The next turn writes that frame.
