@@ -943,6 +943,16 @@ regions:
       replication:
         all: [petstore-db, reports-db]       # the same as a list
 
+# Lets teams declare services as GlobalService objects in the regions' Kubernetes clusters. See
+# docs/how-to/declare-names-in-kubernetes.md.
+global_services:                # default: no cluster is watched
+  regions: [us-east]            # the regions to watch; each needs `kubernetes` and checks; default: all regions
+                                # that have `kubernetes`
+  claims:                       # required; which namespaces may claim which names
+    - namespaces: [petstore]    # required; "*" is every namespace
+      names: ["*.apps.gtm.example.com"]      # required; `*.` stands for all names below, at any depth
+  per_namespace_max: 100        # most objects of one namespace; default: 100; 1 to 100000
+
 # Tests the site's own network. Without anchors, a timeout counts once an unrelated region has responded. If
 # regions that share no address stop responding together, the site is blind: it keeps its answers and starts
 # no workflow. With anchors, only they decide: while enough of them pass, unresponsive regions are down. A
