@@ -174,6 +174,22 @@ groups:
           summary: "Alias target {{ $labels.target }} has no address: it is {{ $labels.state }}"
           description: "Services use another region if they can. Otherwise clients get the last known addresses, or SERVFAIL. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliaswithoutaddress"
+      - alert: PointsmanKubernetesWatchDown
+        expr: pointsman_kubernetes_watch_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot watch the Kubernetes cluster of {{ $labels.region }}"
+          description: "The last known GlobalService objects, addresses and readiness of this region are served."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmankuberneteswatchdown"
+      - alert: PointsmanKubernetesDeletionHeld
+        expr: pointsman_kubernetes_held_deletions > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} still serves GlobalService objects that have disappeared in {{ $labels.region }}"
+          description: "Restore the objects, or accept the deletion with the command that pointsman status shows."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmankubernetesdeletionheld"
       - alert: PointsmanAliasStale
         expr: max by (instance, target) (pointsman_alias_state{state="stale"}) == 1
         for: 5m

@@ -74,7 +74,7 @@ pub(super) fn diff(common: &Common, arguments: &DiffArguments) -> Done {
 /// The configuration that the daemon serves, and its health and orders. Configurations that are read afterwards are
 /// read for the daemon's site.
 pub(super) fn served(common: &Common) -> Result<(Arc<Setup>, Conditions), Exit> {
-    let Served { configuration, conditions } = client::get(common, "/v1/configuration", &[])?;
+    let Served { configuration, conditions, objects } = client::get(common, "/v1/configuration", &[])?;
     sys::name_site(configuration.site().to_owned());
     let setup = sys::load_copy_for_analysis(&configuration).map_err(|errors| {
         Exit::Missing(
@@ -82,7 +82,7 @@ pub(super) fn served(common: &Common) -> Result<(Arc<Setup>, Conditions), Exit> 
         )
         .caused_by(&errors)
     })?;
-    Ok((setup, conditions))
+    Ok((objects.map_or_else(|| Arc::clone(&setup), |objects| setup.with_declared(objects, None)), conditions))
 }
 
 fn text(changes: &Diff, all: bool, hazards: &[Hazard], is_enforced: bool) -> String {

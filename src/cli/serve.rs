@@ -222,6 +222,7 @@ async fn serve(
             tokio::join!(
                 reloader.watch_geo(),
                 reloader.watch_zones(),
+                reloader.watch_declared(),
                 reloader.watch_trial(),
                 reloader.watch_conditions()
             )

@@ -20,7 +20,7 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Starts the API server with an etcd of its own, and the controllers of deployments, stateful sets and autoscalers.
+    /// Starts the API server with an etcd of its own, and the controllers of workloads, endpoints and autoscalers.
     /// `None`: it is not installed.
     pub fn start() -> Option<Self> {
         let server = find_conda("kube-apiserver")?;
@@ -83,7 +83,7 @@ impl Kubernetes {
             "--leader-elect=false",
             "--secure-port=0",
             "--horizontal-pod-autoscaler-sync-period=1s",
-            "--controllers=deployment,replicaset,statefulset,horizontalpodautoscaling,namespace,garbagecollector",
+            "--controllers=deployment,replicaset,statefulset,endpointslice,horizontalpodautoscaling,namespace,garbagecollector",
         ]);
         running.push(Program::start(&mut command, "controllers", &log));
         kubernetes.programs = running;
@@ -115,6 +115,31 @@ impl Kubernetes {
 
     /// Sends a request, and returns the response, whatever its status.
     pub fn curl(&self, method: &str, path: &str, body: &str) -> String {
+        String::from_utf8_lossy(&self.request(method, path, body).output().unwrap().stdout).into_owned()
+    }
+
+    /// What `kubectl get` would show.
+    pub fn table(&self, path: &str) -> Value {
+        let accept = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
+        serde_json::from_slice(&self.request("GET", path, "").args(["-H", accept]).output().unwrap().stdout)
+            .unwrap()
+    }
+
+    /// Creates many objects over one connection.
+    pub fn create_all(&self, path: &str, objects: impl Iterator<Item = Value>) {
+        let common = format!(
+            "url = https://127.0.0.1:{}{path}\ncacert = certificates/apiserver.crt\nfail\n\
+             header = \"Authorization: Bearer {TOKEN}\"\nheader = \"Content-Type: application/json\"\n",
+            self.port
+        );
+        let each: Vec<_> = objects.map(|object| format!("{common}data = {object}\n")).collect();
+        std::fs::write(self.directory().join("requests"), each.join("next\n")).unwrap();
+        let output =
+            Command::new("curl").current_dir(self.directory()).args(["-sS", "-K", "requests"]).output();
+        assert_eq!(String::from_utf8_lossy(&output.unwrap().stderr), "");
+    }
+
+    fn request(&self, method: &str, path: &str, body: &str) -> Command {
         let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let mut curl = Command::new("curl");
         curl.args(["-s", "--cacert"]).arg(self.scratch.path().join("certificates/apiserver.crt"));
@@ -123,7 +148,7 @@ impl Kubernetes {
         if !body.is_empty() {
             curl.args(["-d", body]);
         }
-        String::from_utf8_lossy(&curl.output().unwrap().stdout).into_owned()
+        curl
     }
 
     /// Sends a request, which must succeed, and returns the object.
@@ -201,7 +226,7 @@ impl Kubernetes {
             let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod["metadata"]["name"]},
                 "target": {"apiVersion": "v1", "kind": "Node", "name": "n1"}});
             self.curl("POST", &format!("{path}/binding"), &binding.to_string());
-            let status = json!({"status": {"phase": "Running",
+            let status = json!({"status": {"phase": "Running", "podIP": "10.253.0.1", "podIPs": [{"ip": "10.253.0.1"}],
                 "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}});
             self.curl("PATCH", &format!("{path}/status"), &status.to_string());
         }

@@ -203,6 +203,10 @@ fn configurations_load() {
             if example.starts_with("route:") {
                 continue;
             }
+            // A Kubernetes object.
+            if example.starts_with("apiVersion:") {
+                continue;
+            }
             // A scenario file; `tests/system/what_if.rs` runs it.
             if example.contains("\nscenarios:") {
                 continue;

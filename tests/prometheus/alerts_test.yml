@@ -151,6 +151,30 @@ tests:
               description: "Clients are not affected now. In the worst case, its load would not fit into the regions that the policies choose."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancapacityshortfall"
 
+  - name: a failed watch and a held deletion warn
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_kubernetes_watch_up{instance="fra1:8053",region="eu-west"}', values: '1 0x10'}
+      - {series: 'pointsman_kubernetes_held_deletions{instance="fra1:8053",region="eu-west"}', values: '0 12x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: PointsmanKubernetesWatchDown, exp_alerts: []}
+      - eval_time: 7m
+        alertname: PointsmanKubernetesWatchDown
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "fra1:8053", region: eu-west}
+            exp_annotations:
+              summary: "fra1:8053 cannot watch the Kubernetes cluster of eu-west"
+              description: "The last known GlobalService objects, addresses and readiness of this region are served."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmankuberneteswatchdown"
+      - eval_time: 7m
+        alertname: PointsmanKubernetesDeletionHeld
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "fra1:8053", region: eu-west}
+            exp_annotations:
+              summary: "fra1:8053 still serves GlobalService objects that have disappeared in eu-west"
+              description: "Restore the objects, or accept the deletion with the command that pointsman status shows."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmankubernetesdeletionheld"
+
   - name: stale load warns at the site that lacks it
     interval: 15s
     input_series:

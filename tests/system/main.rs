@@ -38,6 +38,7 @@ mod failover;
 mod failover_mysql;
 mod failovers;
 mod geo;
+mod global_services;
 mod guard;
 mod guard_rollback;
 mod included;

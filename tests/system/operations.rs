@@ -713,6 +713,8 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_api_credential_expiry_timestamp_seconds",
         "pointsman_database_protected",
         "pointsman_forecast_shortfall",
+        "pointsman_kubernetes_held_deletions",
+        "pointsman_kubernetes_watch_up",
         "pointsman_region_load_stale",
         "pointsman_region_readmitted_services",
         "pointsman_region_utilisation_ratio",
@@ -727,6 +729,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let source = concat!(
         include_str!("../../crates/admin/src/tls.rs"),
         include_str!("../../crates/control/src/telemetry.rs"),
+        include_str!("../../crates/control/src/telemetry/declared.rs"),
         include_str!("../../crates/control/src/telemetry/load.rs"),
         include_str!("../../crates/control/src/telemetry/scrape.rs"),
         include_str!("../../crates/control/src/telemetry/steering.rs")

@@ -22,8 +22,8 @@ pub mod yaml;
 
 pub use bind::{
     CopyMethod, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost, ReadDirectory,
-    control_socket, parse, parse_bus, parse_database_host, parse_host_port, parse_status, parse_url,
-    parse_with,
+    control_socket, declared_service, parse, parse_bus, parse_database_host, parse_host_port, parse_status,
+    parse_url, parse_with,
 };
 pub use calendar::Calendar;
 pub use conninfo::Conninfo;

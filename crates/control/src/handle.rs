@@ -7,6 +7,7 @@ use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_decide::view::Unconfirmed;
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Setup};
+use pointsman_declared::{DeclaredView, Ledger};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
 use pointsman_probe::Inbox;
@@ -39,6 +40,12 @@ pub(super) enum ControlMessage {
     /// Another configuration, read and validated, with its zones updated and signed, its summary, and who applies it.
     /// The reply lists what the operator must know.
     Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),
+    /// A setup that differs only in the services of Kubernetes objects, with its zones updated and signed.
+    Redeclare(Arc<Setup>, Compiled, oneshot::Sender<Result<(), String>>),
+    /// The newest readiness of those objects.
+    Ledger(Arc<Ledger>),
+    /// The state of their watches.
+    Declared(DeclaredView),
     /// The reload that is rolled back unless it is confirmed.
     Unconfirmed(Option<Unconfirmed>),
     /// What a reload has applied is saved for the next start, or could not be saved.
@@ -213,6 +220,31 @@ impl Handle {
             self.config.send_replace(config);
         }
         Ok(said)
+    }
+
+    /// Applies other services of Kubernetes objects.
+    pub(super) async fn redeclare(
+        &self,
+        setup: Arc<Setup>,
+        compiled: Compiled,
+    ) -> Result<Result<(), String>, DaemonStopped> {
+        let (reply, said) = oneshot::channel();
+        let config = Arc::clone(&setup.config);
+        self.messages
+            .send(ControlMessage::Redeclare(setup, compiled, reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
+        Ok(said.await.map_err(|_| DaemonStopped)?.map(|()| drop(self.config.send_replace(config))))
+    }
+
+    /// Applies the readiness of Kubernetes objects.
+    pub(super) async fn set_ledger(&self, ledger: Arc<Ledger>) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Ledger(ledger)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Shows the state of the watches of Kubernetes clusters.
+    pub(super) async fn show_declared(&self, view: DeclaredView) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::Declared(view)).await.map_err(|_| DaemonStopped)
     }
 
     /// Shows the reload that is rolled back unless it is confirmed.

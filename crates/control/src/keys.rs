@@ -90,11 +90,16 @@ impl KeyMaintenance {
         let (setup, in_force, serving, leads, mut shared) = query.await.ok()?;
         // Release the handle while parents and disks are slow, or it would keep the channel open.
         drop(handle);
-        if !self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, &setup)) {
+        // Kubernetes objects may change every second, which is no reason to ask the parents again.
+        let has_other_objects = |known: &Setup| {
+            Arc::ptr_eq(known.file_config(), setup.file_config())
+                && !Arc::ptr_eq(&known.declared.ledger, &setup.declared.ledger)
+        };
+        if !self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, &setup) || has_other_objects(known)) {
             self.read.clear();
             self.asked.clear();
-            self.setup = Some(Arc::clone(&setup));
         }
+        self.setup = Some(Arc::clone(&setup));
         if sys::signed_zones(&setup.config).next().is_none() || setup.config.mode == Mode::Observe {
             return Some(EVERY);
         }

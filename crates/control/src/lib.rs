@@ -11,7 +11,7 @@
 //! - `notices`: messages to notification channels in flight
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing
-//! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone or geo database
+//! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone, geo database or Kubernetes object
 //! - `file_change`: decides when files that changed are read
 //! - `aliases`, `resolver`, `exposed`: resolve alias targets
 //! - `keys`, `parent`: roll the keys of signed zones and check the DS records at their parents

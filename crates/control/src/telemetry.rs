@@ -2,6 +2,7 @@
 //! scrape, from the current state.
 
 mod answers;
+mod declared;
 mod events;
 mod load;
 mod scrape;
@@ -19,6 +20,7 @@ pub const DURATION_BUCKETS: [f64; 12] =
 
 /// Registers the help text of each metric.
 pub(super) fn describe() {
+    declared::describe();
     load::describe();
     steering::describe();
     describe_gauge!("pointsman_build_info", "Always 1; the version is in the label.");

@@ -5,6 +5,7 @@ mod daemon;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Timestamp;
+use pointsman_declared::DeclaredView;
 use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
@@ -17,6 +18,7 @@ pub(super) struct Bulletin {
     signed_zones: Vec<ZoneView>,
     /// The result of each workflow's last test.
     readiness: BTreeMap<String, Readiness>,
+    pub(super) declared: Option<DeclaredView>,
     geo_trouble: Option<String>,
     unconfirmed: Option<Unconfirmed>,
     /// When a reload was refused, and why: by zone, or `None` for the whole configuration.

@@ -19,6 +19,7 @@
 //!    - [`Daemon::resolved`]: which addresses alias targets have;
 //!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
 //!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
+//!    - [`Daemon::redeclare`] and [`Daemon::set_ledger`]: the services and the readiness of Kubernetes objects;
 //!    - [`Daemon::succeeds`] and [`Daemon::begin_reading_fences`] at the start, before the first conclusion;
 //!      [`Daemon::established`] once no other process needs the store; and [`Daemon::stop`] at the end.
 //! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The caller publishes the
@@ -175,6 +176,8 @@ pub struct Daemon {
     /// What dynamic updates have changed, by zone.
     pub(super) updates: Ledger,
     pub(super) bulletin: Bulletin,
+    /// The newest state of the Kubernetes objects, which decides their readiness.
+    pub(super) objects: Arc<pointsman_declared::Ledger>,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
     /// back, they resume from it.
@@ -279,6 +282,7 @@ impl Daemon {
             recorder: Recorder::default(),
             updates,
             bulletin: Bulletin::default(),
+            objects: Arc::clone(&setup.declared.ledger),
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
@@ -294,6 +298,7 @@ impl Daemon {
         daemon.events.push(Event::Started { version, epoch });
         daemon.events.extend(events);
         daemon.inherit_dials(&dials);
+        daemon.apply_readiness();
         // Orders that are given before the store is reached need tokens above those of the stored dials.
         if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
             (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));

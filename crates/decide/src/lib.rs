@@ -26,6 +26,7 @@ mod command;
 mod conclude;
 mod conditions;
 mod daemon;
+mod declared;
 mod dial_book;
 mod dials;
 mod drill;
@@ -93,7 +94,7 @@ pub use ready::{Prospect, ReadinessBasis};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use request::{IdempotencyKey, OrderRequest};
 pub use sense::{Change, GroupState, HealthTracker};
-pub use setup::{Setup, Sources, Unguarded, Warned, in_place_of_refused};
+pub use setup::{Declared, Setup, Sources, Unguarded, Warned, in_place_of_refused};
 pub use sites::{
     Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
     LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,

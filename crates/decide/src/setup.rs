@@ -9,6 +9,7 @@ use pointsman_base::{
     Diagnostics, Index as _, SecretRef, ServiceId, SourceText, Timestamp, rounded_up_span, show_span,
 };
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
+use pointsman_declared::{Key, Ledger};
 use pointsman_geo::World;
 use pointsman_region::{Audience, Guarantee, Waits, guarantee};
 use pointsman_sign::ZoneKeys;
@@ -51,8 +52,21 @@ pub struct Setup {
     pub unguarded: Unguarded,
     /// The files that the setup was read from.
     pub sources: Arc<Sources>,
+    /// The Kubernetes objects whose services `config` has.
+    pub declared: Declared,
     pub(super) evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
+}
+
+/// The objects in a setup.
+#[derive(Clone, Debug, Default)]
+pub struct Declared {
+    /// What the services were compiled from. Its readiness may be older than the daemon's.
+    pub ledger: Arc<Ledger>,
+    /// The objects that passed their checks but cannot be compiled, and why.
+    pub unbuilt: BTreeMap<Key, String>,
+    /// The configuration without their services; `None` if there are none.
+    pub(super) files: Option<Arc<Config>>,
 }
 
 /// The last change of each kind that the reload guard would have refused if it were enforced.
@@ -130,11 +144,7 @@ impl Setup {
     ) -> Arc<Self> {
         debug_assert_eq!(config.workflows.len(), workflows.len());
         let audiences = config.services.values().map(Audience::unlocated).collect();
-        let names = config
-            .services
-            .iter()
-            .flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name.clone(), id)))
-            .collect();
+        let names = service_names(&config);
         Arc::new(Self {
             config,
             image,
@@ -144,6 +154,7 @@ impl Setup {
             refused: BTreeMap::new(),
             unguarded: Unguarded::default(),
             sources: Arc::default(),
+            declared: Declared::default(),
             world: Arc::default(),
             viewers: None,
             audiences,
@@ -192,6 +203,11 @@ impl Setup {
     #[must_use]
     pub fn with_image(&self, image: Arc<Image>) -> Self {
         Self { image, ..self.clone() }
+    }
+
+    /// A copy of the setup with other services. Its image and audiences must be replaced too.
+    pub(super) fn with_config(&self, config: Arc<Config>) -> Self {
+        Self { names: service_names(&config), config, ..self.clone() }
     }
 
     /// A copy of the setup under another site's name. Settings that `sites` has for that site are not applied.
@@ -320,6 +336,11 @@ impl Setup {
         }
         diagnostics
     }
+}
+
+fn service_names(config: &Config) -> HashMap<Name, ServiceId> {
+    let services = config.services.iter();
+    services.flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name.clone(), id))).collect()
 }
 
 /// The digest of the records of a zone's file without its SOA record: the sum of their hashes, so that their order

@@ -274,6 +274,7 @@ impl Daemon {
             groups: view::groups(config, &self.senses, now),
             services: Vec::new(),
             aliases: self.alias_views(),
+            global_services: self.declared_view().cloned(),
             workflows: self
                 .setup
                 .workflows

@@ -27,6 +27,8 @@ pub struct Traffic {
     eligibility: Named<RegionId, Eligibility>,
     /// Like `eligibility`, for each service that has its own layers.
     own_eligibility: BTreeMap<ServiceId, Named<RegionId, Eligibility>>,
+    /// The regions in which the service of a Kubernetes object cannot take clients, and why.
+    unready: BTreeMap<(ServiceId, RegionId), &'static str>,
     /// At least one dial has an expiry.
     dials_end: bool,
     /// Something other than `eligibility` has changed since the last step, such as a dial.
@@ -107,6 +109,7 @@ impl Traffic {
             overrides,
             eligibility: Named::default(),
             own_eligibility: BTreeMap::new(),
+            unready: BTreeMap::new(),
             touched: true,
             ordered: true,
             revision: 0,
@@ -155,6 +158,37 @@ impl Traffic {
         Self::of(new, services, overrides.collect())
     }
 
+    /// Like [`Self::reconfigured`], for a configuration with the same regions. A service with the same policy keeps its
+    /// choice, so that only real changes are reported.
+    pub(crate) fn redeclare(
+        &mut self,
+        old: &Config,
+        new: &Config,
+        memory: impl FnMut(&str) -> Option<ServiceMemory>,
+    ) {
+        let mut next = self.reconfigured(old, new, |_| None, memory);
+        for (id, service) in new.services.iter() {
+            let before = old.services.id(new.services.name(id));
+            if let Some(before) = before.filter(|before| old.services[*before].policy == service.policy) {
+                next.services[id] = std::mem::take(&mut self.services[before]);
+            }
+        }
+        (self.services, self.dials_end) = (next.services, next.dials_end);
+        self.own_eligibility.retain(|id, _| new.services.id(old.services.name(*id)) == Some(*id));
+        (self.touched, self.ordered) = (true, true);
+    }
+
+    /// Sets where the services of Kubernetes objects cannot take clients.
+    pub(crate) fn set_unready(&mut self, unready: BTreeMap<(ServiceId, RegionId), &'static str>) {
+        self.touched |= self.unready != unready;
+        self.unready = unready;
+    }
+
+    /// Why the service of a Kubernetes object cannot take clients in a region.
+    pub(crate) fn unready(&self, service: ServiceId, region: RegionId) -> Option<&'static str> {
+        self.unready.get(&(service, region)).copied()
+    }
+
     /// Records that clients are classified differently, after new geolocation data was loaded.
     pub(crate) fn relocated(&mut self, config: &Config) {
         for (id, state) in self.services.iter_mut() {
@@ -177,7 +211,8 @@ impl Traffic {
         now: Now,
     ) -> Moved {
         let eligibility = config.regions.map(|region, _| self.eligibility(config, senses, outside, region));
-        let own = own_eligibility(config, senses, &outside.nameless, &eligibility);
+        let own =
+            own_eligibility(config, senses, outside.nameless.iter().chain(self.unready.keys()), &eligibility);
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
             old.len() == new.len() && old.values().eq(new.values())
         };
@@ -596,6 +631,9 @@ impl Traffic {
         let scene = self.scene(config, service, now);
         let mut reasons = reasons(spec, tree, &scene, outcome);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
+            if let Some(why) = self.unready(service, *region) {
+                reason.words.push_str(&format!("; in Kubernetes: {why}"));
+            }
             let Some(place) = senses.places.get(&(service, *region)) else { continue };
             if place.health() != Health::Healthy {
                 reason.words.push_str(&format!(

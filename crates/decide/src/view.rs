@@ -82,6 +82,9 @@ pub struct Status {
     /// Alias targets: names whose addresses are answered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<AliasView>,
+    /// Kubernetes objects and the watches of their clusters; `None` without `global_services`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_services: Option<pointsman_declared::DeclaredView>,
     /// Workflows and what starts them.
     pub workflows: Vec<WorkflowView>,
     /// The result of each workflow's last readiness test.

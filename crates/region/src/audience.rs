@@ -1,5 +1,6 @@
 //! Groups the clients of a service into classes that its policy treats alike, by network and location.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use pointsman_base::{Named, Prefix, ServiceId};
@@ -57,7 +58,22 @@ impl Audience {
         services: &Named<ServiceId, Service>,
         world: &World,
     ) -> Result<Vec<Arc<Self>>, (ServiceId, ClassesError)> {
-        let mut known: Vec<(&Service, Arc<Self>)> = Vec::new();
+        Self::of_all_reusing(services, world, std::iter::empty())
+    }
+
+    /// [`Audience::of_all`], given audiences that were built for the same world.
+    ///
+    /// # Errors
+    /// As for [`Audience::of_all`].
+    pub fn of_all_reusing<'a>(
+        services: &'a Named<ServiceId, Service>,
+        world: &World,
+        built: impl Iterator<Item = (&'a Service, &'a Arc<Self>)>,
+    ) -> Result<Vec<Arc<Self>>, (ServiceId, ClassesError)> {
+        let mut seen = HashSet::new();
+        let built = built.filter(|(service, it)| service.policy.asks_where() && seen.insert(Arc::as_ptr(it)));
+        let mut known: Vec<(&Service, Arc<Self>)> =
+            built.map(|(service, it)| (service, Arc::clone(it))).collect();
         let each = services.iter().map(|(id, service)| {
             // Only classes are worth sharing: nothing else takes long to build.
             if !service.policy.asks_where() {

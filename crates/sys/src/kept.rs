@@ -6,6 +6,7 @@
 //! | `conditions.json` | the last health and orders, under which the guard judges the files at a start |
 //! | `trial.json` | the deadline of a reload that is not confirmed, or the fact that it was rolled back |
 //! | `previous.json` | the configuration and the zones to roll back to |
+//! | `objects.json` | the `GlobalService` objects, with their last known addresses and readiness |
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 use pointsman_base::Timestamp;
 use pointsman_config::Config;
 use pointsman_decide::{Conditions, Setup};
+use pointsman_declared::Ledger;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +24,7 @@ use super::zones::{DRAFT, MARKER, write};
 
 const SERVED: &str = "served.json";
 const CONDITIONS: &str = "conditions.json";
+const OBJECTS: &str = "objects.json";
 const TRIAL: &str = "trial.json";
 const PREVIOUS: &str = "previous.json";
 
@@ -82,6 +85,15 @@ impl Kept {
     /// Saves health and orders.
     pub fn keep_conditions(&self, conditions: &Conditions) -> Result<(), String> {
         self.write(CONDITIONS, conditions)
+    }
+
+    pub(super) fn declared(&self) -> Result<Option<Ledger>, String> {
+        self.read(OBJECTS)
+    }
+
+    /// Saves the Kubernetes objects.
+    pub fn keep_declared(&self, ledger: &Ledger) -> Result<(), String> {
+        self.write(OBJECTS, ledger)
     }
 
     /// The last trial, unless it was confirmed or other files were applied since.

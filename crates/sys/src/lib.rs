@@ -9,6 +9,7 @@ mod aliases;
 mod analysis;
 mod api;
 mod cuts;
+mod declared;
 mod descriptors;
 mod file_stamps;
 mod files;

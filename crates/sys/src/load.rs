@@ -16,6 +16,7 @@ use pointsman_zone::{self as zone, Zone};
 
 use super::aliases::check_aliases;
 use super::cuts::check_cuts;
+use super::declared::with_objects;
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
 use super::guard::Guard;
@@ -232,6 +233,7 @@ pub(super) fn load_with(
             (unshared.refused, unshared.sources) = (refused, Arc::new(files.sources()));
             diagnostics.extend(setup.broken_objectives());
             diagnostics.extend(setup.starts_without_promotion());
+            let setup = with_objects(setup, older, &mut diagnostics);
             diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
         }
         None => Err(diagnostics.sorted()),
@@ -314,7 +316,7 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diag
 /// # Errors
 /// There is no such zone, or every error in its file.
 pub fn reload_zone(setup: &Setup, name: &Name, accepted: &[String]) -> Result<Loaded, Diagnostics> {
-    let config = &setup.config;
+    let config = setup.file_config();
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
         return Ok((Arc::new(setup.clone()), Diagnostics::default()));
     };
@@ -323,17 +325,20 @@ pub fn reload_zone(setup: &Setup, name: &Name, accepted: &[String]) -> Result<Lo
         read_zone(file).and_then(|read| guard.admit_zone(config, file, read)).map_err(Diagnostics::sorted)?;
     let mut zones = vec![zone];
     check_signing(&zones, config, &mut diagnostics);
-    check_targets(&zones, config, &mut diagnostics);
+    check_targets(&zones, &setup.config, &mut diagnostics);
     check_aliases(&zones, config, &mut diagnostics);
     zones.extend(outlines(&setup.image, name));
     check_cuts(&zones, config, &mut diagnostics);
     if diagnostics.fatal() {
         return Err(diagnostics.sorted());
     }
-    let (image, more) = setup.image.with_zone(&zones[0], &config.services).map_err(Diagnostics::sorted)?;
+    // The file may take a name from an object, or release one.
+    let bare = setup.with_declared(Arc::default(), None);
+    let (image, more) = bare.image.with_zone(&zones[0], &config.services).map_err(Diagnostics::sorted)?;
     diagnostics.extend(more);
-    let mut next = setup.with_image(image);
+    let mut next = bare.with_image(image);
     next.refused.remove(name);
+    let next = with_objects(Arc::new(next), Older::Served(setup), &mut diagnostics);
     Ok((guard.mark(next.armed(Arc::clone(&setup.tsig), Some(setup))), diagnostics.sorted()))
 }
 

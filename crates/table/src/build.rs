@@ -1,6 +1,6 @@
 //! Compiles zones into an image, and checks everything that depends on several zones.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, Index, Named, ServiceId, SourceSpan};
@@ -51,6 +51,33 @@ impl Image {
             zones[usize::from(number)] = Arc::new(compiled);
         }
         assemble(zones, Arc::clone(&self.layout), std::slice::from_ref(zone), services, diagnostics)
+    }
+
+    /// An image without updates, for a configuration with the same zones and other services. The zones with the numbers
+    /// in `changed` are compiled again. In all others, the services must have the same names and IDs as before.
+    ///
+    /// # Errors
+    /// As for [`Image::build`].
+    pub fn with_other_services(&self, changed: &BTreeSet<u16>, config: &Config) -> Built {
+        debug_assert!(self.updates.is_empty());
+        let mut diagnostics = Diagnostics::default();
+        let Layout { index, lengths, zones: rules, .. } = &*self.layout;
+        let services = service_rules(&config.services);
+        let layout = Layout { index: index.clone(), lengths: *lengths, zones: rules.clone(), services };
+        let names = service_names(&layout, &config.services, &mut diagnostics);
+        let (mut zones, mut read) = (self.zones.clone(), Vec::new());
+        for &number in changed {
+            let nth = usize::from(number);
+            let zone = self.restored(&rules[nth].apex);
+            zones[nth] = Arc::new(compile(&zone, number, &names[nth], &layout, &mut diagnostics));
+            read.push(zone);
+        }
+        assemble(zones, Arc::new(layout), &read, &config.services, diagnostics)
+    }
+
+    /// The number of the lowest zone that a name lies in.
+    pub fn zone_number_of(&self, name: &Name) -> Option<u16> {
+        self.layout.zone_of(name.as_wire())
     }
 
     /// Why a name cannot be an alias target, with a hint; `None` if it can. A target in our own zones needs static
@@ -111,14 +138,18 @@ fn build(zones: &[Zone], services: &Services, files: &[ZoneFile]) -> Built {
     assemble(compiled, Arc::new(layout), zones, services, diagnostics)
 }
 
-fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], diagnostics: &mut Diagnostics) -> Layout {
+fn service_rules(services: &Services) -> Vec<ServiceRules> {
     let services = services.iter().map(|(id, service)| ServiceRules {
         name: services.name(id).to_string(),
         types: given_types(service),
         targets: service.aliases.values().map(|(target, _)| target.clone()).collect(),
     });
+    services.collect()
+}
+
+fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], diagnostics: &mut Diagnostics) -> Layout {
     let index = NameIndex::with_capacity(zones.len());
-    let mut layout = Layout { index, lengths: [0; 4], zones: Vec::new(), services: services.collect() };
+    let mut layout = Layout { index, lengths: [0; 4], zones: Vec::new(), services: service_rules(services) };
     for zone in zones {
         let apex = zone.apex().as_wire();
         if layout.zone(apex).is_some() {

@@ -39,6 +39,7 @@ pub(super) struct Layout {
 }
 
 /// What the configuration says about a zone.
+#[derive(Clone)]
 pub(super) struct ZoneRules {
     pub(super) apex: Name,
     /// The longest TTL in seconds, if the zone is signed.

@@ -12,6 +12,7 @@ mod dns_options;
 mod countries;
 mod environment;
 mod geo;
+mod global_services;
 mod dnssec;
 mod include;
 mod layers;
@@ -36,6 +37,7 @@ pub use database_host::{
     CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
 };
 pub use environment::Environment;
+pub use global_services::declared_service;
 pub(crate) use include::INCLUDED_KEYS;
 pub use include::ReadDirectory;
 pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
@@ -249,6 +251,7 @@ impl<'a> Binder<'a> {
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         let reload_guard = self.reload_guard(&file.reload_guard);
         self.services(file.services, &zones);
+        let global_services = file.global_services.map(|spec| self.global_services(&spec, &zones));
         self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();
         self.refuse_checks_of_stopped_sentinels();
@@ -289,6 +292,7 @@ impl<'a> Binder<'a> {
             self_check,
             reload_guard,
             services: std::mem::take(&mut self.services),
+            global_services,
             workflows,
             agents,
             aliases,

@@ -16,7 +16,7 @@ use crate::spec;
 
 const DEFAULT_TTL: TtlBounds = TtlBounds { min: Duration::from_secs(5), max: Duration::from_secs(60) };
 const TTL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
+pub(super) const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
 impl Binder<'_> {
     pub(super) fn services(&mut self, services: Entries<spec::Service>, zones: &[ZoneFile]) {
@@ -167,7 +167,7 @@ impl Binder<'_> {
         })
     }
 
-    fn ttl(&mut self, ttl: Option<&Placed<spec::Ttl>>) -> TtlBounds {
+    pub(super) fn ttl(&mut self, ttl: Option<&Placed<spec::Ttl>>) -> TtlBounds {
         let Some(ttl) = ttl else { return DEFAULT_TTL };
         let bounds = TtlBounds { min: ttl.value.min.0, max: ttl.value.max.0 };
         let whole = |span: Duration| span.subsec_nanos() == 0;

@@ -7,9 +7,9 @@ use pointsman_base::{CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, Se
 use pointsman_wire::Name;
 
 use super::{
-    Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo, Group,
-    Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service, Site, Store, TsigKey,
-    WorkflowUse, ZoneFile,
+    Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo,
+    GlobalServices, Group, Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service,
+    Site, Store, TsigKey, WorkflowUse, ZoneFile,
 };
 use crate::DnsOptions;
 
@@ -64,6 +64,8 @@ pub struct Config {
     pub reload_guard: ReloadGuard,
     /// Services: dynamic names and the regions that serve them.
     pub services: Named<ServiceId, Service>,
+    /// Which services may be declared in Kubernetes; `None`: no cluster is watched.
+    pub global_services: Option<GlobalServices>,
     /// Workflow files and their triggers.
     pub workflows: Vec<WorkflowUse>,
     /// Agents on other machines, which carry out stages of workflows.

@@ -6,8 +6,9 @@ use serde::Deserialize;
 
 use super::values::not_empty;
 use super::{
-    Alertmanager, Alias, Api, Certificate, Channel, Cluster, Dns, Evidence, Geo, Listen, Region, ReloadGuard,
-    RemoteAgent, Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook, WorkflowUse, Zone,
+    Alertmanager, Alias, Api, Certificate, Channel, Cluster, Dns, Evidence, Geo, GlobalServices, Listen,
+    Region, ReloadGuard, RemoteAgent, Schedule, SelfCheck, Service, Site, Store, TsigKey, Webhook,
+    WorkflowUse, Zone,
 };
 use crate::model::Mode;
 use crate::read::{Entries, Placed};
@@ -54,6 +55,8 @@ pub struct File {
     pub _include: Vec<PathBuf>,
     #[serde(default)]
     pub services: Entries<Service>,
+    #[serde(default, deserialize_with = "not_empty")]
+    pub global_services: Option<Placed<GlobalServices>>,
     #[serde(default)]
     pub workflows: Vec<WorkflowUse>,
     #[serde(default)]

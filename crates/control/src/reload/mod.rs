@@ -1,5 +1,6 @@
 //! Applies a new configuration, or one zone file: on SIGHUP, or on request over the control socket.
 
+mod declared;
 mod keep;
 mod trial;
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ZoneFile};
 use pointsman_decide::{self as decide, Compiled, Conditions, INLINE_NAMES_MAX, Setup};
+use pointsman_declared::Ledger;
 use pointsman_diff::Diff;
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
@@ -94,6 +96,9 @@ pub struct Served {
     pub configuration: Saved,
     /// Health and orders.
     pub conditions: Conditions,
+    /// The Kubernetes objects; `None` if there are none, and from an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objects: Option<Arc<Ledger>>,
 }
 
 /// A change that has passed all checks.
@@ -116,12 +121,14 @@ pub struct Reloader {
     pub(super) handle: Handle,
     /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
     pub(super) turn: Mutex<TrialState>,
+    /// The hashes of held deletions of Kubernetes objects that were accepted and are not applied yet.
+    accepted_deletions: std::sync::Mutex<Vec<String>>,
 }
 
 impl Reloader {
     /// For a daemon and its configuration file.
     pub fn new(path: PathBuf, handle: Handle) -> Self {
-        Self { path, handle, turn: Mutex::default() }
+        Self { path, handle, turn: Mutex::default(), accepted_deletions: std::sync::Mutex::default() }
     }
 
     /// Reads all files, or that of one zone, and applies them if they are valid.
@@ -183,7 +190,9 @@ impl Reloader {
     /// The daemon has ended.
     pub async fn copy_served(&self) -> Result<Served, ReloadRefused> {
         let (setup, conditions) = self.served().await?;
-        Ok(Served { configuration: blocking(move || Saved::of(&setup)).await?, conditions })
+        let objects = self.handle.query(|daemon, _| Arc::clone(daemon.ledger())).await?;
+        let objects = Some(objects).filter(|objects| !objects.is_empty());
+        Ok(Served { configuration: blocking(move || Saved::of(&setup)).await?, conditions, objects })
     }
 
     async fn served(&self) -> Result<(Arc<Setup>, Conditions), DaemonStopped> {
@@ -280,6 +289,7 @@ impl Reloader {
                 return Err(why);
             }
         }
+        notes.extend(self.accept_deletions(&request.accepted).await?);
         let (served, kept) = self.keep(zone).await?;
         notes.extend(
             kept.err().map(|why| format!("warning: the change could not be saved for the next start: {why}")),
@@ -310,7 +320,8 @@ impl Reloader {
             let vacant = |setup: &Setup| setup.image.is_vacant(zone.name.as_wire());
             zone.dnssec.is_none() || !vacant(&before) || vacant(&setup)
         };
-        let same_keys = Arc::ptr_eq(&before.config, &setup.config) && setup.config.zones.iter().all(had_keys);
+        let same_keys =
+            Arc::ptr_eq(before.file_config(), setup.file_config()) && setup.config.zones.iter().all(had_keys);
         let setup = match same_keys {
             true => setup.with_keys(in_force),
             false => load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?,

@@ -116,6 +116,11 @@ impl Control {
                 // An error means that the client has gone.
                 let _ = reply.send(said);
             }
+            ControlMessage::Redeclare(setup, compiled, reply) => {
+                drop(reply.send(self.redeclare(setup, compiled)))
+            }
+            ControlMessage::Ledger(ledger) => self.daemon.set_ledger(ledger),
+            ControlMessage::Declared(view) => self.daemon.show_declared(view),
             ControlMessage::Relocate(base, setup, reply) => {
                 let fits = Arc::ptr_eq(&base, self.daemon.setup());
                 if fits {
@@ -184,7 +189,7 @@ impl Control {
         (words, by): (String, By),
         inputs: &mut Inputs,
     ) -> Result<Vec<String>, String> {
-        let old = Arc::clone(&self.daemon.setup().config);
+        let old = Arc::clone(self.daemon.setup().file_config());
         if self.is_stopping() {
             return Err(
                 "the daemon is stopping or hands over to another process: try again in a moment".to_owned()
@@ -195,7 +200,7 @@ impl Control {
             return Err(why);
         }
         self.systemd.reloading();
-        let same_config = Arc::ptr_eq(&old, &setup.config);
+        let same_config = Arc::ptr_eq(&old, setup.file_config());
         let doubts = self.daemon.stale_zones(&setup);
         // Reloading one zone does not change what is probed.
         if !same_config && let Some(probes) = self.probes.take() {
@@ -219,6 +224,16 @@ impl Control {
         let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
         let unresolved = aliases.map(|view| format!("alias target {}: {}", view.target, view.why));
         Ok(doubts.into_iter().chain(unresolved).collect())
+    }
+
+    fn redeclare(&mut self, setup: Arc<Setup>, Compiled { image, signed }: Compiled) -> Result<(), String> {
+        if self.is_stopping() {
+            return Err("the daemon is stopping or hands over to another process".to_owned());
+        }
+        self.signatures = Signatures::of(signed.as_ref());
+        self.daemon.redeclare(setup, &image);
+        self.daemon.sign(signed);
+        Ok(())
     }
 
     /// Compiles the stored updates that the last conclusion has left, because there are too many.

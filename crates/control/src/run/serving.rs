@@ -28,7 +28,10 @@ impl Control {
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
         // addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
-        let is_prepared = self.daemon.has_joined() && self.daemon.has_asked_for_aliases() && has_updates;
+        let is_prepared = self.daemon.has_joined()
+            && self.daemon.has_asked_for_aliases()
+            && self.daemon.has_asked_for_objects()
+            && has_updates;
         if !(late || ((first_round || self.fresh) && is_prepared)) {
             return;
         }

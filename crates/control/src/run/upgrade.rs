@@ -7,7 +7,6 @@
 //! ```
 //! This process runs its checks and answers queries until the successor serves.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::rounded_span;
@@ -220,7 +219,7 @@ impl Control {
     /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
         let Self { daemon, table, server, sockets, listener, systemd, succession, .. } = self;
-        let (setup, signed) = (Arc::clone(daemon.setup()), daemon.signed().cloned());
+        let (setup, signed) = (daemon.setup_to_resume(), daemon.signed().cloned());
         let options = Options { setup, signed, sockets, listener, systemd, succession, succeeds: false };
         Ended::Again(Box::new(options), server.map(|server| Service { server, table }))
     }
@@ -235,10 +234,13 @@ impl Control {
                 drop(reply.send(Err(busy())))
             }
             ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),
+            ControlMessage::Redeclare(.., reply) => drop(reply.send(Err(busy()))),
             ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
             // `false` leaves the old geo databases; the files are checked again later.
             ControlMessage::Relocate(_, _, reply) => drop(reply.send(false)),
             ControlMessage::Reloaded(..)
+            | ControlMessage::Ledger(_)
+            | ControlMessage::Declared(_)
             | ControlMessage::Unconfirmed(_)
             | ControlMessage::Confirmed(_)
             | ControlMessage::Saved

@@ -50,6 +50,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     counter!("pointsman_journal_facts_lost_total").absolute(daemon.facts_given_up());
     sites(daemon);
     regions(daemon, config);
+    super::declared::refresh(daemon);
     super::load::refresh(daemon, running.now.mono);
     super::steering::refresh(daemon, running.now.mono);
     places(daemon, config);

@@ -57,11 +57,7 @@ impl Daemon {
         let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         self.park(&old, &new);
-        let mut dials = local_dials(&self.parked);
-        for service in old.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
-            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(&old, service);
-            dials.set(old.services.name(service), Some(StoredDial { dial, left, at: None, names }));
-        }
+        let dials = self.dials_in_force();
         let parked = &self.parked;
         self.senses = self.senses.reconfigured(
             &old,
@@ -95,11 +91,46 @@ impl Daemon {
         }
         self.setup = setup;
         self.inherit_dials(&dials);
+        self.apply_readiness();
         self.geo_in_trouble(None);
         self.notices.stale = true;
         let (owner, reason) = owner_and_reason(by);
         let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
         self.events.push(Event::Reloaded { words, owner, reason, refused_zones });
+    }
+
+    /// Applies a setup that differs only in the services of Kubernetes objects. Checks, triggers and workflows are left
+    /// alone: objects may change every second, and must not delay a failover.
+    pub fn redeclare(&mut self, setup: Arc<Setup>, image: &Arc<Image>) {
+        debug_assert!(Arc::ptr_eq(self.setup.file_config(), setup.file_config()));
+        let image = image.with_updates(self.updates.stored());
+        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        self.park(&old, &new);
+        let (dials, parked) = (self.dials_in_force(), &self.parked);
+        self.traffic.redeclare(&old, &new, |service| value(parked, StateKey::Service(service)));
+        self.balancer.reconfigured();
+        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.aliases.reconfigured(&setup, &image);
+        // Otherwise every service with an alias target would be reported as changed.
+        self.aliases.take_changed();
+        self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
+        self.outside.nameless = self.aliases.gone();
+        if let Some(sites) = &mut self.sites {
+            sites.reconfigured(&setup);
+        }
+        self.setup = setup;
+        self.inherit_dials(&dials);
+        self.apply_readiness();
+    }
+
+    /// The dials of the present services, and of those that are parked.
+    fn dials_in_force(&self) -> DialBook {
+        let (config, mut dials) = (&self.setup.config, local_dials(&self.parked));
+        for service in config.services.ids().filter(|service| self.traffic.ordered(*service).0.is_some()) {
+            let ServiceMemory { dial, left, names, .. } = self.traffic.memory(config, service);
+            dials.set(config.services.name(service), Some(StoredDial { dial, left, at: None, names }));
+        }
+        dials
     }
 
     /// Applies new geolocation data under the same configuration. Only answers change.
@@ -139,7 +170,9 @@ impl Daemon {
         }
         for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
             let memory = self.traffic.memory(old, service);
-            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
+            if memory != ServiceMemory::default() {
+                park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The rules read only views, so that the command line can apply them to the status of any release.
 
+mod declared_rules;
 mod entry;
 mod load_rules;
 mod problem;

@@ -80,6 +80,8 @@ pub enum ProblemKind {
     Checks,
     /// An alias target has no current addresses.
     Alias,
+    /// A Kubernetes cluster cannot be watched, or its objects are rejected or have disappeared.
+    Kubernetes,
     /// Secondary servers cannot fetch a zone.
     TransfersWithheld,
     /// The keys of a zone cannot be maintained, or its parent has other DS records.

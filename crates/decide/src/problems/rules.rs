@@ -16,7 +16,7 @@ use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
-use super::{load_rules, service_rules};
+use super::{declared_rules, load_rules, service_rules};
 use crate::command::suggested;
 use crate::oversight::AlertKind;
 use crate::view::{GroupView, RegionView, SiteView, Status};
@@ -45,6 +45,7 @@ pub fn problems(
     found.extend(status.groups.iter().filter_map(cluster));
     found.extend(service_rules::checks(status, services));
     found.extend(names(status));
+    found.extend(status.global_services.iter().flat_map(|view| declared_rules::problems(view, status.at)));
     found.extend(executions.iter().flat_map(decisions));
     found.extend(obligations.iter().filter_map(|owed| obligation(owed, status)));
     found

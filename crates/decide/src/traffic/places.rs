@@ -1,6 +1,6 @@
 //! The eligibility of regions for services that have checks of their own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, Named, RegionId, ServiceId};
@@ -10,12 +10,12 @@ use pointsman_region::{Eligibility, Fault};
 use crate::HealthTracker;
 
 /// What decides about regions for services that have layers of their own: the worse of the region's health and of the
-/// health that the service's own layers give it. Where a service has no address any more, the region counts as
-/// unreachable for it.
-pub(super) fn own_eligibility(
+/// health that the service's own layers give it. Where a service has no address or no ready endpoint, the region
+/// counts as unreachable for it.
+pub(super) fn own_eligibility<'a>(
     config: &Config,
     senses: &HealthTracker,
-    nameless: &BTreeSet<(ServiceId, RegionId)>,
+    unusable: impl Iterator<Item = &'a (ServiceId, RegionId)>,
     eligibility: &Named<RegionId, Eligibility>,
 ) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
     let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
@@ -41,7 +41,7 @@ pub(super) fn own_eligibility(
             eligibility.fault = layers.map(|layers| senses.fault(layers)).max().unwrap_or_default();
         }
     }
-    for &(service, region) in nameless {
+    for &(service, region) in unusable {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
         (eligibility.known, eligibility.unmeasured) = (Some(Health::Unreachable), false);
         eligibility.fault = Fault::Other;

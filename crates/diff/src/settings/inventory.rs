@@ -139,6 +139,7 @@ impl<'a> Inventory<'a> {
             alertmanagers,
             self_check,
             reload_guard,
+            global_services,
             agents,
             aliases,
             channels,
@@ -173,7 +174,11 @@ impl<'a> Inventory<'a> {
                 alias.service.map(|id| config.services.name(id)),
             )
         });
+        let watched = global_services.as_ref().map(|it| {
+            (it.regions.iter().map(|id| self.name(*id)).collect::<Vec<_>>(), &it.claims, it.per_namespace_max)
+        });
         let settings = [
+            ("global_services", vec![hidden("rules", watched)]),
             ("mode", vec![shown("from", format!("{mode:?}").to_lowercase())]),
             ("site", vec![shown("name", &site.name), hidden("options", (site.location, site.probes_max))]),
             ("sites", vec![shown("names", sites.join(" ")), hidden("regions", located)]),

@@ -122,7 +122,7 @@ where
             .await?;
         let exchange = async {
             let answer = sender.send_request(message).await?;
-            read(answer, request.body_bytes_max).await
+            read(answer, request).await
         };
         converse(exchange, connection).await
     };
@@ -154,7 +154,7 @@ where
             .await?;
         let exchange = async {
             let answer = sender.send_request(message).await?;
-            read(answer, request.body_bytes_max).await
+            read(answer, request).await
         };
         converse(exchange, connection).await
     };
@@ -275,19 +275,23 @@ fn message(request: &Request<'_>, version: Version) -> Result<hyper::Request<Ful
     Ok(message)
 }
 
-async fn read(answer: hyper::Response<Incoming>, bytes_max: usize) -> Result<Exchange, hyper::Error> {
+async fn read(answer: hyper::Response<Incoming>, request: &Request<'_>) -> Result<Exchange, hyper::Error> {
     let (head, mut body) = answer.into_parts();
+    let (bytes_max, sink) =
+        (request.body_bytes_max, request.sink.as_ref().filter(|_| head.status.is_success()));
     let mut read = Vec::new();
     let (mut cut, mut trailers) = (false, None);
     while bytes_max > 0 && !cut {
         let Some(frame) = body.frame().await else { break };
-        match frame?.into_data() {
-            Ok(data) => {
+        match (frame?.into_data(), sink) {
+            // Boxed, so that probes do not reserve memory for it.
+            (Ok(data), Some(sink)) => cut = Box::pin(sink.send(data)).await.is_err(),
+            (Ok(data), None) => {
                 let room = bytes_max - read.len();
                 cut = data.len() > room;
                 read.extend_from_slice(&data[..data.len().min(room)]);
             }
-            Err(frame) => trailers = frame.into_trailers().ok(),
+            (Err(frame), _) => trailers = frame.into_trailers().ok(),
         }
     }
     let (status, headers, version) = (head.status, head.headers, head.version);

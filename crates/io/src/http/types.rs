@@ -48,6 +48,8 @@ pub struct Request<'a> {
     pub own_trust: Option<Arc<Trust>>,
     /// Bytes of the answer's body to read. Any further ones are left unread.
     pub body_bytes_max: usize,
+    /// Receives the body of a successful answer as it arrives, without a limit. `body_bytes_max` must not be 0.
+    pub sink: Option<tokio::sync::mpsc::Sender<Bytes>>,
     /// How to close the connection.
     pub close: Close,
 }
@@ -65,6 +67,7 @@ impl<'a> Request<'a> {
             trust,
             own_trust: None,
             body_bytes_max: 0,
+            sink: None,
             close: Close::Abruptly,
         }
     }

@@ -1,14 +1,17 @@
-//! A minimal client for the Kubernetes API: it reads objects and patches their fields.
+//! A minimal client for the Kubernetes API: it reads, lists and watches objects, and patches their fields.
 
 mod accesses;
 mod config;
+mod watch;
 
 pub(super) use accesses::Accesses;
 pub use accesses::Api;
+pub use watch::{list, watch};
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, StatusCode};
 use pointsman_base::SecretRef;
@@ -16,6 +19,7 @@ use pointsman_config::Kubernetes;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::sync::mpsc;
 
 use super::http::{Request, exchange};
 use super::{Clock, Close, Contact, Deadline, Failure, Net, TrustFiles};
@@ -59,6 +63,25 @@ struct Status {
     message: String,
 }
 
+/// A request to the API.
+struct Call<'a> {
+    method: Method,
+    path: &'a str,
+    body: Option<&'a Value>,
+    /// See [`Request::sink`].
+    sink: Option<mpsc::Sender<Bytes>>,
+}
+
+impl<'a> Call<'a> {
+    fn get(path: &'a str) -> Self {
+        Self { method: Method::GET, path, body: None, sink: None }
+    }
+
+    fn with_body(method: Method, path: &'a str, body: &'a Value) -> Self {
+        Self { method, path, body: Some(body), sink: None }
+    }
+}
+
 impl Api {
     /// Loads credentials from a context of a kubeconfig file (`None`: the current context), or without a file from
     /// the service account of this pod.
@@ -81,7 +104,7 @@ impl Api {
     /// # Errors
     /// See [`ApiError`].
     pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, ApiError> {
-        self.ask(net, Method::GET, path, None, &mut contact(deadline)).await
+        self.parse(&self.send(net, Call::get(path), &mut contact(deadline)).await?)
     }
 
     /// Patches fields of an object (RFC 7396). With `try_only` the request is a dry run.
@@ -98,24 +121,28 @@ impl Api {
     ) -> Result<Value, ApiError> {
         let dry = if try_only { "&dryRun=All" } else { "" };
         let path = format!("{path}?fieldManager={MANAGER}{dry}");
-        self.ask(net, Method::PATCH, &path, Some(change), &mut contact(deadline)).await
+        self.parse(
+            &self.send(net, Call::with_body(Method::PATCH, &path, change), &mut contact(deadline)).await?,
+        )
     }
 
-    async fn ask(
-        &self,
-        net: &Net,
-        method: Method,
-        path: &str,
-        change: Option<&Value>,
-        contact: &mut Contact,
-    ) -> Result<Value, ApiError> {
+    fn parse(&self, body: &[u8]) -> Result<Value, ApiError> {
+        let host = self.server.host_str().unwrap_or_default();
+        let invalid = |_| Failure::rubbish(format!("{host} does not answer like Kubernetes")).into();
+        serde_json::from_slice(body).map_err(invalid)
+    }
+
+    async fn send(&self, net: &Net, call: Call<'_>, contact: &mut Contact) -> Result<Bytes, ApiError> {
+        let Call { method, path, body: change, sink } = call;
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
             .map_err(|_| Failure::unmeasured(format!("{base}{path} is not a valid URL")))?;
         let mut headers = self.headers.clone();
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         if change.is_some() {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
+            let kind =
+                if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         }
         let files = TrustFiles::default();
         let request = Request {
@@ -123,6 +150,7 @@ impl Api {
             connect: self.connect.as_ref(),
             body: change.map(ToString::to_string).unwrap_or_default().into(),
             body_bytes_max: BODY_BYTES_MAX,
+            sink,
             own_trust: Some(Arc::clone(&self.trust)),
             close: Close::Gracefully,
             ..Request::new(method, &url, &files)
@@ -134,8 +162,7 @@ impl Api {
             return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
         }
         if answer.status.is_success() {
-            let invalid_response = || Failure::rubbish(format!("{host} does not answer like Kubernetes"));
-            return Ok(serde_json::from_slice(&answer.body).map_err(|_| invalid_response())?);
+            return Ok(answer.body);
         }
         let said: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
         let status = answer.status.as_u16();
@@ -161,6 +188,45 @@ pub async fn read(
     path: &str,
     contact: &mut Contact,
 ) -> Result<Value, ApiError> {
+    let (api, body) = call_with_access(net, cluster, Call::get(path), contact).await?;
+    api.parse(&body)
+}
+
+/// Patches fields of an object in a cluster (RFC 7396).
+///
+/// # Errors
+/// As for [`Api::merge`].
+pub async fn patch(net: &Net, cluster: &Kubernetes, path: &str, change: &Value) -> Result<(), ApiError> {
+    let path = format!("{path}?fieldManager={MANAGER}");
+    let request = Call::with_body(Method::PATCH, &path, change);
+    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX)).await.map(drop)
+}
+
+/// Creates an object in a cluster.
+///
+/// # Errors
+/// See [`ApiError`].
+pub async fn create(net: &Net, cluster: &Kubernetes, path: &str, object: &Value) -> Result<(), ApiError> {
+    let request = Call::with_body(Method::POST, path, object);
+    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX)).await.map(drop)
+}
+
+async fn call(
+    net: &Net,
+    cluster: &Kubernetes,
+    request: Call<'_>,
+    contact: &mut Contact,
+) -> Result<Bytes, ApiError> {
+    Ok(Box::pin(call_with_access(net, cluster, request, contact)).await?.1)
+}
+
+/// Sends a request with the cached credentials, and returns them with the body.
+async fn call_with_access(
+    net: &Net,
+    cluster: &Kubernetes,
+    request: Call<'_>,
+    contact: &mut Contact,
+) -> Result<(Api, Bytes), ApiError> {
     let (key, now) = (format!("{:?} {:?}", cluster.kubeconfig, cluster.context), Clock.mono());
     let known = net.kubernetes.lock().get(&key).cloned();
     let api = match known.filter(|(_, since)| now.since(*since) < FRESH) {
@@ -172,10 +238,10 @@ pub async fn read(
             api
         }
     };
-    let found = api.ask(net, Method::GET, path, None, contact).await;
+    let found = api.send(net, request, contact).await;
     // The token may have expired early.
     if found.as_ref().is_err_and(|trouble| trouble.is(StatusCode::UNAUTHORIZED)) {
         net.kubernetes.lock().remove(&key);
     }
-    found
+    Ok((api, found?))
 }

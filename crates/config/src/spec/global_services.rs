@@ -1,0 +1,31 @@
+//! `global_services`, and the keys of a `GlobalService` object that are read like those of a service.
+
+use pointsman_wire::Name;
+use serde::Deserialize;
+
+use super::{Span, Ttl};
+use crate::read::Placed;
+use crate::yaml::Node;
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct GlobalServices {
+    pub regions: Option<Vec<Placed<String>>>,
+    pub claims: Vec<Claim>,
+    pub per_namespace_max: Option<Placed<usize>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Claim {
+    pub namespaces: Vec<Placed<String>>,
+    pub names: Vec<Placed<Name>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct DeclaredRouting {
+    pub policy: Node,
+    pub ttl: Option<Placed<Ttl>>,
+    pub failback_after: Option<Span>,
+}

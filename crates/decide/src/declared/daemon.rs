@@ -1,0 +1,106 @@
+//! The daemon's inputs and outputs for `GlobalService` objects.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use pointsman_base::{RegionId, ServiceId};
+use pointsman_declared::{DeclaredView, Ledger, Pointing};
+use pointsman_region::Choice;
+
+use crate::{Daemon, Setup};
+
+impl Daemon {
+    /// Applies the readiness in a ledger. No service is compiled.
+    pub fn set_ledger(&mut self, ledger: Arc<Ledger>) {
+        if !Arc::ptr_eq(&self.objects, &ledger) {
+            self.objects = ledger;
+            self.apply_readiness();
+        }
+    }
+
+    /// The newest ledger.
+    pub fn ledger(&self) -> &Arc<Ledger> {
+        &self.objects
+    }
+
+    /// Keeps the state of the watches.
+    pub fn show_declared(&mut self, view: DeclaredView) {
+        self.bulletin.declared = Some(view);
+    }
+
+    /// `None` unless clusters are watched.
+    pub fn declared_view(&self) -> Option<&DeclaredView> {
+        self.bulletin.declared.as_ref().filter(|_| self.setup.config.global_services.is_some())
+    }
+
+    /// Whether the names of objects are known as well as they can be. Before that, resolvers would cache NXDOMAIN.
+    pub fn has_asked_for_objects(&self) -> bool {
+        self.setup.config.global_services.is_none()
+            || !self.setup.declared.ledger.is_empty()
+            || self.declared_view().is_some_and(DeclaredView::has_tried_all)
+    }
+
+    /// The setup for a daemon that resumes from the store, with the newest readiness.
+    pub fn setup_to_resume(&self) -> Arc<Setup> {
+        let mut setup = Arc::clone(&self.setup);
+        if !self.ledger().is_empty() && self.ledger().compiles_like(&setup.declared.ledger) {
+            Arc::make_mut(&mut setup).declared.ledger = Arc::clone(self.ledger());
+        }
+        setup
+    }
+
+    pub(crate) fn apply_readiness(&mut self) {
+        let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
+        let unready = self.objects.unready().filter_map(|(service, region)| {
+            let id = config.services.id(service).filter(|id| id.0 as usize >= of_files)?;
+            Some(((id, config.regions.id(region)?), "no ready endpoints"))
+        });
+        let mut unready: BTreeMap<_, _> = unready.collect();
+        for (id, service) in config.services.iter().skip(of_files) {
+            let empty = service
+                .answers
+                .iter()
+                .filter(|(region, it)| it.is_empty() && !service.aliases.contains_key(region));
+            unready.extend(empty.map(|(region, _)| ((id, *region), "no object or no address")));
+        }
+        self.traffic.set_unready(unready);
+    }
+
+    /// Where the names of objects point, by service.
+    pub fn pointing(&self) -> HashMap<String, Pointing> {
+        let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let served = config.services.iter().skip(of_files).map(|(id, service)| {
+            let mut answered = self.traffic.choice(id).map(Choice::regions).unwrap_or_default();
+            answered.retain(|it| service.aliases.contains_key(it) || !service.answers[it].is_empty());
+            let obstacles = service
+                .regions
+                .iter()
+                .filter_map(|region| Some(format!("{}: {}", name(*region), self.obstacle(id, *region)?)));
+            let dial = self.traffic.dial(id).map(|_| "an operator has set a dial".to_owned());
+            let why = dial.into_iter().chain(obstacles).collect::<Vec<_>>().join("; ");
+            let why = if why.is_empty() { "all regions are available".to_owned() } else { why };
+            let regions = answered.into_iter().map(name).collect();
+            (config.services.name(id).to_string(), Pointing { regions, why })
+        });
+        let unbuilt = self.setup.declared.unbuilt.iter().map(|(key, why)| {
+            (key.service().to_owned(), Pointing { regions: Vec::new(), why: format!("not served: {why}") })
+        });
+        served.chain(unbuilt).collect()
+    }
+
+    /// What keeps a region out of a service. The text stays the same as long as the cause does.
+    fn obstacle(&self, service: ServiceId, region: RegionId) -> Option<String> {
+        let place = self.traffic.place_of(service, region)?;
+        let health = self.traffic.eligibility_of(region)?.known.filter(|health| health.is_bad());
+        Some(match (health, self.traffic.unready(service, region)) {
+            _ if place.quarantined => "quarantined".to_owned(),
+            _ if place.drained => "drained".to_owned(),
+            (Some(health), _) => format!("region health is {health}"),
+            (None, Some(why)) => why.to_owned(),
+            _ if !place.fit() => "its load balancer's name has no address".to_owned(),
+            _ if self.traffic.out_of(service).any(|out| out == region) => "waits for failback".to_owned(),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! The objects that are served, with all that was last known of them. It is kept across restarts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pointsman_base::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::object::{Key, Spec, Target};
+
+/// The accepted objects.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Ledger {
+    pub(crate) entries: BTreeMap<Key, Entry>,
+    /// By region: when copies were removed recently, so that a slow mass deletion is noticed too.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) removed: BTreeMap<String, Vec<Timestamp>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The last form that was valid and that all clusters had.
+    pub spec: Arc<Spec>,
+    /// By region.
+    pub copies: BTreeMap<String, LastKnown>,
+}
+
+/// What was last known of an object in one cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LastKnown {
+    pub digest: u64,
+    pub target: Option<Target>,
+    pub addresses: Vec<String>,
+    pub is_ready: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Missing>,
+}
+
+/// The cluster no longer has the object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Missing {
+    pub since: Timestamp,
+    /// The server has reported the deletion.
+    pub was_reported: bool,
+    /// It stays until it returns, or an operator accepts the deletion.
+    pub is_held: bool,
+}
+
+impl Ledger {
+    /// Whether it has no object.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Whether both give the same services. Readiness is not compiled.
+    pub fn compiles_like(&self, other: &Self) -> bool {
+        fn addresses(entry: &Entry) -> impl Iterator<Item = (&String, &Vec<String>)> {
+            entry.copies.iter().map(|(region, copy)| (region, &copy.addresses)).filter(|it| !it.1.is_empty())
+        }
+        let is_alike =
+            |(one, other): (&Entry, &Entry)| one.spec == other.spec && addresses(one).eq(addresses(other));
+        self.entries.keys().eq(other.entries.keys())
+            && self.entries.values().zip(other.entries.values()).all(is_alike)
+    }
+
+    /// The services and regions that are known to have no ready endpoint.
+    pub fn unready(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.entries.iter().flat_map(|(key, entry)| {
+            let unready = entry.copies.iter().filter(|(_, copy)| copy.is_ready == Some(false));
+            unready.map(move |(region, _)| (key.service(), region.as_str()))
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! Updates the ledger from what the clusters have now.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use pointsman_base::{Timestamp, listed};
+use pointsman_config::Config;
+use pointsman_table::Image;
+use pointsman_wire::Name;
+
+use super::cluster::Cluster;
+use super::deletions::Deletions;
+use super::ledger::{Entry, LastKnown, Ledger, Missing};
+use super::object::{Key, Object, Spec};
+use super::rules::{Reason, Rejection, Rules};
+use super::view::HeldDeletion;
+
+/// What a ledger is updated from.
+#[derive(Clone, Copy, Debug)]
+pub struct Inputs<'a> {
+    /// Without the services of objects.
+    pub config: &'a Config,
+    /// The zones, with their dynamic updates.
+    pub image: &'a Image,
+    /// The clusters that are being watched without trouble, by region.
+    pub clusters: &'a BTreeMap<String, Arc<Cluster>>,
+    /// Another site writes the status of objects, and so decides who owns a contested name.
+    pub is_follower: bool,
+    /// Hashes of held deletions that an operator allows.
+    pub accepted: &'a [String],
+    /// The present time.
+    pub now: Timestamp,
+}
+
+/// The result of [`reconcile`].
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    /// The new ledger.
+    pub ledger: Arc<Ledger>,
+    /// The copies that are not served as they are written, by object and region.
+    pub rejected: BTreeMap<Key, BTreeMap<String, Rejection>>,
+    /// By region.
+    pub held: BTreeMap<String, HeldDeletion>,
+    /// Some deletions wait for their time, so the next result may differ with the same clusters.
+    pub is_waiting: bool,
+}
+
+/// The copies of one object with their regions, the oldest first.
+type Copies<'a> = Vec<(&'a str, &'a Object)>;
+
+/// Updates a ledger. A name that becomes free may be given to another object only by the next call.
+pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
+    let Inputs { config, clusters, accepted, now, .. } = inputs;
+    let mut ledger = ledger.clone();
+    let Some(rules) = Rules::of(config, inputs.image) else {
+        return Outcome { ledger: Arc::new(ledger), ..Outcome::default() };
+    };
+    let regions: Vec<&str> = rules.section.regions.iter().map(|id| &**config.regions.name(*id)).collect();
+    for (key, entry) in &mut ledger.entries {
+        entry.copies.retain(|region, _| regions.contains(&region.as_str()));
+        observe(key, entry, clusters, now);
+    }
+    let mut outcome = Outcome::default();
+    for region in regions {
+        let cluster = clusters.get(region).map(|cluster| &**cluster);
+        let deletions = Deletions { region, cluster, limits: config.reload_guard, accepted, now };
+        outcome.is_waiting |= deletions.settle(&mut ledger);
+        outcome.held.extend(deletions.held(&ledger).map(|held| (region.to_owned(), held)));
+    }
+    ledger.entries.retain(|_, entry| !entry.copies.is_empty());
+
+    let mut objects: BTreeMap<&Key, Copies<'_>> = BTreeMap::new();
+    for (region, cluster) in clusters {
+        for (key, object) in &cluster.objects {
+            objects.entry(key).or_default().push((region, object));
+        }
+    }
+    objects.values_mut().for_each(|copies| copies.sort_by_key(|(_, object)| object.created));
+    // This order does not depend on what this site has seen before, so new sites give a name to the same object.
+    let mut order: Vec<_> = objects.iter().collect();
+    order.sort_by_key(|(_, copies)| (copies.iter().all(|(_, it)| it.served.is_none()), copies[0].1.created));
+    let mut admission = Admission::new(rules, ledger, &objects, inputs);
+    order.iter().for_each(|(key, copies)| admission.restore(key, copies));
+    for (key, copies) in order {
+        let rejected = admission.admit(key, copies);
+        outcome.rejected.extend((!rejected.is_empty()).then(|| ((*key).clone(), rejected)));
+    }
+    Outcome { ledger: Arc::new(admission.ledger), ..outcome }
+}
+
+/// Records what the watched clusters say about an entry. What they do not say stays as it was.
+fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster>>, now: Timestamp) {
+    for (region, cluster) in clusters {
+        let copy = match (cluster.objects.get(key), entry.copies.get_mut(region)) {
+            (Some(object), _) => {
+                let copy = entry.copies.entry(region.clone()).or_default();
+                (copy.digest, copy.missing) = (object.digest, None);
+                copy.target = object.target.clone().or_else(|| copy.target.take());
+                copy
+            }
+            (None, Some(copy)) => {
+                let was_reported = cluster.deleted.contains(key);
+                copy.missing.get_or_insert(Missing { since: now, was_reported, is_held: false });
+                copy
+            }
+            (None, None) => continue,
+        };
+        let Some(target) = &copy.target else { continue };
+        let sighting = cluster.sight(key.namespace(), target, &entry.spec.names);
+        // A server that has lost the object has lost its target too, while the pods may still run.
+        if sighting.exists || copy.missing.is_none_or(|missing| missing.was_reported) {
+            copy.is_ready = sighting.is_ready.or(copy.is_ready);
+        }
+        // Controllers clear the status while they restart.
+        if !sighting.addresses.is_empty() {
+            copy.addresses = sighting.addresses;
+        }
+    }
+}
+
+/// Decides which form of each object is served.
+struct Admission<'a> {
+    rules: Rules<'a>,
+    ledger: Ledger,
+    objects: &'a BTreeMap<&'a Key, Copies<'a>>,
+    inputs: Inputs<'a>,
+    owners: HashMap<Name, Key>,
+    /// The number of entries by namespace.
+    counts: HashMap<String, usize>,
+}
+
+impl<'a> Admission<'a> {
+    fn new(
+        rules: Rules<'a>,
+        ledger: Ledger,
+        objects: &'a BTreeMap<&'a Key, Copies<'a>>,
+        inputs: Inputs<'a>,
+    ) -> Self {
+        let (mut owners, mut counts) = (HashMap::new(), HashMap::new());
+        for (key, entry) in &ledger.entries {
+            owners.extend(entry.spec.names.iter().map(|name| (name.clone(), key.clone())));
+            *counts.entry(key.namespace().to_owned()).or_default() += 1;
+        }
+        Self { rules, ledger, objects, inputs, owners, counts }
+    }
+
+    /// Starts an object that this site does not know from the form that its status says is served.
+    fn restore(&mut self, key: &Key, copies: &Copies<'_>) {
+        if !self.ledger.entries.contains_key(key)
+            && let Some(served) = copies.iter().find_map(|(_, object)| object.served.as_ref())
+            && self.check(key, served).is_ok()
+        {
+            self.adopt(key, served);
+        }
+    }
+
+    /// Returns why copies are not served as they are written, by region.
+    fn admit(&mut self, key: &Key, copies: &Copies<'_>) -> BTreeMap<String, Rejection> {
+        let mut rejected = BTreeMap::new();
+        for (region, object) in copies {
+            let spec = object.spec.as_ref().map_err(|why| Reason::Invalid.with(why));
+            let result = spec.and_then(|spec| {
+                self.check(key, spec)?;
+                match self.ledger.entries.get(key) {
+                    Some(entry) if entry.spec == *spec => return Ok(()),
+                    Some(entry) => ensure_agreement(&entry.copies, object.digest)?,
+                    None => {}
+                }
+                self.adopt(key, spec);
+                Ok(())
+            });
+            rejected.extend(result.err().map(|rejection| ((*region).to_owned(), rejection)));
+        }
+        rejected
+    }
+
+    fn check(&mut self, key: &Key, spec: &Spec) -> Result<(), Rejection> {
+        self.rules.check(key, spec)?;
+        for name in &spec.names {
+            if let Some(owner) = self.owners.get(name).filter(|owner| *owner != key)
+                && self.rules.section.allows(owner.namespace(), name)
+                && !self.leader_prefers(key, owner, name)
+            {
+                return Err(Reason::NameTaken.with(&format!("{name} belongs to the GlobalService {owner}")));
+            }
+        }
+        let most = self.rules.section.per_namespace_max;
+        if !self.ledger.entries.contains_key(key)
+            && self.counts.get(key.namespace()).is_some_and(|n| *n >= most)
+        {
+            let message =
+                format!("the namespace already has {most} objects: see `global_services.per_namespace_max`");
+            return Err(Reason::TooManyObjects.with(&message));
+        }
+        Ok(())
+    }
+
+    /// Whether the leader site saw two claims in the other order than this site did.
+    fn leader_prefers(&self, key: &Key, owner: &Key, name: &Name) -> bool {
+        let all_say = |key: &Key, given: bool| {
+            let copies = self.objects.get(key);
+            copies.is_some_and(|copies| copies.iter().all(|(_, it)| it.was_given(name) == Some(given)))
+        };
+        self.inputs.is_follower && all_say(key, true) && all_say(owner, false)
+    }
+
+    fn adopt(&mut self, key: &Key, spec: &Arc<Spec>) {
+        let entries = &mut self.ledger.entries;
+        for name in entries.get(key).iter().flat_map(|entry| &entry.spec.names) {
+            self.owners.remove(name);
+        }
+        for name in &spec.names {
+            let Some(loser) = self.owners.insert(name.clone(), key.clone()) else { continue };
+            let Some(entry) = entries.get_mut(&loser) else { continue };
+            Arc::make_mut(&mut entry.spec).names.retain(|other| other != name);
+            if entry.spec.names.is_empty() {
+                entries.remove(&loser);
+            }
+        }
+        let entry = entries.entry(key.clone()).or_insert_with(|| {
+            *self.counts.entry(key.namespace().to_owned()).or_default() += 1;
+            Entry { spec: Arc::clone(spec), copies: BTreeMap::new() }
+        });
+        entry.spec = Arc::clone(spec);
+        observe(key, entry, self.inputs.clusters, self.inputs.now);
+    }
+}
+
+/// The last known copy in an unreachable cluster counts: otherwise an outage would complete a rollout.
+fn ensure_agreement(copies: &BTreeMap<String, LastKnown>, digest: u64) -> Result<(), Rejection> {
+    let others = copies.iter().filter(|(_, copy)| copy.missing.is_none() && copy.digest != digest);
+    let others: Vec<&String> = others.map(|(region, _)| region).collect();
+    if others.is_empty() {
+        return Ok(());
+    }
+    Err(Reason::ClustersDisagree.with(&format!("the object in {} has another spec", listed(&others))))
+}

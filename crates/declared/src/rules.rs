@@ -1,0 +1,167 @@
+//! Checks objects against the files, and turns those in the ledger into services.
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+
+use pointsman_base::{SourceSpan, SourceText, legible, show_span, stable_hash};
+use pointsman_config::{Config, GlobalServices, Service, declared_service};
+use pointsman_table::{Found, Image};
+use pointsman_wire::{Name, RecordType};
+
+use super::ledger::{Entry, Ledger};
+use super::object::{Key, Spec, host_name};
+
+/// Why an object is not served as it is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reason {
+    /// Its spec has an error.
+    Invalid,
+    /// Its namespace may not claim one of its names.
+    NameNotAllowed,
+    /// A file, a dynamic update or another object has one of its names.
+    NameTaken,
+    /// Its namespace has too many objects.
+    TooManyObjects,
+    /// Another cluster has another spec.
+    ClustersDisagree,
+}
+
+impl Reason {
+    /// As in conditions and events.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Invalid => "Invalid",
+            Self::NameNotAllowed => "NameNotAllowed",
+            Self::NameTaken => "NameTaken",
+            Self::TooManyObjects => "TooManyObjects",
+            Self::ClustersDisagree => "ClustersDisagree",
+        }
+    }
+
+    pub(crate) fn with(self, message: &str) -> Rejection {
+        Rejection { reason: self, message: legible(message).into_owned() }
+    }
+}
+
+/// A [`Reason`] with its explanation.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rejection {
+    /// For programs.
+    pub reason: Reason,
+    /// For the object's owner: one line without control characters.
+    pub message: String,
+}
+
+/// What the files allow.
+pub(crate) struct Rules<'a> {
+    config: &'a Config,
+    pub section: &'a GlobalServices,
+    image: &'a Image,
+    /// The names of the files' services and ALIAS records.
+    taken: HashSet<&'a Name>,
+    /// By `Spec::routing`. Most objects share theirs with others.
+    templates: HashMap<String, Result<Service, String>>,
+}
+
+impl<'a> Rules<'a> {
+    /// `config`: without the services of objects. `None` if it admits no objects.
+    pub fn of(config: &'a Config, image: &'a Image) -> Option<Self> {
+        let services = config.services.values().flat_map(|service| &service.names).map(|(name, _)| name);
+        let taken = services.chain(image.aliases().iter().map(|alias| &alias.name)).collect();
+        Some(Self {
+            config,
+            section: config.global_services.as_ref()?,
+            image,
+            taken,
+            templates: HashMap::new(),
+        })
+    }
+
+    /// Checks everything that does not depend on other objects.
+    pub fn check(&mut self, key: &Key, spec: &Spec) -> Result<(), Rejection> {
+        let ttl = self.template(key, spec)?.ttl.max;
+        spec.names.iter().try_for_each(|name| self.check_name(key, name, ttl))
+    }
+
+    fn template(&mut self, key: &Key, spec: &Spec) -> Result<&Service, Rejection> {
+        if self.config.services.id(key.service()).is_some() {
+            let message = format!("the configuration has a service `{}`: rename the object", key.service());
+            return Err(Reason::NameTaken.with(&message));
+        }
+        if !self.templates.contains_key(&spec.routing) {
+            let routing = serde_json::from_str(&spec.routing).map_err(|why| why.to_string());
+            let service = routing.and_then(|routing| declared_service(self.config, &routing));
+            self.templates.insert(spec.routing.clone(), service);
+        }
+        self.templates[&spec.routing].as_ref().map_err(|why| Reason::Invalid.with(why))
+    }
+
+    fn check_name(&self, key: &Key, name: &Name, ttl: std::time::Duration) -> Result<(), Rejection> {
+        if !self.section.allows(key.namespace(), name) {
+            let namespace = key.namespace();
+            let message = format!("namespace {namespace} may not claim {name}: see `global_services.claims`");
+            return Err(Reason::NameNotAllowed.with(&message));
+        }
+        let taken = |by: &str| Err(Reason::NameTaken.with(&format!("{name} {by}")));
+        if self.taken.contains(name) {
+            return taken("belongs to a service or alias in Pointsman's files");
+        }
+        match self.image.locate(name.as_wire(), false) {
+            Found::Node(node) if node.name() == name.as_wire() => {
+                let types = [RecordType::A, RecordType::AAAA, RecordType::CNAME];
+                if let Some(rtype) = types.into_iter().find(|rtype| node.set(*rtype).is_some()) {
+                    return taken(&format!("has a record of type {rtype} in its zone"));
+                }
+            }
+            Found::Cut(_) | Found::Dname(_) | Found::Elsewhere => {
+                return taken("is delegated or redirected to another zone");
+            }
+            Found::Node(_) | Found::Missing(_) | Found::Vacant => {}
+        }
+        let zones = self.config.zones.iter().filter(|zone| name.is_at_or_under(&zone.name));
+        let dnssec = zones.max_by_key(|zone| zone.name.as_wire().len()).and_then(|zone| zone.dnssec.as_ref());
+        match dnssec.map(|dnssec| dnssec.policy.timing.max_ttl).filter(|max| ttl > *max) {
+            Some(max) => {
+                let message =
+                    format!("the zone of {name} is signed: `ttl.max` can be at most {}", show_span(max));
+                Err(Reason::Invalid.with(&message))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The service of an entry, with the names that the files leave to it. `None` without names or addresses.
+    fn service(&mut self, key: &Key, entry: &Entry) -> Option<Service> {
+        let mut service = self.template(key, &entry.spec).ok()?.clone();
+        let place = SourceSpan::whole(&SourceText::new(format!("GlobalService {key}"), ""));
+        let names =
+            entry.spec.names.iter().filter(|name| self.check_name(key, name, service.ttl.max).is_ok());
+        service.names = names.map(|name| (name.clone(), place.clone())).collect();
+        for (region, records) in
+            service.answers.iter_mut().filter(|(id, _)| self.section.regions.contains(id))
+        {
+            let Some(copy) = entry.copies.get(&**self.config.regions.name(*region)) else { continue };
+            for address in copy.addresses.iter().filter_map(|address| address.parse().ok()) {
+                match address {
+                    IpAddr::V4(address) => records.add(RecordType::A, &address.octets()),
+                    IpAddr::V6(address) => records.add(RecordType::AAAA, &address.octets()),
+                };
+            }
+            if records.is_empty() {
+                // A target in our own zones would let an object block changes to their files.
+                let mut hosts = copy.addresses.iter().filter_map(|host| host_name(host).ok());
+                let host = hosts.find(|host| !host.is_wildcard() && !self.image.is_authoritative(host));
+                service.aliases.extend(host.map(|host| (*region, (host, place.clone()))));
+            }
+        }
+        let has_address = !service.aliases.is_empty() || service.answers.values().any(|it| !it.is_empty());
+        let salt = stable_hash(key.service().as_bytes());
+        (has_address && !service.names.is_empty()).then_some(Service { salt, place, ..service })
+    }
+}
+
+/// The services of the objects in a ledger, as far as a configuration allows them. `config` has no such services.
+pub fn services(config: &Config, image: &Image, ledger: &Ledger) -> Vec<(Key, Service)> {
+    let Some(mut rules) = Rules::of(config, image) else { return Vec::new() };
+    ledger.entries.iter().filter_map(|(key, entry)| Some((key.clone(), rules.service(key, entry)?))).collect()
+}

@@ -1,0 +1,171 @@
+//! The status and the events of objects: where their names point, and why.
+
+use std::collections::HashMap;
+
+use pointsman_base::{Timestamp, legible};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::object::{Key, Object};
+use super::reconcile::Outcome;
+
+const ACCEPTED: &str = "Accepted";
+
+/// Where the names of an object point.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Pointing {
+    /// The regions that any client may get.
+    pub regions: Vec<String>,
+    /// Why others are not answered.
+    pub why: String,
+}
+
+/// The status of an object. Every field is always written, because a merge patch keeps those that it lacks.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    pub(crate) observed_generation: i64,
+    regions: String,
+    addresses: String,
+    why: String,
+    pub(crate) served: String,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Condition {
+    r#type: String,
+    status: String,
+    reason: String,
+    message: String,
+    observed_generation: i64,
+    last_transition_time: String,
+}
+
+/// A status that differs from the one in the cluster.
+#[derive(Clone, Debug)]
+pub struct StatusWrite {
+    /// The object.
+    pub key: Key,
+    /// The version that it was decided for. The patch fails on any other.
+    pub version: String,
+    /// The merge patch of the status.
+    pub patch: Value,
+    /// The event to create once the patch has succeeded.
+    pub event: Option<Value>,
+}
+
+impl StatusWrite {
+    /// Where the patch goes.
+    pub fn path(&self) -> String {
+        let (namespace, name) = (self.key.namespace(), self.key.name());
+        format!("/apis/pointsman.io/v1alpha1/namespaces/{namespace}/globalservices/{name}/status")
+    }
+
+    /// Where the event goes.
+    pub fn event_path(&self) -> String {
+        format!("/api/v1/namespaces/{}/events", self.key.namespace())
+    }
+}
+
+/// The statuses to write in a region's cluster, the newest objects first: their owners are waiting. `pointing`: by
+/// service. `is_due` is given each object and its version.
+pub fn status_writes<'a, S: std::hash::BuildHasher>(
+    (region, cluster): (&'a str, &'a Cluster),
+    outcome: &'a Outcome,
+    pointing: &'a HashMap<String, Pointing, S>,
+    is_due: impl Fn(&Key, &str) -> bool,
+    now: Timestamp,
+) -> impl Iterator<Item = StatusWrite> {
+    let mut objects: Vec<_> = cluster.objects.iter().filter(|(key, it)| is_due(key, &it.version)).collect();
+    objects.sort_by_key(|(_, object)| std::cmp::Reverse(object.created));
+    let now = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+    objects.into_iter().filter_map(move |(key, object)| {
+        let status = status((region, cluster), (key, object), outcome, pointing.get(key.service()), &now);
+        (status != object.status).then(|| StatusWrite {
+            key: key.clone(),
+            version: object.version.clone(),
+            event: event(key, object, &status, &now),
+            patch: json!({"metadata": {"resourceVersion": object.version}, "status": status}),
+        })
+    })
+}
+
+fn status(
+    (region, cluster): (&str, &Cluster),
+    (key, object): (&Key, &Object),
+    outcome: &Outcome,
+    pointing: Option<&Pointing>,
+    now: &str,
+) -> Status {
+    let entry = outcome.ledger.entries.get(key);
+    let condition = |kind: &str, status: &str, reason: &str, message: &str| {
+        let same = object.status.conditions.iter().find(|old| old.r#type == kind && old.status == status);
+        Condition {
+            r#type: kind.to_owned(),
+            status: status.to_owned(),
+            reason: reason.to_owned(),
+            message: legible(message).into_owned(),
+            observed_generation: object.generation,
+            last_transition_time: same.map_or(now, |old| old.last_transition_time.as_str()).to_owned(),
+        }
+    };
+    let rejection = outcome.rejected.get(key).and_then(|by_region| by_region.get(region));
+    let accepted = rejection.map_or_else(
+        || condition(ACCEPTED, "True", ACCEPTED, "the spec is in effect"),
+        |it| {
+            let rest = if pointing.is_some() { "; the last accepted spec stays in effect" } else { "" };
+            condition(ACCEPTED, "False", it.reason.as_str(), &format!("{}{rest}", it.message))
+        },
+    );
+    let names = entry.map_or(&[][..], |entry| entry.spec.names.as_slice());
+    let sighting = object.target.as_ref().map(|target| cluster.sight(key.namespace(), target, names));
+    let ready = match sighting.as_ref().map(|it| (it.is_ready, it.trouble.as_str())) {
+        Some((Some(true), "")) => condition("Ready", "True", "Ready", "this cluster has ready endpoints"),
+        Some((Some(true), trouble)) => condition("Ready", "False", "NoAddress", trouble),
+        Some((Some(false), trouble)) => condition("Ready", "False", "NoReadyEndpoints", trouble),
+        Some((None, trouble)) => condition("Ready", "Unknown", "Unknown", trouble),
+        None => condition("Ready", "Unknown", "Unknown", "the spec cannot be read"),
+    };
+    let regions = pointing.map_or(&[][..], |it| it.regions.as_slice());
+    let copies = regions.iter().filter_map(|region| entry?.copies.get(region));
+    let addresses: Vec<&str> = copies.flat_map(|copy| &copy.addresses).map(String::as_str).collect();
+    Status {
+        observed_generation: object.generation,
+        regions: regions.join(","),
+        addresses: addresses.join(","),
+        why: match pointing {
+            _ if rejection.is_some() => accepted.message.clone(),
+            Some(pointing) => pointing.why.clone(),
+            None => "not served: no region of the policy has a load balancer address".to_owned(),
+        },
+        served: entry.map(|entry| entry.spec.json()).unwrap_or_default(),
+        conditions: vec![accepted, ready],
+    }
+}
+
+/// The event for a new status; `None` if it has no news.
+fn event(key: &Key, object: &Object, new: &Status, now: &str) -> Option<Value> {
+    let (old, accepted) = (&object.status, new.conditions.first()?);
+    let before = old.conditions.iter().find(|it| it.r#type == ACCEPTED);
+    let (kind, reason, message) =
+        if accepted.reason != ACCEPTED && before.is_none_or(|it| it.message != accepted.message) {
+            ("Warning", accepted.reason.as_str(), accepted.message.clone())
+        } else if old.regions != new.regions && !old.regions.is_empty() && !new.regions.is_empty() {
+            ("Normal", "AnswerChanged", format!("from {} to {}: {}", old.regions, new.regions, new.why))
+        } else {
+            return None;
+        };
+    let (namespace, name) = (key.namespace(), key.name());
+    Some(json!({
+        "metadata": {"generateName": "pointsman-", "namespace": namespace},
+        "involvedObject": {
+            "apiVersion": "pointsman.io/v1alpha1", "kind": "GlobalService",
+            "namespace": namespace, "name": name, "uid": object.uid,
+        },
+        "type": kind, "reason": reason, "message": message,
+        "source": {"component": "pointsman"}, "count": 1, "firstTimestamp": now, "lastTimestamp": now,
+    }))
+}

@@ -1,0 +1,307 @@
+//! Which `GlobalService` objects are served: claims, owners, agreement between clusters, and deletions.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{SourceText, Timestamp};
+use pointsman_config::{Config, Environment};
+use pointsman_declared::{Cluster, Inputs, Key, Kind, Outcome, Reason, reconcile, services, status_writes};
+use pointsman_table::Image;
+use pointsman_wire::Name;
+use serde_json::{Value, json};
+
+const CONFIG: &str = "\
+version: 1
+mode: answer
+site: {name: a}
+listen: {dns: []}
+zones: [{name: x.test, file: x}]
+regions:
+  eu: {kubernetes: {context: eu}, layers: {reach: [{tcp: {address: '127.0.0.1:1'}}]}}
+  us: {kubernetes: {context: us}, layers: {reach: [{tcp: {address: '127.0.0.1:2'}}]}}
+services: {file: {names: [file.apps.x.test], policy: eu, answers: {eu: {a: [192.0.2.9]}}}}
+global_services:
+  per_namespace_max: 20
+  claims: [{namespaces: [shop, blog], names: ['*.apps.x.test']}]
+";
+const ZONE: &str = "$TTL 60\n@ SOA ns h 1 60 60 60 60\n@ NS ns\nns A 192.0.2.53\n\
+                    static.apps A 192.0.2.8\ncut.apps NS ns.other.\n";
+
+fn parse(text: &str) -> Result<Config, String> {
+    let around =
+        Environment { directory: "/x".into(), state: None, runtime: None, processors: 1, site: None };
+    let parsed = pointsman_config::parse(&SourceText::new("c.yaml", text), &around);
+    parsed.map(|(config, _)| config).map_err(|why| why.to_string())
+}
+
+#[derive(Clone)]
+struct Site {
+    config: Config,
+    image: Arc<Image>,
+    clusters: BTreeMap<String, Arc<Cluster>>,
+    outcome: Outcome,
+    is_follower: bool,
+    now: Timestamp,
+}
+
+fn object(namespace: &str, name: &str, host: &str) -> Value {
+    json!({
+        "metadata": {"namespace": namespace, "name": name, "generation": 1},
+        "spec": {
+            "names": [format!("{host}.x.test")], "policy": {"failover": ["eu", "us"]},
+            "targetRef": {"kind": "Service", "name": "web"},
+        },
+    })
+}
+
+fn with(mut object: Value, key: &str, value: Value) -> Value {
+    object["spec"][key] = value;
+    object
+}
+
+impl Site {
+    fn new() -> Self {
+        let config = parse(CONFIG).unwrap();
+        let (text, apex) = (SourceText::new("x", ZONE), Name::parse("x.test").unwrap());
+        let zone = pointsman_zone::parse(&text, &apex, &mut |_: &Path| Err(String::new())).unwrap().0;
+        let image = Image::build(&[zone], &config).unwrap().0;
+        let clusters = ["eu", "us"].map(|region| (region.to_owned(), Arc::default())).into();
+        let (outcome, now) = (Outcome::default(), Timestamp::UNIX_EPOCH);
+        let mut site = Self { config, image, clusters, outcome, is_follower: false, now };
+        for (region, namespace) in [("eu", "shop"), ("us", "shop"), ("eu", "blog"), ("us", "blog")] {
+            let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
+            let service = json!({"metadata": {"namespace": namespace, "name": "web"}, "status": status});
+            site.put(region, Kind::Service, &service);
+            site.endpoints(region, namespace, &json!([{"conditions": {"ready": true}}]));
+        }
+        site
+    }
+
+    fn event(&mut self, region: &str, kind: Kind, object: &Value, is_deleted: bool) {
+        Arc::make_mut(self.clusters.get_mut(region).unwrap()).apply(kind, &object.to_string(), is_deleted);
+        self.after(0, &[]);
+    }
+
+    fn put(&mut self, region: &str, kind: Kind, object: &Value) {
+        self.event(region, kind, object, false);
+    }
+
+    fn apply(&mut self, region: &str, object: &Value) {
+        self.put(region, Kind::GlobalService, object);
+    }
+
+    fn endpoints(&mut self, region: &str, namespace: &str, endpoints: &Value) {
+        let labels = json!({"kubernetes.io/service-name": "web"});
+        let metadata = json!({"namespace": namespace, "name": "web-1", "labels": labels});
+        self.put(region, Kind::EndpointSlice, &json!({"metadata": metadata, "endpoints": endpoints}));
+    }
+
+    fn after(&mut self, seconds: u64, accepted: &[String]) {
+        self.now += Duration::from_secs(seconds);
+        let Self { config, image, clusters, is_follower, now, .. } = &*self;
+        let inputs = Inputs { config, image, clusters, is_follower: *is_follower, accepted, now: *now };
+        // Through JSON, as over a restart.
+        let ledger = serde_json::from_str(&serde_json::to_string(&self.outcome.ledger).unwrap()).unwrap();
+        self.outcome = reconcile(&reconcile(&ledger, inputs).ledger, inputs);
+    }
+
+    /// Each service with its policy's regions.
+    fn served(&self) -> Vec<String> {
+        let all = services(&self.config, &self.image, &self.outcome.ledger).into_iter();
+        all.map(|(key, service)| {
+            let regions: Vec<_> = service.regions.iter().map(|id| &**self.config.regions.name(*id)).collect();
+            format!("{key} {}", regions.join(","))
+        })
+        .collect()
+    }
+
+    fn reason(&self, namespace: &str, name: &str, region: &str) -> Option<Reason> {
+        Some(self.outcome.rejected.get(&Key::new(namespace, name))?.get(region)?.reason)
+    }
+
+    fn unready(&self) -> Vec<&str> {
+        self.outcome.ledger.unready().map(|(_, region)| region).collect()
+    }
+
+    /// The objects with the status that this site would write in `eu`.
+    fn with_status<const N: usize>(&self, objects: [&Value; N]) -> [Value; N] {
+        let none = HashMap::new();
+        let writes = status_writes(("eu", &self.clusters["eu"]), &self.outcome, &none, |_, _| true, self.now);
+        let writes: Vec<_> = writes.collect();
+        objects.map(|object| {
+            let write =
+                writes.iter().find(|it| object["metadata"]["namespace"] == it.key.namespace()).unwrap();
+            let mut object = object.clone();
+            object["status"] = write.patch["status"].clone();
+            object
+        })
+    }
+}
+
+#[test]
+fn a_bad_object_affects_only_itself() {
+    let mut site = Site::new();
+    site.apply("eu", &object("shop", "good", "good.apps"));
+    let bad = || object("shop", "bad", "bad.apps");
+    let nested = |depth| (0..depth).fold(json!("eu"), |inner, _| json!({"failover": [inner]}));
+    for (object, reason) in [
+        (object("shop", "bad", "www"), Reason::NameNotAllowed),
+        (object("shop", "bad", "apps"), Reason::NameNotAllowed),
+        (object("shop", "bad", "good.apps"), Reason::NameTaken),
+        (object("shop", "bad", "GOOD.apps"), Reason::NameTaken),
+        (object("shop", "bad", "file.apps"), Reason::NameTaken),
+        (object("shop", "bad", "static.apps"), Reason::NameTaken),
+        (object("shop", "bad", "a.cut.apps"), Reason::NameTaken),
+        (object("shop", "bad", "\u{1b}[2J.apps"), Reason::Invalid),
+        (with(bad(), "policy", json!({"failover": ["mars\u{1b}[2J"]})), Reason::Invalid),
+        (with(bad(), "policy", json!({"exec": "/bin/true"})), Reason::Invalid),
+        (with(bad(), "policy", nested(55)), Reason::Invalid),
+        (with(bad(), "policy", nested(100)), Reason::Invalid),
+        (with(bad(), "policy", json!({"failover": vec!["eu"; 100_000]})), Reason::Invalid),
+        (with(bad(), "layers", json!({})), Reason::Invalid),
+        (with(bad(), "ttl", json!({"min": "9s", "max": "1s"})), Reason::Invalid),
+    ] {
+        site.apply("eu", &object);
+        let rejection = &site.outcome.rejected[&Key::new("shop", "bad")]["eu"];
+        assert_eq!(rejection.reason, reason, "{rejection:?}");
+        assert!(!rejection.message.contains('\u{1b}'), "{rejection:?}");
+        assert_eq!(site.served(), ["shop/good eu,us"]);
+    }
+    site.apply("eu", &object("other", "any", "any.apps"));
+    assert_eq!(site.reason("other", "any", "eu"), Some(Reason::NameNotAllowed));
+    (0..20).for_each(|nth| site.apply("eu", &object("shop", &format!("n{nth}"), &format!("n{nth}.apps"))));
+    assert_eq!(site.reason("shop", "n19", "eu"), Some(Reason::TooManyObjects));
+}
+
+#[test]
+fn a_change_takes_effect_when_it_is_valid_and_all_clusters_have_it() {
+    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    let new = with(old.clone(), "policy", json!({"failover": ["us", "eu"]}));
+    site.apply("eu", &old);
+    site.apply("us", &old);
+    site.apply("eu", &new);
+    assert_eq!(site.reason("shop", "web", "eu"), Some(Reason::ClustersDisagree));
+    assert_eq!(site.reason("shop", "web", "us"), None);
+    let away = site.clusters.remove("us").unwrap();
+    site.after(3600, &[]);
+    assert_eq!(site.served(), ["shop/web eu,us"], "an outage completes no rollout");
+    site.clusters.insert("us".to_owned(), away);
+    site.apply("us", &new);
+    assert_eq!(site.served(), ["shop/web us,eu"]);
+
+    let invalid = with(old, "policy", json!({"failover": ["mars"]}));
+    site.apply("eu", &invalid);
+    site.apply("us", &invalid);
+    assert_eq!(site.served(), ["shop/web us,eu"]);
+    let [with_status] = site.with_status([&invalid]);
+    let mut new_site = Site::new();
+    new_site.apply("eu", &with_status);
+    assert_eq!(new_site.served(), ["shop/web us,eu"], "a site without state starts from the status");
+}
+
+#[test]
+fn the_first_owner_keeps_a_name_at_all_sites() {
+    let [shop, blog] = ["shop", "blog"].map(|namespace| object(namespace, "web", "web.apps"));
+    let (mut leader, mut follower) = (Site::new(), Site { is_follower: true, ..Site::new() });
+    [&shop, &blog].into_iter().for_each(|object| leader.apply("eu", object));
+    [&blog, &shop].into_iter().for_each(|object| follower.apply("eu", object));
+    assert_eq!(
+        (leader.served(), follower.served()),
+        (vec!["shop/web eu,us".into()], vec!["blog/web eu,us".into()])
+    );
+    for object in leader.with_status([&shop, &blog]) {
+        follower.apply("eu", &object);
+    }
+    let mut new_site = Site { outcome: Outcome::default(), is_follower: false, ..follower.clone() };
+    new_site.after(0, &[]);
+    assert_eq!((follower.served(), new_site.served()), (leader.served(), leader.served()));
+
+    leader.event("eu", Kind::GlobalService, &shop, true);
+    leader.after(5, &[]);
+    assert_eq!(leader.served(), ["blog/web eu,us"]);
+    leader.config = parse(&CONFIG.replace("file.apps", "web.apps")).unwrap();
+    assert_eq!(leader.served(), [""; 0], "files come first");
+}
+
+#[test]
+fn an_empty_server_changes_nothing() {
+    let mut site = Site::new();
+    site.apply("eu", &object("shop", "web", "web.apps"));
+    let before = Arc::clone(&site.outcome.ledger);
+    site.put("eu", Kind::Service, &json!({"metadata": {"namespace": "shop", "name": "web"}}));
+    site.clusters.insert("eu".to_owned(), Arc::default());
+    site.after(0, &[]);
+    site.after(3600, &["another".to_owned()]);
+    assert!(site.outcome.ledger.compiles_like(&before) && site.unready().is_empty());
+    site.after(0, &[site.outcome.held["eu"].hash.clone()]);
+    assert!(site.outcome.ledger.is_empty());
+}
+
+#[test]
+fn deletions_beyond_the_guard_are_held_even_if_they_are_slow() {
+    let objects: Vec<_> =
+        (0..20).map(|nth| object("shop", &format!("n{nth}"), &format!("n{nth}.apps"))).collect();
+    for (pause, left) in [(1, 20), (10, 14)] {
+        let mut site = Site::new();
+        objects.iter().for_each(|object| site.apply("eu", object));
+        for object in &objects {
+            site.event("eu", Kind::GlobalService, object, true);
+            site.after(pause, &[]);
+        }
+        site.after(3600, &[]);
+        assert_eq!((site.served().len(), site.outcome.held["eu"].objects), (left, left));
+        site.endpoints("eu", "shop", &Value::Null);
+        assert_eq!(site.unready().len(), left, "held objects still follow their endpoints");
+        objects.iter().for_each(|object| site.apply("eu", object));
+        assert!(site.outcome.held.is_empty());
+    }
+}
+
+#[test]
+fn routes_give_addresses_and_backends() {
+    let metadata = json!({"namespace": "shop", "name": "web"});
+    let path = |service: &str| json!({"paths": [{"backend": {"service": {"name": service}}}]});
+    let ingress = json!({
+        "metadata": metadata,
+        "spec": {"rules": [{"host": "web.apps.x.test", "http": path("web")}, {"host": "b.test", "http": path("b")}]},
+        "status": {"loadBalancer": {"ingress": [{"hostname": "lb.example.net"}]}},
+    });
+    let parent = json!({
+        "parentRef": {"namespace": "edge", "name": "public"}, "conditions": [{"type": "Accepted", "status": "True"}],
+    });
+    let route = json!({
+        "metadata": metadata, "spec": {"rules": [{"backendRefs": [{"name": "web"}, {"name": "canary"}]}]},
+        "status": {"parents": [parent]},
+    });
+    let gateway = json!({"metadata": {"namespace": "edge", "name": "public"}, "status": {"addresses": [{"value": "2001:db8::1"}]}});
+    for (word, kind, target) in [("Ingress", Kind::Ingress, ingress), ("HTTPRoute", Kind::HttpRoute, route)] {
+        let mut site = Site::new();
+        let web = with(object("shop", "web", "web.apps"), "targetRef", json!({"kind": word, "name": "web"}));
+        site.put("eu", Kind::Gateway, &gateway);
+        site.apply("eu", &web);
+        assert!(site.served().is_empty());
+        site.put("eu", kind, &target);
+        assert!(site.served().len() == 1 && site.unready().is_empty(), "{word}");
+        site.apply("eu", &with(web.clone(), "requiredServices", json!(["web", "canary"])));
+        assert_eq!(site.unready(), ["eu"]);
+        site.apply("eu", &web);
+        site.endpoints("eu", "shop", &json!([{"conditions": {"ready": false}}]));
+        assert_eq!(site.unready(), ["eu"]);
+    }
+}
+
+#[test]
+fn the_configuration_is_checked() {
+    for (from, to, complaint) in [
+        ("'*.apps.x.test'", "'*.y.test'", "is in none of the zones"),
+        ("[shop, blog]", "[Shop]", "cannot name a namespace"),
+        (", layers: {reach: [{tcp: {address: '127.0.0.1:2'}}]}", "", "but has no checks"),
+        ("per_namespace_max: 20", "regions: []", "no region to watch"),
+    ] {
+        let error = parse(&CONFIG.replace(from, to)).unwrap_err();
+        assert!(error.contains(complaint), "{error}");
+    }
+}
