@@ -39,6 +39,7 @@ mod failover;
 mod failover_mysql;
 mod failovers;
 mod geo;
+mod global_services;
 mod guard;
 mod guard_rollback;
 mod included;

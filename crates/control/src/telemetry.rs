@@ -3,6 +3,7 @@
 
 mod answers;
 mod anycast;
+mod declared;
 mod events;
 mod load;
 mod scrape;
@@ -21,6 +22,7 @@ pub const DURATION_BUCKETS: [f64; 12] =
 /// Registers the help text of each metric.
 pub(super) fn describe() {
     anycast::describe();
+    declared::describe();
     load::describe();
     steering::describe();
     describe_gauge!("pointsman_build_info", "Always 1; the version is in the label.");
