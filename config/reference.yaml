@@ -142,6 +142,8 @@ dns:                            # DNS server settings
   signatures_per_second: 10000  # online signatures per thread, for nonexistent names and wildcard matches;
                                 # above that, clients are sent to TCP; default: 10000; 1 to 1000000
 
+follow: false                   # true: reload automatically when this file, an included file, a workflow or
+                                # a zone file changes (docs/reference/changes.md); default: false
 reload_guard:                   # stops changes that are likely to hurt (docs/reference/changes.md)
   enforce: true                 # true: refuse them; default: false, which warns and alerts
   max_removed_percent: 30       # share of the names of a zone, or of all services; default: 30; 0 to 100

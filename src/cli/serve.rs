@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use pointsman_admin::{self as admin, Ports};
-use pointsman_base::Diagnostics;
+use pointsman_base::{Diagnostics, FileStamp};
 use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
@@ -40,6 +40,8 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         Signals::listen().map_err(no_signal)?
     };
     let (config, _) = sys::load_config(&common.config).map_err(refused)?;
+    let restored = sys::restore_key_permissions(&config);
+    let stamps = if config.follow { sys::ConfigFiles::current_stamps(&common.config) } else { Vec::new() };
     if let Err(why) = runtime.block_on(control::fetch_keys(&config)) {
         complain(&format!("{why}\n"));
     }
@@ -53,6 +55,12 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         complain(&format!("{shown}{zone} {}\n", setup.in_place_of(zone)));
     }
     sys::start_logging(log).map_err(Exit::Missing)?;
+    for directory in restored.iter().map(|directory| directory.display()) {
+        warn!(
+            event = "dnssec.permissions_restored", %directory,
+            "the keys in {directory} were open to their group, as after a mount with `fsGroup`; they are private again"
+        );
+    }
     sys::raise_descriptor_limit(&setup.config);
     let (predecessor, mut passed) = match Predecessor::find().map_err(Exit::Missing)? {
         Some((predecessor, passed)) => (Some(predecessor), passed),
@@ -78,7 +86,7 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, (setup, origin), signals, (sockets, ports), predecessor, starting))
+    runtime.block_on(serve(common, (setup, origin, stamps), signals, (sockets, ports), predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
@@ -171,7 +179,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
 
 async fn serve(
     common: &Common,
-    (setup, origin): (Arc<Setup>, Origin),
+    (setup, origin, stamps): (Arc<Setup>, Origin, Vec<Option<FileStamp>>),
     mut signals: Signals,
     (mut sockets, ports): (Option<Sockets>, Ports),
     predecessor: Option<Predecessor>,
@@ -210,6 +218,10 @@ async fn serve(
     // The daemon may already have reported that it is ready, and be asked to stop.
     let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
+    // During a trial the daemon starts from its saved configuration, without loading the files.
+    if matches!(origin, Origin::Files | Origin::Refused(_)) {
+        reloader.started_with(stamps);
+    }
     // If the daemon has ended, the loop below reports that.
     let _ = reloader.started(origin).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
@@ -220,6 +232,7 @@ async fn serve(
         async move {
             reloader.settle().await;
             tokio::join!(
+                reloader.watch_config(),
                 reloader.watch_geo(),
                 reloader.watch_zones(),
                 reloader.watch_trial(),

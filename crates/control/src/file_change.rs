@@ -11,7 +11,15 @@
 //!        └── loaded files are back ── Refused ── files differ again ─► Changing
 //! ```
 
+use std::time::Duration;
+
 use pointsman_base::FileStamp;
+
+/// Time between two polls of a followed zone or configuration.
+pub(super) const POLL_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a writer may keep a file open before the log says so.
+pub(super) const OPEN_MAX: Duration = Duration::from_secs(30);
 
 /// Stamps of all files; `None` for a file that is missing.
 pub(super) type Stamps = Vec<Option<FileStamp>>;

@@ -103,6 +103,8 @@ pub struct Running {
     pub now: Now,
     /// Whether DNS is being served.
     pub serving: bool,
+    /// Whether the daemon is stopping, or an upgrade is under way.
+    pub is_leaving: bool,
     /// Counters of DNS queries since the start.
     pub counts: Counts,
     /// Counters of answers by service and region. They must not be read inside the control loop.

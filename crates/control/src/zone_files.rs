@@ -14,19 +14,13 @@ use pointsman_wire::Name;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::file_change::{FileAction, FileChange, Stamps};
+use super::file_change::{FileAction, FileChange, OPEN_MAX, POLL_EVERY, Stamps};
 use super::handle::DaemonStopped;
 use super::reload::Reloader;
-
-/// Time between two polls of the files.
-const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// A file that is at most this old when the daemon begins to follow it is read again, because it may have changed after
 /// it was loaded.
 const RECENTLY: Duration = Duration::from_secs(60);
-
-/// How long a writer may keep a file open before the log says so.
-const OPEN_MAX: Duration = Duration::from_secs(30);
 
 /// The files of one zone.
 struct Followed {

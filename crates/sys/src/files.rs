@@ -24,12 +24,14 @@ pub(super) struct Files<'a> {
     /// `None`: the files are read from the disk.
     copy: Option<(&'a Saved, Texts)>,
     read: RefCell<BTreeMap<PathBuf, Arc<SourceText>>>,
+    /// The directories that were included from the disk, also if they could not be read.
+    directories: RefCell<Vec<PathBuf>>,
 }
 
 impl<'a> Files<'a> {
     /// `path`: the configuration file.
     pub(super) fn on_disk(path: &Path) -> Self {
-        Self { path: path.to_owned(), copy: None, read: RefCell::default() }
+        Self { path: path.to_owned(), copy: None, read: RefCell::default(), directories: RefCell::default() }
     }
 
     /// The files of a copy, as if they were in the place of `known`.
@@ -68,6 +70,7 @@ impl<'a> Files<'a> {
     /// The files of an included directory.
     pub(super) fn directory(&self, directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
         let Some((_, texts)) = &self.copy else {
+            self.directories.borrow_mut().push(directory.to_owned());
             let sources = read_directory(directory)?;
             let keyed = sources.iter().map(|source| (self.key(Path::new(source.name())), Arc::clone(source)));
             self.read.borrow_mut().extend(keyed);
@@ -100,6 +103,10 @@ impl<'a> Files<'a> {
     /// The copy of a zone; `None` if its file must be read.
     pub(super) fn zone(&self, config: &Config, file: &ZoneFile) -> Option<Zone> {
         self.copy()?.zone(file).or_else(|| Older::Kept.version(config, &file.name))
+    }
+
+    pub(super) fn directories(&self) -> Vec<PathBuf> {
+        self.directories.borrow().clone()
     }
 
     /// The texts that were read.

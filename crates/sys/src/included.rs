@@ -38,7 +38,7 @@ fn read_once(directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
 
 /// The configuration files of a directory, sorted by the bytes of their names. Symbolic links are followed, and a broken
 /// one is an error: ignoring it would remove its services.
-fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
+pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let (mut files, mut bytes) = (Vec::new(), 0);
     for entry in std::fs::read_dir(directory).map_err(|why| why.to_string())? {
         let entry = entry.map_err(|why| why.to_string())?;

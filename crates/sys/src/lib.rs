@@ -8,6 +8,7 @@
 mod aliases;
 mod analysis;
 mod api;
+mod config_files;
 mod cuts;
 mod descriptors;
 mod file_stamps;
@@ -36,13 +37,15 @@ mod zone_files;
 mod zones;
 
 pub use analysis::{load_copy_for_analysis, load_for_analysis, load_for_comparison};
+pub use config_files::ConfigFiles;
 pub use descriptors::raise_descriptor_limit;
 pub use file_stamps::{files_of, stamps};
 pub use geo::{geo_stamps, load_world};
 pub use handover::{Predecessor, Succession, Successor};
 pub use kept::{Kept, Trial};
 pub use keys::{
-    KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, signed_zones, signing_key, step_keys, zone_keys,
+    KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, restore_key_permissions, signed_zones,
+    signing_key, step_keys, zone_keys,
 };
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{

@@ -287,6 +287,7 @@ impl<'a> Binder<'a> {
             regions: std::mem::take(&mut self.regions),
             checks: std::mem::take(&mut self.checks),
             self_check,
+            follow: file.follow,
             reload_guard,
             services: std::mem::take(&mut self.services),
             workflows,

@@ -60,6 +60,8 @@ pub struct Config {
     pub checks: Named<CheckId, Check>,
     /// Anchors, which show whether this site itself is blind. Without them only its regions are compared.
     pub self_check: Option<SelfCheck>,
+    /// Whether changed files are applied automatically.
+    pub follow: bool,
     /// Which changes are refused.
     pub reload_guard: ReloadGuard,
     /// Services: dynamic names and the regions that serve them.

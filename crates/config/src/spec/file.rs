@@ -48,6 +48,8 @@ pub struct File {
     #[serde(default, deserialize_with = "not_empty")]
     pub self_check: Option<Placed<SelfCheck>>,
     #[serde(default)]
+    pub follow: bool,
+    #[serde(default)]
     pub reload_guard: ReloadGuard,
     /// `bind::include` has already added these directories to `services` and `workflows`.
     #[serde(rename = "include", default)]

@@ -1,5 +1,6 @@
-//! Applies a new configuration, or one zone file: on SIGHUP, or on request over the control socket.
+//! Applies a new configuration, or one zone file: on SIGHUP, on request, or when followed files change.
 
+mod follow;
 mod keep;
 mod trial;
 
@@ -17,10 +18,11 @@ use pointsman_sys::{self as sys, Saved};
 use pointsman_wire::Name;
 use pointsman_workflow::By;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 
 use super::change::refusal;
+use super::file_change::Stamps;
 use super::handle::{DaemonStopped, Handle, ReloadRefused};
 use super::run::no_upgrade;
 use super::shared_keys::fetch_keys;
@@ -48,6 +50,11 @@ pub struct ReloadRequest {
 }
 
 impl ReloadRequest {
+    fn unattended(zone: Option<&Name>, reason: &str) -> Self {
+        let zone = zone.map(ToString::to_string);
+        Self { zone, accepted: Vec::new(), confirm_within: None, by: By::daemon(reason) }
+    }
+
     /// The zone to reload; `None`: everything.
     fn zone_in<'c>(&self, config: &'c Config) -> Result<Option<&'c ZoneFile>, String> {
         let Some(zone) = &self.zone else { return Ok(None) };
@@ -116,12 +123,14 @@ pub struct Reloader {
     pub(super) handle: Handle,
     /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
     pub(super) turn: Mutex<TrialState>,
+    /// The stamps of the files when they were last read for a reload or the start; empty if they are unknown.
+    read: watch::Sender<Stamps>,
 }
 
 impl Reloader {
     /// For a daemon and its configuration file.
     pub fn new(path: PathBuf, handle: Handle) -> Self {
-        Self { path, handle, turn: Mutex::default() }
+        Self { path, handle, turn: Mutex::default(), read: watch::Sender::default() }
     }
 
     /// Reads all files, or that of one zone, and applies them if they are valid.
@@ -135,17 +144,44 @@ impl Reloader {
         match &zone {
             Some(name) => info!(event = "daemon.reloading", zone = %name, "reading the zone {name}"),
             None => {
-                let path = &self.path;
-                if let Ok((config, _)) = sys::load_config(path)
-                    && let Err(why) = fetch_keys(&config).await
-                {
-                    warn!("{why}");
-                }
-                info!(event = "daemon.reloading", path = %path.display(), "reading {}", path.display());
+                self.fetch_keys().await;
+                self.log_reading();
             }
         }
         let mut state = self.turn.lock().await;
-        let applied = self.apply(&mut state, &request, zone.clone()).await;
+        if zone.is_none() {
+            self.note_reading().await?;
+        }
+        let prepared = self.prepare(&state, &request).await;
+        self.complete(&mut state, request, zone, prepared).await
+    }
+
+    /// Fetches the shared keys of the zones that the files sign.
+    async fn fetch_keys(&self) {
+        if let Ok((config, _)) = sys::load_config(&self.path)
+            && let Err(why) = fetch_keys(&config).await
+        {
+            warn!("{why}");
+        }
+    }
+
+    fn log_reading(&self) {
+        let path = self.path.display();
+        info!(event = "daemon.reloading", %path, "reading {path}");
+    }
+
+    /// Applies a prepared change, and reports the result, or why the change could not be prepared.
+    async fn complete(
+        &self,
+        state: &mut TrialState,
+        request: ReloadRequest,
+        zone: Option<Name>,
+        prepared: Result<Prepared, ReloadRefused>,
+    ) -> Result<Reloaded, ReloadRefused> {
+        let applied = match prepared {
+            Ok(prepared) => self.apply(state, &request, zone.clone(), prepared).await,
+            Err(why) => Err(why),
+        };
         self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
         self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
@@ -158,9 +194,7 @@ impl Reloader {
 
     /// A reload that no client waits for. Its result is logged. Returns whether it has succeeded.
     pub async fn reload_unattended(&self, zone: Option<&Name>, reason: &str) -> bool {
-        let zone = zone.map(ToString::to_string);
-        let request =
-            ReloadRequest { zone, accepted: Vec::new(), confirm_within: None, by: By::daemon(reason) };
+        let request = ReloadRequest::unattended(zone, reason);
         // Errors are logged where the reload is refused.
         self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.said)).is_ok()
     }
@@ -263,8 +297,8 @@ impl Reloader {
         state: &mut TrialState,
         request: &ReloadRequest,
         zone: Option<Name>,
+        Prepared { before, setup, changes, trial }: Prepared,
     ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
-        let Prepared { before, setup, changes, trial } = self.prepare(state, request).await?;
         let (headline, mut notes) = (changes.headline(), warnings(&before, &setup));
         let tried = trial.as_ref().filter(|trial| trial.is_pending());
         if let Some(next) = tried {

@@ -100,6 +100,11 @@ impl TrialState {
         self.pending().is_ok()
     }
 
+    /// Whether the files were rolled back, and no operator has reloaded them since.
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.record.is_some() && !self.is_pending()
+    }
+
     /// What the operator must know after a reload.
     pub(super) fn instructions(&self, served: &Setup) -> Vec<String> {
         let Ok(trial) = self.pending() else { return Vec::new() };
@@ -110,7 +115,10 @@ impl TrialState {
             format!("these files are loaded automatically and are not rolled back: {}", listed(&followed));
         let left = rounded_span(time_left(trial, Clock.now()));
         let rule = format!("the change is rolled back in {left} unless you run `pointsman reload --confirm`");
-        (!followed.is_empty()).then_some(exception).into_iter().chain([rule]).collect()
+        let applied = "changes that `follow: true` has applied before the trial began are not rolled back; \
+                       changes until the deadline are";
+        let applied = served.config.follow.then(|| applied.to_owned());
+        (!followed.is_empty()).then_some(exception).into_iter().chain(applied).chain([rule]).collect()
     }
 }
 

@@ -86,7 +86,17 @@ impl Control {
         let certificate_ends = self.certificate().map(|certificate| certificate.ends());
         let serving = self.server.is_some();
         let journal = self.store.as_ref().map(Store::reader);
-        Running { now: Clock.now(), serving, counts, answers, notified, certificate_ends, journal }
+        let is_leaving = self.is_stopping() || self.upgrade.is_some();
+        Running {
+            now: Clock.now(),
+            serving,
+            is_leaving,
+            counts,
+            answers,
+            notified,
+            certificate_ends,
+            journal,
+        }
     }
 
     /// Keeps the rates of answers current, also while nobody asks for them.

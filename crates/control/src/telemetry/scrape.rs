@@ -375,6 +375,7 @@ mod tests {
                 refresh(
                     &daemon,
                     &Running {
+                        is_leaving: false,
                         now: Clock.now(),
                         serving: true,
                         counts,

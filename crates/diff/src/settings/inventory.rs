@@ -138,6 +138,7 @@ impl<'a> Inventory<'a> {
             geo,
             alertmanagers,
             self_check,
+            follow,
             reload_guard,
             agents,
             aliases,
@@ -187,6 +188,7 @@ impl<'a> Inventory<'a> {
             ("keys", vec![hidden("TSIG keys", keys)]),
             ("geo", vec![hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
             ("self_check", vec![optional("at_least", self_check.as_ref().map(|it| it.at_least))]),
+            ("follow", vec![shown("enabled", follow)]),
             (
                 "reload_guard",
                 vec![

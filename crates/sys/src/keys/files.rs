@@ -9,8 +9,8 @@ use std::path::Path;
 
 /// Largest file that is read. Keys and their state are far smaller.
 const OCTETS_MAX: u64 = 1024 * 1024;
-const FILE_MODE: u32 = 0o600;
-const DIRECTORY_MODE: u32 = 0o700;
+pub(super) const FILE_MODE: u32 = 0o600;
+pub(super) const DIRECTORY_MODE: u32 = 0o700;
 
 /// Creates a directory that only its owner may enter. If root creates it, it is given to the owner of the
 /// directory above.

@@ -17,7 +17,9 @@ mod files;
 mod known;
 mod pem;
 mod prepare;
+mod volume;
 
 pub use directory::{KeyDirectory, signing_key, zone_keys};
 pub use prepare::{Moved, forget_lost_keys, lost, signed_zones, step_keys};
 pub(super) use prepare::{check_dropped, load_keys, prepare_keys};
+pub use volume::restore_key_permissions;
