@@ -1,7 +1,7 @@
 # Pointsman in Kubernetes: kubectl apply -n dns -f deploy/kubernetes.yaml
 #
 # A site is one daemon. For a second site, apply this in a second cluster, with another `site: name`.
-# docs/how-to/run-in-containers.md says what to change.
+# docs/how-to/run-on-kubernetes.md says what to change. The Helm chart in deploy/helm has more options.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -48,7 +48,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch    # otherwise each mount makes the DNSSEC keys group-writable, and so unusable
+        fsGroupChangePolicy: OnRootMismatch    # otherwise each mount makes the DNSSEC keys group-writable
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: pointsman

@@ -13,6 +13,7 @@ pub mod fleet;
 pub mod galera;
 pub mod http;
 pub mod kafka;
+pub mod kubelet;
 pub mod kubernetes;
 pub mod maven;
 pub mod moto;
@@ -124,8 +125,8 @@ pub fn find_foreign(program: &str, package: &str) -> Option<PathBuf> {
 /// machines have no micromamba.
 pub fn find_conda(program: &str) -> Option<PathBuf> {
     let mysql = format!("conda-mysql-{}", std::env::var("POINTSMAN_TEST_MYSQL").as_deref().unwrap_or("9"));
-    let places =
-        ["conda", "conda-tools", &mysql].map(|prefix| cache().join(prefix).join("bin").join(program));
+    let places = ["conda", "conda-tools", "conda-helm", &mysql]
+        .map(|prefix| cache().join(prefix).join("bin").join(program));
     let path = places.into_iter().find(|path| path.exists());
     if path.is_none() {
         let _ = writeln!(

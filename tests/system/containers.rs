@@ -1,12 +1,16 @@
-//! `deploy/kubernetes.yaml` against a real API server, and its configuration with the shipped binary.
+//! `deploy/kubernetes.yaml` against a real API server, and the shipped binary with the volumes of a pod.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, pointsman};
+use crate::common::daemon::{Daemon, ZONE, binary, complete, pointsman};
+use crate::common::kubelet::{CONFIG_MAP_MODE, apply_fs_group, project};
 use crate::common::kubernetes::Kubernetes;
 use crate::common::{ports, until};
 
@@ -74,4 +78,45 @@ fn the_configuration_of_the_manifest_starts_and_its_probes_are_answered() {
     assert!(listed.succeeded(), "{listed}");
     daemon.stop();
     assert_eq!(daemon.cli(&["workflow", "list"]).code, Some(3));
+}
+
+#[test]
+fn a_signed_zone_survives_the_replacement_of_its_pod() {
+    let mut daemon = Daemon::prepare("containers-signed");
+    let config = complete(
+        "zones: [{name: gtm.example.com, file: gtm.example.com.zone, dnssec: {}}]\n\
+         dns: {resolvers: ['127.0.0.1:9'], cookies: {secrets: [{file: secrets/cookie}]}}\n",
+    );
+    project(
+        daemon.directory(),
+        &[("pointsman.yaml", &config), ("gtm.example.com.zone", ZONE)],
+        CONFIG_MAP_MODE,
+    );
+    project(&daemon.directory().join("secrets"), &[("cookie", "00112233445566778899aabbccddeeff")], 0o440);
+    let state = daemon.directory().join("state");
+    fs::create_dir(&state).unwrap();
+    apply_fs_group(&state);
+    daemon.start();
+    let key_files = || {
+        let entries = fs::read_dir(state.join("keys/gtm.example.com")).unwrap();
+        entries.map(|entry| entry.unwrap().file_name()).collect::<BTreeSet<_>>()
+    };
+    let keys = key_files();
+    daemon.stop();
+
+    apply_fs_group(&state);
+    let refused = daemon.cli(&["check"]);
+    assert!(refused.err.contains("mode 0770"), "{refused}");
+    daemon.start();
+    assert_eq!(daemon.addresses("ns1.gtm.example.com"), ["192.0.2.53"]);
+    assert!(key_files() == keys && !daemon.event("dnssec.signed").is_null());
+    assert!(!daemon.event("dnssec.permissions_restored").is_null());
+    daemon.stop();
+
+    // No mount opens a file to everybody.
+    apply_fs_group(&state);
+    fs::set_permissions(state.join("keys/gtm.example.com/keys.json"), Permissions::from_mode(0o666)).unwrap();
+    daemon.launch(binary());
+    assert!(!daemon.ends_well());
+    assert!(daemon.log().contains("others may write"), "{}", daemon.log());
 }

@@ -200,7 +200,7 @@ fn listen_as_manager(socket: UnixDatagram) -> Arc<AtomicI32> {
     main
 }
 
-fn program(daemon: &Daemon) -> PathBuf {
+pub fn program(daemon: &Daemon) -> PathBuf {
     daemon.directory().join("pointsman")
 }
 

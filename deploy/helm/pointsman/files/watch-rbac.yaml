@@ -1,0 +1,1 @@
+../../../kubernetes-watch-rbac.yaml

@@ -1,0 +1,57 @@
+{{- $name := include "pointsman.name" . -}}
+{{- $ports := include "pointsman.ports" . | fromYamlArray -}}
+{{- $service := .Values.service -}}
+# Status, metrics and the API, for inside the cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-status
+  labels:
+    {{- include "pointsman.labels" . | nindent 4 }}
+    app.kubernetes.io/component: status
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "pointsman.selector" . | nindent 4 }}
+  ports:
+    {{- range $ports }}
+    {{- if not .isDns }}
+    - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
+    {{- end }}
+    {{- end }}
+{{- range $nth := until (int .Values.replicas) }}
+{{- $site := dict }}
+{{- if lt $nth (len $service.sites) }}{{ $site = index $service.sites $nth }}{{ end }}
+---
+# Each site has its own address, so that a resolver can try another site.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-dns-{{ $nth }}
+  labels:
+    {{- include "pointsman.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: dns
+  {{- with merge dict ($site.annotations | default dict) $service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ $service.type }}
+  {{- if ne $service.type "ClusterIP" }}
+  externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
+  {{- end }}
+  {{- with $service.loadBalancerClass }}
+  loadBalancerClass: {{ quote . }}
+  {{- end }}
+  {{- with $site.loadBalancerIP }}
+  loadBalancerIP: {{ quote . }}
+  {{- end }}
+  selector:
+    {{- include "pointsman.selector" $ | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $nth }}
+  ports:
+    {{- range $ports }}
+    {{- if .isDns }}
+    - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}, protocol: {{ .protocol }}}
+    {{- end }}
+    {{- end }}
+{{- end }}

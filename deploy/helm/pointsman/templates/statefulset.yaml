@@ -1,0 +1,130 @@
+{{- include "pointsman.validate" . -}}
+{{- $name := include "pointsman.name" . -}}
+{{- $scheme := include "pointsman.scheme" . | upper -}}
+# The pod template has no checksum of the configuration: a daemon refuses an invalid change and keeps answering, but a new
+# pod would not start.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "pointsman.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-status
+  replicas: {{ .Values.replicas }}
+  # A site that cannot start does not keep the others from starting. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{- include "pointsman.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "pointsman.selector" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      serviceAccountName: {{ $name }}
+      automountServiceAccountToken: {{ or .Values.rbac.watch .Values.serviceAccount.mountToken }}
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ include "pointsman.gracePeriod" . }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "pointsman.selector" $ | nindent 20 }}
+            {{- end }}
+        {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+        {{- with .Values.sysctls }}
+        sysctls: {{- toYaml . | nindent 10 }}
+        {{- end }}
+      containers:
+        - name: pointsman
+          image: {{ include "pointsman.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          env:
+            {{- if .Values.siteName }}
+            - {name: POINTSMAN_SITE, value: {{ quote .Values.siteName }}}
+            {{- else if not ((fromYaml .Values.config).site).name }}
+            - {name: POINTSMAN_SITE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            {{- range include "pointsman.ports" . | fromYamlArray }}
+            - {name: {{ .name }}, containerPort: {{ .containerPort }}, protocol: {{ .protocol }}}
+            {{- end }}
+          readinessProbe:       # DNS is answered
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+          livenessProbe:        # the daemon works; failed regions do not affect this probe
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            timeoutSeconds: 3
+          startupProbe:         # large zones take minutes to load and sign, and HTTP starts after that
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            failureThreshold: 300
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /etc/pointsman, readOnly: true}
+            - {name: state, mountPath: /var/lib/pointsman}
+            - {name: run, mountPath: /run/pointsman}
+            {{- range $nth, $secret := .Values.secrets }}
+            - {name: secret-{{ $nth }}, mountPath: /etc/pointsman-secrets/{{ $secret }}, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}}
+        - name: run
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        {{- range $nth, $secret := .Values.secrets }}
+        - name: secret-{{ $nth }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 288}     # 0440: readable through fsGroup
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: state}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.persistence.size }}}}
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
