@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint lint-page doc deny bench bench-peers dist install package clean
+.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint lint-page lint-python doc deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -69,6 +69,15 @@ lint-page:
 	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
 	cd crates/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
+# Checks the formatting, the lints and the types of the release scripts.
+LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
+lint-python:
+	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
+	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0
+	$(LINTERS)/bin/ruff format --no-cache --check deploy/release
+	$(LINTERS)/bin/ruff check --no-cache deploy/release
+	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict deploy/release
+
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
@@ -110,6 +119,22 @@ install:
 package:
 	rm -f debian/debhelper-build-stamp
 	./debian/rules binary
+
+# Builds Debian packages, an image, the Helm chart, a bill of materials and checksums into target/artefacts/ARCH.
+# BINARY names a program that is already built. See docs/development/releasing.md.
+ARCH = $(shell dpkg --print-architecture)
+CPU = $(or $(CPU_$(ARCH)),$(error ARCH must be amd64 or arm64))
+CPU_amd64 = x86_64
+CPU_arm64 = aarch64
+BINARY =
+TARGET_DIR = $(or $(CARGO_TARGET_DIR),target)
+RUST_TARGET = $(CPU)-unknown-linux-gnu
+release:
+	$(if $(BINARY),,cargo build --profile dist --locked --bin pointsman --target $(RUST_TARGET) \
+	    --config 'target.$(RUST_TARGET).linker="$(CPU)-linux-gnu-gcc"')
+	rm -rf $(TARGET_DIR)/artefacts/$(ARCH)
+	deploy/release/release.py --out $(TARGET_DIR)/artefacts/$(ARCH) \
+	    --binary $(or $(BINARY),$(TARGET_DIR)/$(RUST_TARGET)/dist/pointsman)
 
 clean:
 	cargo clean

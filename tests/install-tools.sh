@@ -33,6 +33,10 @@ openssl:openssl
 knot-dnsutils:kdig
 curl:curl
 chromium:chromium
+skopeo:skopeo
+umoci:umoci
+dpkg-dev:dpkg-parsechangelog
+tzdata:/usr/share/zoneinfo/UTC
 haproxy:haproxy
 dnsdist:dnsdist
 nginx-light:nginx
@@ -94,6 +98,14 @@ fetch_python() {
 fetch_from_pypi() {
     fetch_python moto moto==5.2.7 flask flask-cors
     fetch_python openapi openapi-python-client==0.29.1
+    fetch_python cyclonedx 'cyclonedx-python-lib[json-validation]==11.14.0'
+}
+
+# Debian has no Helm. Without micromamba the tests of the chart are skipped.
+fetch_helm() {
+    prefix=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/conda-helm
+    [ -x "$prefix/bin/helm" ] || micromamba create -y -q -p "$prefix" --override-channels -c conda-forge kubernetes-helm=4 ||
+        echo "tests: Helm could not be fetched with micromamba; the tests of the chart are skipped"
 }
 
 missing=""
@@ -105,6 +117,7 @@ if [ "${POINTSMAN_TEST_INSTALL:-yes}" = no ]; then
     echo "tests: not installing (POINTSMAN_TEST_INSTALL=no); missing:${missing:- nothing}"
     exit 0
 fi
+fetch_helm
 if [ -z "$missing" ]; then
     fetch_from_pypi
     echo "tests: every tool is there"

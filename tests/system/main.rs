@@ -59,6 +59,7 @@ mod prometheus_check;
 mod push;
 mod questions;
 mod readiness;
+mod release;
 mod released;
 mod released_databases;
 mod reload_guard;
