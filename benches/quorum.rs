@@ -1,7 +1,8 @@
 //! Time from the loss of a quorum to the changed DNS answer, for real clusters with the default settings.
 //!
 //! Three members, each on a host of its own (network namespaces, which require root), are all in one region.
-//! Two of them are killed or frozen at once; the time ends when the daemon answers with the other region.
+//! Two of them are killed or frozen at once; the time ends when the daemon answers with the other region. The
+//! surviving member is polled meanwhile, to separate its own delay and `time_to_truth` from the daemon's.
 //! Systems that are not installed are skipped: `make test` installs those that Debian has, `make test-long`
 //! the others.
 //!
@@ -21,7 +22,10 @@ mod truth;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use pointsman_cluster::{Facts, NodeView};
+use pointsman_config::Group;
 
 use common::daemon::{BINARY, Daemon, complete};
 use common::fleet::Fleet;
@@ -44,13 +48,24 @@ enum Loss {
     Stopped,
 }
 
+/// The times of one loss, in seconds.
+struct Times {
+    /// Until the answer changed.
+    answered: f64,
+    /// Until the surviving member reported the loss; `None` if the answer changed first.
+    noticed: Option<f64>,
+    time_to_truth: f64,
+    /// The bound that `pointsman check` prints.
+    promised: f64,
+}
+
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--bench")).collect();
     let rounds = args.iter().skip_while(|arg| *arg != "--rounds").nth(1);
     let rounds: usize = rounds.map_or(3, |rounds| rounds.parse().expect("--rounds takes a number"));
     let named: Vec<&String> = args.iter().take_while(|arg| *arg != "--rounds").collect();
     println!("\n| three members, two of them | killed | stopped |\n|---|---|---|");
-    type Measure = fn(Loss) -> Option<(Duration, Duration)>;
+    type Measure = fn(Loss) -> Option<Times>;
     let systems: [(&str, Measure); 8] = [
         ("etcd", |loss| {
             raft_like("etcd", "http://HOST:2379", "", raft::etcd::start(3, raft::etcd::debian())?, loss)
@@ -84,59 +99,68 @@ fn main() {
         }
         let cells = [Loss::Killed, Loss::Stopped].map(|loss| {
             let times: Vec<_> = (0..rounds).filter_map(|_| measure(loss)).collect();
-            let Some((_, promised)) = times.first() else { return "not here".to_owned() };
-            let seconds =
-                |times: &mut dyn Iterator<Item = Duration>| times.map(|time| time.as_secs_f64()).sum::<f64>();
-            let mean = seconds(&mut times.iter().map(|(time, _)| *time)) / times.len() as f64;
-            let most = times.iter().map(|(time, _)| *time).max().unwrap_or_default();
-            format!("{mean:.1} s, at most {:.1} of {:.1}", most.as_secs_f64(), promised.as_secs_f64())
+            let Some(first) = times.first() else { return "not here".to_owned() };
+            let most = times.iter().map(|times| times.answered).fold(0.0, f64::max);
+            let answered = median(times.iter().map(|times| times.answered));
+            let mut cell = format!("{answered:.1} s, at most {most:.1} of {:.1}", first.promised);
+            if times.iter().all(|times| times.noticed.is_some()) {
+                let noticed = median(times.iter().filter_map(|times| times.noticed));
+                let rest = median(
+                    times
+                        .iter()
+                        .filter_map(|times| Some(times.answered - times.noticed? - times.time_to_truth)),
+                );
+                cell += &format!(
+                    "; survivor {noticed:.1} s, `time_to_truth` {} s, rest {rest:+.1} s",
+                    first.time_to_truth
+                );
+            }
+            cell
         });
         println!("| {name} | {} |", cells.join(" | "));
     }
     println!(
-        "\nFrom the loss to the changed answer: mean and most of {rounds} losses, and what `pointsman check` promises."
+        "\nFrom the loss to the changed answer: median and most of {rounds} losses, and what `pointsman check` promises."
     );
 }
 
-fn raft_like(
-    system: &str,
-    member: &str,
-    keys: &str,
-    mut fleet: Fleet,
-    loss: Loss,
-) -> Option<(Duration, Duration)> {
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2])
+}
+
+fn raft_like(system: &str, member: &str, keys: &str, mut fleet: Fleet, loss: Loss) -> Option<Times> {
     let members: Vec<String> = (0..3).map(|n| member.replace("HOST", &fleet.address(n))).collect();
     let text = format!("  store:\n    {system}:\n{keys}      across:\nMEMBERS\n");
     let watched = Watched::start(&fleet.net, fleet.checker(), &text, &members);
-    let (promised, answered) = (watched.promised(loss), watched.changes(&fleet.net));
-    let start = now();
+    let times = watched.measure(&fleet.net, loss);
     for n in [1, 2] {
         match loss {
             Loss::Killed => fleet.kill(n),
             Loss::Stopped => fleet.pause(n),
         }
     }
-    Some((answered.join().unwrap() - start, promised))
+    Some(times.join().unwrap())
 }
 
-fn started<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<(Duration, Duration)> {
+fn started<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<Times> {
     (0..3).for_each(|host| scene.start_member(host));
     scened(scene, loss)
 }
 
-fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<(Duration, Duration)> {
+fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<Times> {
     let members: Vec<String> = (0..3).flat_map(|host| scene.system.members(&scene.net, host)).collect();
     let text = scene.system.options(scene.scratch.path());
     let watched = Watched::start(&scene.net, 3, &text, &members);
-    let (promised, answered) = (watched.promised(loss), watched.changes(&scene.net));
-    let start = now();
+    let times = watched.measure(&scene.net, loss);
     for host in [1, 2] {
         match loss {
             Loss::Killed => scene.kill(host),
             Loss::Stopped => scene.pause(host),
         }
     }
-    Some((answered.join().unwrap() - start, promised))
+    Some(times.join().unwrap())
 }
 
 /// The daemon, on a host that reaches all members and the other region.
@@ -173,8 +197,9 @@ impl Watched {
         until("all to be well", PATIENCE, || {
             daemon.health("here") == "healthy" && daemon.health("there") == "healthy"
         });
-        // The newest proof of a quorum may be from before everything was healthy: wait for another one.
-        std::thread::sleep(Duration::from_secs(10));
+        // The newest proof of a quorum may be from before everything was healthy: wait for another one, and
+        // then for a random point of the interval.
+        std::thread::sleep(Duration::from_millis(10_000 + fastrand::u64(..5_000)));
         Self { daemon, host, _there: there }
     }
 
@@ -186,16 +211,40 @@ impl Watched {
         Duration::new(span["secs"].as_u64().unwrap(), span["nanos"].as_u64().unwrap() as u32)
     }
 
-    /// Waits, in a thread, until clients are sent to the other region; returns when that was.
-    fn changes(&self, net: &Net) -> std::thread::JoinHandle<std::time::Instant> {
-        let server = self.daemon.dns();
+    /// Measures, in a thread, from now until clients are sent to the other region.
+    fn measure(&self, net: &Net, loss: Loss) -> std::thread::JoinHandle<Times> {
+        let (server, promised) = (self.daemon.dns(), self.promised(loss).as_secs_f64());
+        let config = common::config(&std::fs::read_to_string(self.daemon.config()).unwrap());
+        let start: Instant = now();
         net.within(self.host, async move {
-            let start = now();
+            let group = config.groups.values().next().unwrap();
+            let cluster = config.clusters[group.cluster].clone();
+            let (survivor, time_to_truth) =
+                (Group { members: group.members[..1].to_vec(), ..*group }, cluster.time_to_truth);
+            let noticing = tokio::spawn(async move {
+                let net = pointsman_io::Net::new();
+                while !reports_loss(
+                    &pointsman_probe::cluster::views(&net, &cluster, &survivor, PATIENCE).await[0],
+                ) {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                (now() - start).as_secs_f64()
+            });
             while client::addresses(server, "shop.gtm.example.com") != [THERE] {
                 assert!(now() - start < PATIENCE, "the answer has not changed");
-                std::thread::sleep(Duration::from_millis(50));
+                tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            now()
+            let answered = (now() - start).as_secs_f64();
+            let noticed = if noticing.is_finished() { noticing.await.ok() } else { None };
+            Times { answered, noticed, time_to_truth: time_to_truth.as_secs_f64(), promised }
         })
+    }
+}
+
+fn reports_loss(view: &NodeView) -> bool {
+    match view {
+        NodeView::Answered(Facts::Raft(facts)) => facts.leader.is_none(),
+        NodeView::Answered(Facts::Component(facts)) => facts.view.is_none(),
+        _ => false,
     }
 }

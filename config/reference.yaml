@@ -252,6 +252,8 @@ defaults:                       # values for keys that are left out
     retry_interval: 300ms       # delay after a result that contradicts the verdict, until `fall` or `rise` is
                                 # reached; default: 300ms, but the interval for an explicitly set `rise` or
                                 # `fall`; 50ms (canaries: 1s) to the interval
+    hold_connection: true       # keeps the last connection of HTTP and gRPC probes open, and probes at once
+                                # when the server closes it; default: true; needs early probes
     jitter: 5%                  # shortens each interval at random by up to this percentage or duration;
                                 # default: 5%; at most half the interval. For batching, a probe may also start
                                 # up to 2% of the interval early, at most 20ms
@@ -274,11 +276,12 @@ clusters:
       username: pointsman       # with `password`, if etcd has authentication; default: the client
                                 # certificate's common name
       password: {credential: etcd}           # a secret; default: none
-      interval: 5s              # between rounds; this key and the next six default to defaults.check
+      interval: 5s              # between rounds; this key and the next seven default to defaults.check
       timeout: 2s               # for each member's response
       rise: 3                   # applies to the cluster's results in a region's layer
       fall: 2                   # applies to the cluster's results in a region's layer
       retry_interval: 300ms     # delay after a result that contradicts the verdict
+      hold_connection: true     # postgres, mysql, galera, mysql_gr and redis hold a session only if set here
       jitter: 250ms             # shortens each interval at random by up to this percentage or duration
       source: 192.0.2.9         # local source address of probes
       time_to_truth: 5s         # the cluster is lost after this long without a leader; default: 5s
@@ -787,6 +790,7 @@ regions:
             fall: 2
             retry_interval: 1s  # not for prometheus, push and alertmanager, whose result would not change
             monitoring_only: false           # true: measured and shown, decides nothing; default: false
+            hold_connection: false           # true is only for http and grpc
             jitter: 10%
             source: 192.0.2.9
         - icmp:                 # sends echo requests; needs `sysctl net.ipv4.ping_group_range` to include the

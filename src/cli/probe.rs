@@ -234,7 +234,7 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     let views = probe::cluster::views(&net, cluster, of, cluster.schedule.timeout).await;
     let took = Clock.mono().since(started);
     let linearizable = linearize(&net, config, id, &views).await;
-    let round = Round { group: id, views, linearizable, took };
+    let round = Round { linearizable, took, ..Round::of(id, views) };
     // A single round: there are no earlier rounds that could soften its result.
     let (mut memory, now) = (Memory::default(), Clock.mono());
     let mut judgement = judge(cluster, of, &round, &mut memory, now);

@@ -151,7 +151,7 @@ async fn a_full_quota_makes_the_cluster_read_only() {
     until_async("the alarm to reach all", Duration::from_secs(10), async || {
         let views = ask(&etcd).await;
         let all = views.iter().all(|view| facts(view).refuses_writes);
-        let round = Round { group: pointsman_base::GroupId(0), views, linearizable: None, took: TIMEOUT };
+        let round = Round { took: TIMEOUT, ..Round::of(pointsman_base::GroupId(0), views) };
         let judged = judge(&a_cluster(options(&etcd)), &group, &round, &mut memory, Clock.mono());
         all && judged.verdict == Standing::ReadOnly && judged.reason.contains("NOSPACE")
     })

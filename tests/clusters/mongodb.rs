@@ -175,7 +175,7 @@ impl Watcher {
 
     async fn round(&mut self) -> Judgement {
         let (id, group) = self.config.groups.iter().next().unwrap();
-        let round = Round { group: id, views: self.ask().await, linearizable: None, took: TIMEOUT };
+        let round = Round { took: TIMEOUT, ..Round::of(id, self.ask().await) };
         let cluster = &self.config.clusters[group.cluster];
         judge(cluster, group, &round, &mut self.memory, Clock.mono())
     }

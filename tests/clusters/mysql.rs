@@ -49,7 +49,7 @@ clusters:
         let (id, group) = self.config.groups.iter().next().unwrap();
         let watched = &self.config.clusters[group.cluster];
         let views = cluster::views(&Net::new(), watched, group, TIMEOUT).await;
-        let round = Round { group: id, views, linearizable: None, took: Duration::ZERO };
+        let round = Round::of(id, views);
         judge(watched, group, &round, &mut self.memory, Clock.mono())
     }
 

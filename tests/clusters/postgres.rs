@@ -91,12 +91,7 @@ fn verdict(options: &PostgresOptions, targets: &[DatabaseTarget], views: &[NodeV
 }
 
 fn judged(options: &PostgresOptions, targets: &[DatabaseTarget], views: &[NodeView]) -> Judgement {
-    let round = Round {
-        group: pointsman_base::GroupId(0),
-        views: views.to_vec(),
-        linearizable: None,
-        took: Duration::ZERO,
-    };
+    let round = Round::of(pointsman_base::GroupId(0), views.to_vec());
     let group = group(targets.iter().cloned());
     judge(&a_cluster(options.clone()), &group, &round, &mut Memory::default(), Clock.mono())
 }
@@ -298,11 +293,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let mut ask = async || {
         let views = cluster::views(&Net::new(), &config.clusters[group.cluster], group, TIMEOUT).await;
-        senses.round(
-            &config,
-            &Round { group: id, views, linearizable: None, took: Duration::ZERO },
-            Clock.now(),
-        );
+        senses.round(&config, &Round::of(id, views), Clock.now());
         let verdict = |name: &str| {
             let check = &senses.checks[config.checks.id(name).unwrap()];
             (check.verdict(), check.reason().to_owned())

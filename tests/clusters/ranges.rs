@@ -117,7 +117,7 @@ impl Watcher {
         let views = cluster::views(&Net::new(), of, group, TIMEOUT).await;
         let odd = views.iter().find(|view| matches!(view, NodeView::Rubbish(_)));
         assert!(odd.is_none(), "{odd:?}");
-        let round = Round { group: id, views, linearizable: None, took: TIMEOUT };
+        let round = Round { took: TIMEOUT, ..Round::of(id, views) };
         judge(of, group, &round, &mut self.memory, Clock.mono())
     }
 

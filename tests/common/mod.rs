@@ -40,6 +40,7 @@ pub mod systemd;
 pub mod unbound;
 pub mod update;
 pub mod watch;
+pub mod web_server;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -152,6 +152,17 @@ impl Net {
         self.iptables(one, &["-A", "OUTPUT", "-d", &other, "-j", "DROP"]);
     }
 
+    /// Drops this share of the packets to and from a host, at random.
+    pub fn lose_packets(&self, host: usize, share: f64) {
+        // Dropped on arrival, because a sender would be told of a packet that its own rules drop.
+        let (share, address) = (share.to_string(), self.address(host));
+        for receiver in 0..self.names.len() - 1 {
+            let side = if receiver == host { "-d" } else { "-s" };
+            let random = ["-m", "statistic", "--mode", "random", "--probability", &share, "-j", "DROP"];
+            self.iptables(receiver, &[&["-A", "INPUT", side, &address][..], &random].concat());
+        }
+    }
+
     /// Drops what one host sends to another; the other direction stays open.
     pub fn cut_one_way(&self, from: usize, to: usize) {
         self.iptables(to, &["-A", "INPUT", "-s", &self.address(from), "-j", "DROP"]);

@@ -45,6 +45,7 @@ mod guard;
 mod guard_rollback;
 mod helm;
 mod included;
+mod hints;
 mod history;
 mod keys;
 mod kubernetes;

@@ -50,7 +50,7 @@ async fn sample(reports: &mut mpsc::Receiver<Report>) -> (CheckId, Finding) {
     let report = tokio::time::timeout(Duration::from_secs(10), reports.recv()).await.unwrap();
     match report.unwrap() {
         Report::Sample(sample) => (sample.check, sample.finding),
-        other @ (Report::Round(_) | Report::Load(_)) => panic!("{other:?}"),
+        other => panic!("{other:?}"),
     }
 }
 

@@ -159,7 +159,7 @@ mod tests {
                 '?' => NodeView::Denied("denied".into()),
                 _ => NodeView::Silent("silent".into()),
             });
-            let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+            let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
             judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
         }
 

@@ -14,6 +14,7 @@ pub(super) struct Case<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) group: &'a Group,
     pub(super) round: &'a Round,
+    /// When the members gave their answers.
     pub(super) now: Mono,
     /// Earliest time at which the verdict would change without new facts; set while judging.
     pub(super) decides_at: &'a Cell<Option<Mono>>,
@@ -40,10 +41,15 @@ impl<'a> Case<'a> {
         &self.group.members[position].endpoint
     }
 
+    /// When the round ended, and took the newest result of the probe that needs a quorum.
+    pub(super) fn ended(&self) -> Mono {
+        self.now + self.round.waited
+    }
+
     /// The newest result of the probe that needs a quorum, if it is at most `rounds` intervals old.
     pub(super) fn proof(&self, rounds: u32) -> Option<&'a Linearizable> {
         let within = self.cluster.schedule.interval * rounds;
-        self.round.linearizable.as_ref().filter(|proof| self.now.since(proof.at) <= within)
+        self.round.linearizable.as_ref().filter(|proof| self.ended().since(proof.at) <= within)
     }
 
     /// Whether a state that began at `since` has outlasted the time to truth, so that it is no election.

@@ -147,7 +147,7 @@ mod tests {
                 _ => NodeView::Answered(facts(server)),
             };
             let views = servers.chars().map(view).collect();
-            let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+            let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
             judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
         }
     }

@@ -75,7 +75,7 @@ mod tests {
         let members = (0..views.len()).map(|n| Member { region: RegionId(n as u16), endpoint: place(n) });
         let group = bench::group(members, false);
         let cluster = bench::cluster(ClusterKind::Etcd(EtcdOptions::default()));
-        let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
         judge(&cluster, &group, &round, &mut Memory::default(), Mono(100 * SECOND))
     }
 

@@ -24,7 +24,7 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         *family = Family::default();
     }
     let decides_at = Cell::new(None);
-    let all = Case { cluster, group, round, now, decides_at: &decides_at };
+    let all = Case { cluster, group, round, now: now - round.waited, decides_at: &decides_at };
     let once = duplicates.once(group, round);
     let case = match &once {
         Some((group, round)) => Case { group, round, ..all },
@@ -41,7 +41,7 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         SystemFamily::Canary => canary::judge(&case, past),
     };
     shards::weigh(&case, parts_lost_since, &mut judgement);
-    member_report::record_round(&all, &mut past.members);
+    member_report::record_round(&Case { now, ..all }, &mut past.members);
     match judgement.verdict {
         Standing::Quorum | Standing::Degraded => past.seen_well = true,
         Standing::NoQuorum | Standing::ReadOnly | Standing::SplitBrain => {

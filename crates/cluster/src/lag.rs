@@ -194,7 +194,7 @@ mod tests {
             // A voter, a learner, an arbiter, and a member that reports no more than its leader.
             let views =
                 vec![view(false, false, 5, 1000), learner, view(false, true, 5, 0), view(false, false, 0, 0)];
-            Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO }
+            Round::of(GroupId(0), views)
         };
         let reported = |applied| lags(&cluster, &group, &round(view(true, false, 5, applied)));
         assert_eq!(reported(10), [(RegionId(0), Lag::Entries(0)), (RegionId(1), Lag::Entries(990))].into());
@@ -218,7 +218,7 @@ mod tests {
         );
         let reported = |kind, facts: Vec<Facts>| {
             let views = facts.into_iter().map(NodeView::Answered).collect();
-            let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+            let round = Round::of(GroupId(0), views);
             lags(&cluster(kind), &group, &round)
         };
         let voter = |cluster: &str, applied| {
@@ -267,7 +267,7 @@ mod tests {
             NodeView::Answered(Facts::Database(facts))
         };
         let silent = || NodeView::Silent("no answer".to_owned());
-        let round = |views| Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+        let round = |views| Round::of(GroupId(0), views);
         let reported = round(vec![view(false, 1000), view(true, 100), view(true, 990), silent()]);
         let expected = [(RegionId(0), Lag::Bytes(0)), (RegionId(1), Lag::Bytes(10))];
         assert_eq!(lags(&cluster, &group, &reported), expected.into());

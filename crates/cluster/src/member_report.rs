@@ -79,7 +79,7 @@ mod tests {
         let mut members = Vec::new();
         let mut report = |second: u32, views: [NodeView; 2]| {
             let (group_id, took) = (GroupId(0), Duration::ZERO);
-            let round = Round { group: group_id, views: views.into(), linearizable: None, took };
+            let round = Round { took, ..Round::of(group_id, views.into()) };
             let now = Mono(SECOND * (100 + second));
             let case =
                 Case { cluster: &cluster, group: &group, round: &round, now, decides_at: &Cell::new(None) };

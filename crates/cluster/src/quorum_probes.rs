@@ -95,6 +95,6 @@ impl QuorumProbes {
         if !lasted {
             case.waits_for(first + case.cluster.time_to_truth);
         }
-        lasted.then(|| rounded_span(case.now.since(first)))
+        lasted.then(|| rounded_span(case.ended().since(first)))
     }
 }

@@ -17,6 +17,15 @@ pub struct Round {
     pub linearizable: Option<Linearizable>,
     /// How long the round took.
     pub took: Duration,
+    /// Time from the last answer or refusal to the end of the round, spent waiting for silent members.
+    pub waited: Duration,
+}
+
+impl Round {
+    /// A round that took no time, and has no linearizable probe.
+    pub fn of(group: GroupId, views: Vec<NodeView>) -> Self {
+        Self { group, views, linearizable: None, took: Duration::ZERO, waited: Duration::ZERO }
+    }
 }
 
 /// What one voter reported, or why there is no report.

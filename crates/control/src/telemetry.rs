@@ -219,6 +219,14 @@ pub(super) fn describe() {
         "Events that were not written to the journal because the store was unavailable for too long."
     );
     describe_gauge!("pointsman_probes_in_flight", "Probes that are under way.");
+    describe_gauge!(
+        "pointsman_held_connections",
+        "Idle connections that are held open to notice dead servers."
+    );
+    describe_counter!(
+        "pointsman_held_connections_closed_total",
+        "Held connections that a server closed, by whether that caused an early probe."
+    );
     describe_counter!(
         "pointsman_probe_limit_hits_total",
         "How often probes that were due had to wait for others to end."

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
-use pointsman_health::{EarlyProbe, LoadSample, Sample};
+use pointsman_health::{EarlyProbe, Hint, LoadSample, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
 use pointsman_table::{Signed, Table};
@@ -317,6 +317,11 @@ impl Daemon {
     pub fn sample(&mut self, sample: &Sample, now: Now) {
         let change = self.senses.sample(sample, now);
         self.changes(change);
+    }
+
+    /// Asks for early probes of a target that may have failed.
+    pub fn hint(&mut self, hint: Hint, now: Now) {
+        self.senses.hint(&self.setup.config, hint, now.mono);
     }
 
     /// Records the load of a region. The next regular conclusion uses it.

@@ -1,6 +1,8 @@
 //! Turns samples and rounds into verdicts of checks, standings of groups, and flips of regions.
 
 mod early_probes;
+mod hint_state;
+mod hints;
 mod probe_queue;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ use pointsman_region::{
     assess, breaks_in, recovers_in,
 };
 
+use self::hint_state::Hints;
 use self::probe_queue::EarlyProbes;
 
 /// What this site has measured, and what follows from it for checks, groups and regions.
@@ -45,6 +48,7 @@ pub struct HealthTracker {
     news: bool,
     /// Targets to probe before their next turn.
     again: EarlyProbes,
+    hints: Hints,
     /// The shortest time in which each region's health could change, as of its last assessment.
     spans: Named<RegionId, Duration>,
 }
@@ -65,6 +69,8 @@ pub struct GroupState {
     pub proof: Option<Linearizable>,
     /// Since when that read or write has proved nothing although the group has its quorum.
     unproven_since: Option<Mono>,
+    /// Since when most members are silent or refuse connections, while others answer.
+    outnumbered_since: Option<Mono>,
     /// How far each region's replica is behind, if the system reports it.
     pub lags: BTreeMap<RegionId, Lag>,
 }
@@ -163,6 +169,7 @@ impl HealthTracker {
             stale: config.regions.ids().collect(),
             news: true,
             again: EarlyProbes::default(),
+            hints: Hints::new(config),
             spans: config.regions.map(|_, _| Duration::MAX),
             places: places(config, |service, region| {
                 placed(&place_name(config, service, region))
@@ -250,6 +257,7 @@ impl HealthTracker {
             stale: new.regions.ids().collect(),
             news: true,
             again: EarlyProbes::default(),
+            hints: Hints::new(new),
             spans: new.regions.map(|_, _| Duration::MAX),
             places: places(new, |service, region| {
                 let before =
@@ -301,6 +309,11 @@ impl HealthTracker {
         self.news |= check.bearing() != before;
         if let Some(gap) = check.again_in() {
             self.again.want(Target::Check(sample.check), at + gap);
+        } else if check.verdict() == Verdict::Fail
+            && let Some(next) = self.hints.recovery_probe(sample.check, at)
+        {
+            self.again.hint(Target::Check(sample.check), next);
+            self.news = true;
         }
         if let Some(region) = self.owners[sample.check] {
             self.stale.insert(region);
@@ -424,6 +437,7 @@ impl HealthTracker {
                 changes.push(Change::Verdict { check, from, to });
             }
         }
+        self.hints.round(round.group);
         self.unsettled(config, round, &judgement, now.mono);
         self.groups[round.group].judgement = Some((judgement, now));
         self.news = true;

@@ -18,4 +18,26 @@ pub struct EarlyProbe {
     pub target: Target,
     /// When to probe it.
     pub at: Mono,
+    /// Why to probe it.
+    pub cause: Cause,
+}
+
+/// Why a target is probed early. The more important cause is the lesser.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Cause {
+    /// A verdict waits for the result.
+    Retry,
+    /// Only a [`Hint`] suggests a change.
+    Hint,
+}
+
+/// A reason to suspect that a target has failed, without a probe that says so.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Hint {
+    /// The server of a check has closed an idle connection.
+    Check(CheckId),
+    /// One member of a group has closed an idle connection.
+    Member(GroupId),
+    /// A member of a group has ended a stream that requires a leader.
+    Leader(GroupId),
 }

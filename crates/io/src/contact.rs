@@ -100,6 +100,8 @@ pub struct Contact {
     pub dated: bool,
     /// The application itself has sent a complete reply, and the result is based on it.
     pub replied: bool,
+    /// The address that accepted the last connection.
+    pub(crate) peer: Option<SocketAddr>,
     /// Events of this contact; `None` if they are not recorded.
     notes: Option<Vec<Note>>,
 }
@@ -119,6 +121,7 @@ impl Contact {
             phases: Phases::default(),
             dated: false,
             replied: false,
+            peer: None,
             notes: None,
         }
     }
@@ -212,7 +215,7 @@ impl Contact {
         while let Some((address, share)) = addresses.next(self.deadline) {
             match self.connect_to(net.source().towards(address.ip()), address, share, close).await {
                 Ok(stream) => {
-                    self.phases.connected = Some(self.took());
+                    (self.phases.connected, self.peer) = (Some(self.took()), Some(address));
                     self.note("connect", || match stream.local_addr() {
                         Ok(from) => format!("to {address} from {from}"),
                         Err(_) => format!("to {address}"),

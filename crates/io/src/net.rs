@@ -5,12 +5,13 @@ use std::sync::Arc;
 use pointsman_config::Source;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::held::{Holder, Offer};
 use super::kubernetes::Accesses;
 use super::tls::Trusts;
 use super::{Cleanups, Deadline, Failure, Resolver, Tokens, Trust, TrustFiles, Verification};
 
 /// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing connections.
-/// Cheap to clone; clones share all but the source.
+/// Cheap to clone; clones share all but the source and the holder.
 #[derive(Clone, Default, Debug)]
 pub struct Net {
     resolver: Resolver,
@@ -19,6 +20,7 @@ pub struct Net {
     pub(super) kubernetes: Accesses,
     cleanups: Cleanups,
     source: Source,
+    holder: Option<Holder>,
     turns: Turns,
 }
 
@@ -45,6 +47,17 @@ impl Net {
     #[must_use]
     pub fn from(&self, source: Source) -> Self {
         Self { source, ..self.clone() }
+    }
+
+    /// A copy for one probe, whose last connection stays open and goes to `holder` if the server agrees.
+    #[must_use]
+    pub fn holding(&self, holder: &Holder) -> Self {
+        Self { holder: Some(holder.clone()), ..self.clone() }
+    }
+
+    /// Begins a request whose connection is to be held; `None` if connections are closed after use.
+    pub(crate) fn offer(&self) -> Option<Offer> {
+        self.holder.as_ref().map(Holder::request)
     }
 
     /// Source addresses of outgoing connections.
@@ -77,7 +90,7 @@ impl Net {
     /// neither would ever be freed.
     #[must_use]
     pub fn without_cleanups(&self) -> Self {
-        Self { cleanups: Cleanups::default(), ..self.clone() }
+        Self { cleanups: Cleanups::default(), holder: None, ..self.clone() }
     }
 
     /// The TLS configuration made from these files. They are read again when one of them has changed.

@@ -24,7 +24,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{
-    Close, Contact, Deadline, Failure, Metered, Net, TrustFiles, Verification, causes, read_secret, show,
+    Close, Contact, Deadline, Ending, Failure, Metered, Net, TrustFiles, Verification, causes, read_secret,
+    show,
 };
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
@@ -180,7 +181,7 @@ pub struct Session {
     address: HostPort,
     peer: SocketAddr,
     /// Dropped with the session, which ends the task that moves its bytes.
-    _alive: oneshot::Sender<()>,
+    alive: oneshot::Sender<()>,
 }
 
 impl fmt::Debug for Session {
@@ -267,7 +268,18 @@ impl Session {
         match opened {
             Err(_) => Err(contact.silence().into()),
             Ok(Err(error)) => Err(SqlFailure::of_login(&error, login, meter.heard())),
-            Ok(Ok(client)) => Ok(Self { client, address: login.address.clone(), peer, _alive: alive }),
+            Ok(Ok(client)) => Ok(Self { client, address: login.address.clone(), peer, alive }),
+        }
+    }
+
+    /// Ends the session, or leaves it open and idle if `net` holds connections.
+    pub fn finish(mut self, net: &Net) {
+        if let Some(offer) = net.offer() {
+            offer.hold(Some(self.peer), async move {
+                self.alive.closed().await;
+                drop(self);
+                Ending::Closed
+            });
         }
     }
 

@@ -8,6 +8,7 @@ use pointsman_config::CheckKind;
 use pointsman_health::{Finding, Sample};
 use pointsman_io::{Contact, Net, Note};
 
+use super::holding::Outcome;
 use super::{dns, exec, grpc, http, icmp, kubernetes, prometheus, tcp, tls};
 
 /// Probes the target of one check once. `None` for clusters, which are probed as a group, and for checks that receive
@@ -16,6 +17,12 @@ pub async fn check(net: &Net, id: CheckId, kind: &CheckKind, timeout: Duration) 
     let mut contact = Contact::new(timeout);
     let finding = probe(net, kind, &mut contact).await?;
     Some(sample(id, finding, &contact))
+}
+
+impl Outcome for Option<Sample> {
+    fn passed(&self) -> bool {
+        matches!(self, Some(Sample { finding: Finding::Pass(_), .. }))
+    }
 }
 
 fn sample(check: CheckId, finding: Finding, contact: &Contact) -> Sample {

@@ -1,7 +1,7 @@
 //! The results that probes and the inbox send to the controller.
 
 use pointsman_cluster::Round;
-use pointsman_health::{LoadSample, Sample};
+use pointsman_health::{Hint, LoadSample, Sample};
 
 /// The result of probing one target.
 #[derive(Clone, PartialEq, Debug)]
@@ -12,4 +12,6 @@ pub enum Report {
     Round(Round),
     /// The load of one region.
     Load(LoadSample),
+    /// Targets that may have failed.
+    Hints(Vec<Hint>),
 }

@@ -4,21 +4,25 @@
 //! therefore costs only an entry in a heap, and a small future while it is probed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::{Gauge, counter, gauge};
 use pointsman_base::{CheckId, GroupId, Mono, RegionId};
-use pointsman_cluster::{Facts, Linearizable, NodeView, Round};
+use pointsman_cluster::Linearizable;
 use pointsman_config::{CheckKind, Config, LoadSource, PrometheusLoad, Schedule};
-use pointsman_health::{EarlyProbe, Finding, Sample, Target as Probed};
+use pointsman_health::{EarlyProbe, Finding, Hint, Sample, Target as Probed};
 use pointsman_io::{Clock, Contact, Net, show};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{Id, JoinHandle, JoinSet};
 
+use super::habits::Habits;
+use super::holding::Server;
+use super::rounds::Rounds;
+use super::servers::Servers;
 use super::timetable::{Pace, Phase, Slot, Timetable};
-use super::{Inbox, Report, checks, cluster, load};
+use super::{Inbox, Report, checks, load};
 
 /// Capacity of the channel for reports.
 const REPORTS_MAX: usize = 4096;
@@ -29,11 +33,6 @@ const EARLY_PROBES_MAX: usize = 64;
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Probes of one target that may be in flight at once.
 const PARALLEL_PROBES_MAX: u32 = 3;
-/// How long a round waits for the linearizable probe once all voters have answered: as long as the voters took,
-/// within these bounds. A healthy system answers both quickly, and the round then has all its evidence; a
-/// linearizable probe that hangs must not delay the voters' answers.
-const LINEARIZABLE_WAIT: std::ops::RangeInclusive<Duration> =
-    Duration::from_millis(20)..=Duration::from_millis(250);
 
 /// The timetable is examined at least this often, whether or not a probe is due …
 const ROUND_MAX: Duration = Duration::from_millis(500);
@@ -116,6 +115,7 @@ impl Probes {
 struct Carried {
     phases: HashMap<String, Vec<Phase>>,
     linearizable: HashMap<String, Linearizable>,
+    habits: HashMap<String, Habits>,
 }
 
 #[derive(Debug)]
@@ -128,37 +128,10 @@ struct Target {
 
 #[derive(Clone, Debug)]
 enum TargetKind {
-    Check(CheckId),
-    Group(GroupId, Arc<Mutex<LinearizableState>>),
+    /// With its server, if a connection to it is held.
+    Check(CheckId, Option<Arc<Server>>),
+    Group(GroupId, Arc<Rounds>),
     Load(RegionId, Schedule),
-}
-
-/// State of a group's linearizable probe, which has its own time budget and pace.
-#[derive(Default, Debug)]
-struct LinearizableState {
-    under_way: bool,
-    newest: Option<Linearizable>,
-    /// The member that was probed last.
-    turn: usize,
-    /// Members that answered in the last round, and at which the probe can pass.
-    answered: Vec<usize>,
-}
-
-impl LinearizableState {
-    /// Picks the next member in turn among those that answer: only for a member that answers local queries does it
-    /// mean something if the linearizable probe hangs.
-    fn next(&mut self, members: usize) -> usize {
-        let candidates: Vec<usize> = match self.answered.is_empty() {
-            true => (0..members).collect(),
-            false => self.answered.clone(),
-        };
-        self.turn = *candidates.iter().find(|member| **member > self.turn).unwrap_or(&candidates[0]);
-        self.turn
-    }
-}
-
-fn lock(linear: &Mutex<LinearizableState>) -> std::sync::MutexGuard<'_, LinearizableState> {
-    linear.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct Running {
@@ -178,7 +151,7 @@ struct Running {
     shown: Gauge,
     /// The limit on probes in flight delays a probe that is due. The metric counts each such period once.
     held_up: bool,
-    linearizing: JoinSet<()>,
+    servers: Servers,
 }
 
 impl Running {
@@ -190,18 +163,18 @@ impl Running {
         mut carried: Carried,
     ) -> Self {
         let mut rng = fastrand::Rng::new();
+        let servers = Servers::new(config, &reports, carried.habits);
         let checks = config.checks.iter().filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
         let checks = checks.map(|(id, check)| Target {
-            what: TargetKind::Check(id),
+            what: TargetKind::Check(id, servers.of_check(config, id)),
             timeout: check.schedule.timeout,
             weight: 1,
         });
         let groups = config.groups.iter().map(|(id, group)| {
             let newest = carried.linearizable.remove(&describe_group(config, id));
-            let linear =
-                LinearizableState { newest, turn: group.members.len(), ..LinearizableState::default() };
+            let members = (0..group.members.len()).map(|position| servers.of_member(config, id, position));
             Target {
-                what: TargetKind::Group(id, Arc::new(Mutex::new(linear))),
+                what: TargetKind::Group(id, Rounds::new(net, config, id, members, newest)),
                 timeout: config.clusters[group.cluster].schedule.timeout,
                 weight: group.members.len(),
             }
@@ -230,7 +203,7 @@ impl Running {
             in_flight: 0,
             shown: gauge!("pointsman_probes_in_flight"),
             held_up: false,
-            linearizing: JoinSet::new(),
+            servers,
         }
     }
 
@@ -256,32 +229,30 @@ impl Running {
                     }
                 }
                 Some(early_probes) = wanted.recv() => self.hasten(early_probes),
-                Some(_) = self.linearizing.join_next() => {}
                 () = tokio::time::sleep(wait.min(ROUND_MAX)) => {}
             }
         }
         self.probing.shutdown().await;
-        self.linearizing.shutdown().await;
         self.shown.set(0.0);
-        self.carry()
+        self.carry().await
     }
 
     fn hasten(&mut self, early_probes: Vec<EarlyProbe>) {
-        for EarlyProbe { target, at } in early_probes {
+        for EarlyProbe { target, at, cause } in early_probes {
             // The targets are sorted: checks by id, then groups by id, then loads.
             let slot = match target {
                 Probed::Check(wanted) => self.targets.binary_search_by(|of| match of.what {
-                    TargetKind::Check(check) => check.cmp(&wanted),
+                    TargetKind::Check(check, _) => check.cmp(&wanted),
                     TargetKind::Group(..) | TargetKind::Load(..) => std::cmp::Ordering::Greater,
                 }),
                 Probed::Group(wanted) => self.targets.binary_search_by(|of| match of.what {
-                    TargetKind::Check(_) => std::cmp::Ordering::Less,
+                    TargetKind::Check(..) => std::cmp::Ordering::Less,
                     TargetKind::Group(group, _) => group.cmp(&wanted),
                     TargetKind::Load(..) => std::cmp::Ordering::Greater,
                 }),
             };
             if let Ok(slot) = slot {
-                self.table.hasten(slot, at);
+                self.table.hasten(slot, at, cause);
             }
         }
     }
@@ -322,27 +293,31 @@ impl Running {
         let net = self.net.from(schedule(&self.config, what).source);
         let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
         let (what, timeout) = (what.clone(), *timeout);
-        if let TargetKind::Group(group, linear) = &what {
-            self.linearize(*group, linear);
-        }
         let inbox = self.inbox.clone();
         let task = match what {
             // Judge silence as of `now`, when this process was known to be running.
-            TargetKind::Check(id) if config.checks[id].kind.is_passive() => self.probing.spawn(async move {
-                if let Some(sample) = inbox.current_sample(id, now) {
-                    deliver(&reports, Report::Sample(sample)).await;
-                }
-                None
-            }),
-            TargetKind::Check(id) => self.probing.spawn(async move {
+            TargetKind::Check(id, _) if config.checks[id].kind.is_passive() => {
+                self.probing.spawn(async move {
+                    if let Some(sample) = inbox.current_sample(id, now) {
+                        deliver(&reports, Report::Sample(sample)).await;
+                    }
+                    None
+                })
+            }
+            TargetKind::Check(id, None) => self.probing.spawn(async move {
                 let sample = checks::check(&net, id, &config.checks[id].kind, timeout).await?;
-                let answered = sample.heard.then_some(sample.took);
-                deliver(&reports, Report::Sample(sample)).await;
-                answered
+                deliver_sample(&reports, sample).await
             }),
-            TargetKind::Group(id, linear) => self.probing.spawn(async move {
-                let round = round(&net, &config, id, &linear, timeout).await;
-                deliver(&reports, Report::Round(round)).await;
+            TargetKind::Check(id, Some(server)) => self.probing.spawn(async move {
+                let probe = |net: Net| {
+                    let config = Arc::clone(&config);
+                    async move { checks::check(&net, id, &config.checks[id].kind, timeout).await }
+                };
+                let sample = server.probe(Hint::Check(id), (net, timeout), probe).await?;
+                deliver_sample(&reports, sample).await
+            }),
+            TargetKind::Group(_, rounds) => self.probing.spawn(async move {
+                deliver(&reports, Report::Round(rounds.round().await?)).await;
                 None
             }),
             TargetKind::Load(id, _) => self.probing.spawn(async move {
@@ -352,33 +327,6 @@ impl Running {
             }),
         };
         self.slots.insert(task.id(), slot);
-    }
-
-    /// Starts the linearizable probe of a group, unless one is in flight.
-    fn linearize(&mut self, group: GroupId, linear: &Arc<Mutex<LinearizableState>>) {
-        let config = Arc::clone(&self.config);
-        let kind = &config.clusters[config.groups[group].cluster].kind;
-        if cluster::linearizable_budget(kind).is_none() {
-            return;
-        }
-        let members = config.groups[group].members.len();
-        let member = {
-            let mut linear = lock(linear);
-            if std::mem::replace(&mut linear.under_way, true) {
-                return;
-            }
-            linear.next(members)
-        };
-        let net = self.net.from(config.clusters[config.groups[group].cluster].schedule.source);
-        let (config, linear) = (Arc::clone(&self.config), Arc::clone(linear));
-        self.linearizing.spawn(async move {
-            // Clears `under_way` even if the task panics; otherwise no further probe would ever start.
-            let _over = InFlightGuard(&linear);
-            let of = &config.groups[group];
-            let kind = &config.clusters[of.cluster].kind;
-            let result = cluster::linearizable(&net, kind, &of.members[member]).await;
-            lock(&linear).newest = Some(Linearizable { at: Clock.mono(), member, result });
-        });
     }
 
     fn ended(&mut self, ended: Result<(Id, Option<Duration>), tokio::task::JoinError>) {
@@ -392,7 +340,7 @@ impl Running {
         if let Err(why) = ended {
             let words = "the probe crashed: this is a bug in Pointsman";
             pointsman_log::error!(%why, target = describe(&self.config, &target.what), words);
-            if let TargetKind::Check(check) = target.what {
+            if let TargetKind::Check(check, _) = target.what {
                 let finding = Finding::Unknown(words.to_owned());
                 let sample = Sample {
                     check,
@@ -407,57 +355,26 @@ impl Running {
         }
     }
 
-    fn carry(&self) -> Carried {
+    async fn carry(self) -> Carried {
         let mut carried = Carried::default();
         for (slot, target) in self.targets.iter().enumerate() {
             let described = describe(&self.config, &target.what);
-            if let TargetKind::Group(_, linear) = &target.what
-                && let Some(newest) = lock(linear).newest.clone()
+            if let TargetKind::Group(_, rounds) = &target.what
+                && let Some(newest) = rounds.retire().await
             {
                 carried.linearizable.insert(described.clone(), newest);
             }
             carried.phases.entry(described).or_default().push(self.table.phase(slot));
         }
-        carried
+        Carried { habits: self.servers.retire(), ..carried }
     }
 }
 
-/// Marks the linearizable probe of a group as ended when dropped.
-struct InFlightGuard<'a>(&'a Mutex<LinearizableState>);
-
-impl Drop for InFlightGuard<'_> {
-    fn drop(&mut self) {
-        lock(self.0).under_way = false;
-    }
-}
-
-/// Queries every voter of a group once.
-async fn round(
-    net: &Net,
-    config: &Config,
-    id: GroupId,
-    linear: &Mutex<LinearizableState>,
-    timeout: Duration,
-) -> Round {
-    let started = Clock.mono();
-    let group = &config.groups[id];
-    let views = cluster::views(net, &config.clusters[group.cluster], group, timeout).await;
-    let took = Clock.mono().since(started);
-    lock(linear).answered = views
-        .iter()
-        .enumerate()
-        .filter(|(_, view)| match view {
-            NodeView::Answered(Facts::Raft(facts)) => !facts.cannot_prove,
-            view => matches!(view, NodeView::Answered(_)),
-        })
-        .map(|(position, _)| position)
-        .collect();
-    let wait_until = Clock.deadline(took.clamp(*LINEARIZABLE_WAIT.start(), *LINEARIZABLE_WAIT.end()));
-    while lock(linear).under_way && !wait_until.over() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let linearizable = lock(linear).newest.clone();
-    Round { group: id, views, linearizable, took }
+/// Sends a sample, and returns how long its target took to answer, if it did.
+async fn deliver_sample(reports: &mpsc::Sender<Report>, sample: Sample) -> Option<Duration> {
+    let answered = sample.heard.then_some(sample.took);
+    deliver(reports, Report::Sample(sample)).await;
+    answered
 }
 
 /// Sends a report; drops it if the channel stays full for too long.
@@ -475,7 +392,7 @@ async fn deliver(reports: &mpsc::Sender<Report>, report: Report) {
 
 fn schedule(config: &Config, what: &TargetKind) -> Schedule {
     match what {
-        TargetKind::Check(id) => config.checks[*id].schedule,
+        TargetKind::Check(id, _) => config.checks[*id].schedule,
         TargetKind::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
         TargetKind::Load(_, schedule) => *schedule,
     }
@@ -491,23 +408,24 @@ fn queried_load(config: &Config, region: RegionId) -> Option<&PrometheusLoad> {
 fn pace(config: &Config, what: &TargetKind) -> Pace {
     let schedule = schedule(config, what);
     let (unanswered, at_once) = match what {
-        TargetKind::Check(check)
+        TargetKind::Check(check, _)
             if schedule.is_eager() && config.checks[*check].kind.allows_concurrent_probes() =>
         {
             (schedule.timeout / 2, schedule.fall.min(PARALLEL_PROBES_MAX))
         }
-        TargetKind::Check(_) | TargetKind::Load(..) => (Duration::ZERO, 1),
+        TargetKind::Check(..) | TargetKind::Load(..) => (Duration::ZERO, 1),
         // A round waits for the slowest member. A second round may start meanwhile, so that a decisive one is not
         // delayed.
         TargetKind::Group(..) => (Duration::ZERO, 2),
     };
-    Pace { interval: schedule.interval, jitter: schedule.jitter.of(schedule.interval), unanswered, at_once }
+    let (interval, unanswered_min) = (schedule.interval, schedule.falling().min(unanswered));
+    Pace { interval, jitter: schedule.jitter.of(interval), unanswered, unanswered_min, at_once }
 }
 
 /// Describes a target by its content, independent of its name and id.
 fn describe(config: &Config, what: &TargetKind) -> String {
     match what {
-        TargetKind::Check(id) => format!("{:?}", config.checks[*id].kind),
+        TargetKind::Check(id, _) => format!("{:?}", config.checks[*id].kind),
         TargetKind::Group(id, _) => describe_group(config, *id),
         TargetKind::Load(id, _) => format!("{:?}", queried_load(config, *id)),
     }

@@ -13,6 +13,8 @@
 //! interval: the promised detection time depends on it.
 //!
 //! Probes outside of these regular turns are limited per second, however many targets request one ([`Extras`]).
+//! Those that follow a hint have a limit of their own, so that they never delay a retry, on which the promised
+//! detection time depends.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -20,6 +22,7 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::RETRIES_PER_SECOND;
+use pointsman_health::Cause;
 
 /// The first round of probes is spread over this long per target …
 const FIRST_ROUND_EACH: Duration = Duration::from_micros(200);
@@ -36,6 +39,10 @@ const EARLY_MAX: Duration = Duration::from_millis(20);
 /// Probes outside of regular turns that may start at once before they are spread out.
 const EXTRAS_AT_ONCE: u32 = 100;
 
+/// A target's slowest answer fades by this fraction with each probe, and so halves in eleven. A target whose answers
+/// vary therefore gets a second probe no more often than that.
+const SLOWEST_FADES: u32 = 16;
+
 /// How often a target is probed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Pace {
@@ -44,6 +51,8 @@ pub(super) struct Pace {
     pub(super) jitter: Duration,
     /// If a target that answered last time has not answered for this long, a second probe is started …
     pub(super) unanswered: Duration,
+    /// … or already after twice the time of its slowest recent answer, but no sooner than this …
+    pub(super) unanswered_min: Duration,
     /// … as long as fewer probes than this are in flight for it.
     pub(super) at_once: u32,
 }
@@ -62,7 +71,8 @@ pub(super) struct Timetable {
     /// Only the newest entry of a target counts, known by its number; older ones are dropped when they come up.
     waiting: BinaryHeap<Reverse<(Mono, Slot, u32)>>,
     targets: Vec<Target>,
-    extras: Extras,
+    retries: Extras,
+    hinted: Extras,
 }
 
 #[derive(Debug)]
@@ -78,6 +88,8 @@ struct Target {
     line: u32,
     /// How long the target took to answer the last probe; `None` if it did not answer.
     answers_in: Option<Duration>,
+    /// The time of its slowest recent answer.
+    slowest: Duration,
     /// A planned probe outside of its regular turns.
     extra: Option<Extra>,
 }
@@ -85,6 +97,7 @@ struct Target {
 #[derive(Clone, Copy, Debug)]
 struct Extra {
     at: Mono,
+    cause: Cause,
     /// Requested by [`Timetable::hasten`], so it takes place whatever the probes in flight find.
     asked: bool,
     /// It has been given its time within the limit on extra probes.
@@ -147,12 +160,21 @@ impl Timetable {
                     Some(Phase { due, settled }) => (due.min(now + pace.interval), settled),
                     None => (now + spread.min(pace.interval).mul_f64(rng.f64()), false),
                 };
-                Target { pace, due, settled, under_way: 0, line: 0, answers_in: None, extra: None }
+                Target {
+                    pace,
+                    due,
+                    settled,
+                    under_way: 0,
+                    line: 0,
+                    answers_in: None,
+                    slowest: Duration::ZERO,
+                    extra: None,
+                }
             })
             .collect();
         let waiting =
             targets.iter().enumerate().map(|(slot, target)| Reverse((target.due, slot, 0))).collect();
-        Self { waiting, targets, extras: Extras::default() }
+        Self { waiting, targets, retries: Extras::default(), hinted: Extras::default() }
     }
 
     /// When the next target is due; `None` if there is none.
@@ -192,7 +214,11 @@ impl Timetable {
             let target = &mut self.targets[slot];
             let in_turn = target.is_in_turn(now);
             if let Some(extra) = target.extra.as_mut().filter(|extra| !in_turn && !extra.placed) {
-                (extra.at, extra.placed) = (self.extras.place(now), true);
+                let extras = match extra.cause {
+                    Cause::Retry => &mut self.retries,
+                    Cause::Hint => &mut self.hinted,
+                };
+                (extra.at, extra.placed) = (extras.place(now), true);
                 if extra.at > now {
                     self.plan(slot);
                     continue;
@@ -206,8 +232,8 @@ impl Timetable {
             target.under_way += 1;
             // If the answer is late, a packet may have been lost: plan a second probe.
             let usual = target.answers_in.is_some_and(|took| took * 2 < target.pace.unanswered);
-            let at = now + target.pace.unanswered;
-            target.extra = usual.then_some(Extra { at, asked: false, placed: false });
+            let at = now + (target.slowest * 2).clamp(target.pace.unanswered_min, target.pace.unanswered);
+            target.extra = usual.then_some(Extra { at, cause: Cause::Retry, asked: false, placed: false });
             self.plan(slot);
             return Some(slot);
         }
@@ -215,12 +241,14 @@ impl Timetable {
     }
 
     /// Requests an extra probe of a target at this time, unless its regular turn comes first.
-    pub(super) fn hasten(&mut self, slot: Slot, at: Mono) {
+    pub(super) fn hasten(&mut self, slot: Slot, at: Mono, cause: Cause) {
         let target = &mut self.targets[slot];
-        if target.extra.is_some_and(|extra| extra.asked && extra.at <= at) {
+        let planned = target.extra.filter(|extra| extra.asked);
+        if planned.is_some_and(|extra| extra.at <= at && extra.cause <= cause) {
             return;
         }
-        target.extra = Some(Extra { at, asked: true, placed: false });
+        let (at, cause) = planned.map_or((at, cause), |extra| (extra.at.min(at), extra.cause.min(cause)));
+        target.extra = Some(Extra { at, cause, asked: true, placed: false });
         self.plan(slot);
     }
 
@@ -236,6 +264,7 @@ impl Timetable {
         let target = &mut self.targets[slot];
         target.under_way = target.under_way.saturating_sub(1);
         target.answers_in = answered;
+        target.slowest = (target.slowest - target.slowest / SLOWEST_FADES).max(answered.unwrap_or_default());
         target.extra = target.extra.filter(|extra| extra.asked);
         if target.under_way == 0 {
             let Pace { interval, jitter, .. } = target.pace;
@@ -264,7 +293,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn pace(interval: Duration, jitter: Duration) -> Pace {
-        Pace { interval, jitter, unanswered: interval / 10, at_once: 1 }
+        Pace { interval, jitter, unanswered: interval / 10, unanswered_min: interval / 10, at_once: 1 }
     }
 
     /// A pace with a jitter of a twentieth of the interval.
@@ -383,7 +412,13 @@ mod tests {
     }
     /// At most two probes at once; the second starts when the first has been unanswered for a second.
     fn eager() -> Timetable {
-        let pace = Pace { interval: SECOND * 5, jitter: Duration::ZERO, unanswered: SECOND, at_once: 2 };
+        let pace = Pace {
+            interval: SECOND * 5,
+            jitter: Duration::ZERO,
+            unanswered: SECOND,
+            unanswered_min: SECOND,
+            at_once: 2,
+        };
         let settled = Phase { due: Mono(SECOND), settled: true };
         Timetable::new([(pace, Some(settled))], Mono::default(), &mut rng())
     }
@@ -414,6 +449,43 @@ mod tests {
     }
 
     #[test]
+    fn the_second_probe_starts_sooner_for_a_target_that_is_always_fast() {
+        let (mut table, mut rng) = (eager(), rng());
+        table.targets[0].pace.unanswered_min = SECOND * 3 / 10;
+        // Returns when the second probe would have started, and lets the first one be answered.
+        let mut probe = |took: Duration| {
+            let now = table.next_due().unwrap();
+            table.take_due(now).unwrap();
+            let second = table.next_due().map(|at| at.since(now));
+            table.done(0, Some(took), now + took, &mut rng);
+            second
+        };
+        probe(SECOND / 100);
+        assert_eq!(probe(SECOND * 4 / 10), Some(SECOND * 3 / 10));
+        assert_eq!(probe(SECOND / 100), Some(SECOND * 8 / 10));
+        let mut random = fastrand::Rng::with_seed(1);
+        for slow_share in [0.02, 0.1, 0.2, 0.5] {
+            let doubled = (0..2000).filter(|_| {
+                let took = if random.f64() < slow_share { SECOND * 4 / 10 } else { SECOND / 100 };
+                probe(took).is_some_and(|second| second < took)
+            });
+            assert!(doubled.count() <= 200, "{slow_share}");
+        }
+    }
+
+    #[test]
+    fn hints_for_many_targets_do_not_delay_a_retry() {
+        let settled = Some(Phase { due: Mono(SECOND * 60), settled: true });
+        let mut table =
+            Timetable::new(vec![(every(SECOND * 60), settled); 5_000], Mono::default(), &mut rng());
+        let (start, retry) = (Mono(SECOND * 10), Mono(SECOND * 11));
+        (1..5_000).for_each(|slot| table.hasten(slot, start, Cause::Hint));
+        table.hasten(0, retry, Cause::Retry);
+        let starts = run(&mut table, start, start + SECOND * 2, Duration::ZERO);
+        assert!(starts.contains(&(retry, 0)) && starts.len() < 2_200, "{}", starts.len());
+    }
+
+    #[test]
     fn one_that_always_takes_long_is_not_probed_twice() {
         let (mut table, mut rng) = (eager(), rng());
         let slow = SECOND * 7 / 10;
@@ -426,13 +498,13 @@ mod tests {
     fn an_early_probe_shifts_the_schedule() {
         let (mut table, mut rng) = (eager(), rng());
         let at = |tenths: u32| Mono(SECOND * tenths / 10);
-        table.hasten(0, at(20));
+        table.hasten(0, at(20), Cause::Retry);
         assert_eq!(table.next_due(), Some(at(10)), "its turn comes first");
         assert_eq!(table.take_due(at(10)), Some(0));
         // A request during a probe starts a second, parallel probe at the requested time.
-        table.hasten(0, at(15));
+        table.hasten(0, at(15), Cause::Retry);
         assert_eq!((table.take_due(at(14)), table.take_due(at(15))), (None, Some(0)));
-        table.hasten(0, at(16));
+        table.hasten(0, at(16), Cause::Retry);
         assert_eq!(table.next_due(), None, "two at once are enough");
         table.done(0, None, at(17), &mut rng);
         assert_eq!(table.take_due(at(17)), Some(0));
@@ -440,7 +512,7 @@ mod tests {
             table.done(0, None, at(tenths), &mut rng);
         }
         assert_eq!(table.next_due(), Some(at(60)));
-        table.hasten(0, at(30));
+        table.hasten(0, at(30), Cause::Retry);
         assert_eq!(table.take_due(at(30)), Some(0));
         table.done(0, None, at(31), &mut rng);
         assert_eq!(table.next_due(), Some(at(80)));
@@ -453,7 +525,7 @@ mod tests {
         run(&mut table, Mono::default(), Mono(SECOND * 70), Duration::ZERO);
         let start = Mono(SECOND * 70);
         for slot in 0..10_000 {
-            table.hasten(slot, start);
+            table.hasten(slot, start, Cause::Retry);
         }
         let until = start + SECOND * 5;
         let starts = run(&mut table, start, until, Duration::ZERO);

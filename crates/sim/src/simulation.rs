@@ -361,7 +361,7 @@ impl Simulation {
                 self.plan(site, now.mono + takes, Due::Outcome(call, Box::new(outcome)));
             }
         }
-        for EarlyProbe { target, at } in effects.early_probes {
+        for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + INSTANT);
             if self.sites[site].turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(site, target, at);

@@ -94,7 +94,7 @@ impl World {
                 (letter, SystemFamily::Raft) => raft_view(&letters, member, letter),
             }
         });
-        Round { group: id, views: views.collect(), linearizable: None, took: Duration::from_millis(2) }
+        Round { took: Duration::from_millis(2), ..Round::of(id, views.collect()) }
     }
 
     /// How a call ends, and after how long, if the script leaves that to the rules for databases.

@@ -31,9 +31,12 @@ pub fn raise_descriptor_limit(config: &Config) {
 }
 
 /// Descriptors that this configuration may need: for clear-text and encrypted client connections, for as many
-/// again that have not sent their PROXY header yet, and for all probes at once.
+/// again that have not sent their PROXY header yet, for all probes at once, and for the connections that
+/// stay open between probes.
 fn wanted(config: &Config) -> u64 {
     let members: usize = config.groups.values().map(|group| group.members.len()).sum();
     let kinds = if config.listen.proxy.is_empty() { 2 } else { 4 };
-    (kinds * config.dns.tcp_connections_max + config.checks.len() + members) as u64 + BESIDE
+    let checks = config.checks.values().filter(|check| check.schedule.holds_connection()).count();
+    let held = (checks + 2 * members).min(config.site.held_connections_max());
+    (kinds * config.dns.tcp_connections_max + config.checks.len() + members + held) as u64 + BESIDE
 }

@@ -181,7 +181,7 @@ async fn asked(config: Arc<Config>, net: Net) -> Asked {
         proof = Some(cluster::linearizable(&net, &cluster.kind, &group.members[0]).await);
     }
     let linearizable = proof.clone().map(|result| Linearizable { at: Clock.mono(), member: 0, result });
-    let round = Round { group: id, views, linearizable, took: Duration::ZERO };
+    let round = Round { linearizable, ..Round::of(id, views) };
     let judgement = judge(cluster, group, &round, &mut Memory::default(), Clock.mono());
     Asked { views: round.views, proof, judgement }
 }

@@ -354,7 +354,7 @@ impl Site {
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));
         }
-        for EarlyProbe { target, at } in effects.early_probes {
+        for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {
                 self.probe(target, at);

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use pointsman_base::{GroupId, Mono, Now, Timestamp};
 use pointsman_config::{
     Application, Cluster, ClusterKind, DatabaseTarget, Endpoint, Group, HostPort, MaximumLag, Member,
@@ -79,8 +77,7 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Database(facts)),
             }
         });
-        let round =
-            Round { group: GroupId(0), views: views.collect(), linearizable: None, took: Duration::ZERO };
+        let round = Round::of(GroupId(0), views.collect());
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 
@@ -321,7 +318,7 @@ fn a_follower_of_another_database_does_not_count() {
     };
     bench.now = bench.now + SECOND;
     let views = vec![facts(7, false), facts(8, true)];
-    let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+    let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
     let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
     assert_eq!((judgement.verdict, judgement.evidence.margin), (Standing::Degraded, 0));
 }
@@ -350,7 +347,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
     };
     let hear = |known: Option<WriterLog>, now: u64, facts: &[DatabaseFacts]| {
         let views = facts.iter().map(|facts| NodeView::Answered(Facts::Database(facts.clone()))).collect();
-        let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+        let round = Round::of(GroupId(0), views);
         WriterLog::hear(known, &round, second(now))
     };
     let last = |log: &Option<WriterLog>| {
@@ -430,7 +427,7 @@ impl Bench {
     fn hear(&mut self, facts: &[DatabaseFacts]) -> Judgement {
         self.now = self.now + SECOND;
         let views = facts.iter().map(|facts| NodeView::Answered(Facts::Database(facts.clone()))).collect();
-        let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 }

@@ -63,7 +63,7 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Patroni(facts)),
             }
         });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 

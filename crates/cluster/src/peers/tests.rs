@@ -59,7 +59,7 @@ impl Bench {
             let member = members[self.turn % members.len()];
             Linearizable { at: self.now, member, result }
         });
-        let round = Round { group: GroupId(0), views, linearizable, took: SECOND };
+        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 

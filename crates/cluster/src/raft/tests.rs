@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use pointsman_base::{GroupId, Mono, RegionId};
 use pointsman_config::{Cluster, ClusterKind, Endpoint, EtcdOptions, Group, KafkaOptions, Member};
 use pointsman_test_support::every;
@@ -73,7 +71,7 @@ impl Bench {
             }
         });
         let linearizable = self.read.clone().map(|result| Linearizable { at: self.now, member: 0, result });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable, took: Duration::ZERO };
+        let round = Round { linearizable, ..Round::of(GroupId(0), views.collect()) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 
@@ -255,7 +253,7 @@ fn never_sums_votes_over_terms_and_sees_two_leaders_of_one_term() {
                 ..RaftFacts::default()
             }))
         });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now).verdict
     };
     assert_eq!(round([1, 2, 2]), Standing::SplitBrain);
@@ -268,7 +266,7 @@ fn nameless(bench: &mut Bench, leaders: [&str; 3]) -> Judgement {
         let leader = Some(leader.to_owned()).filter(|leader| !leader.is_empty());
         NodeView::Answered(Facts::Raft(RaftFacts { leader, ..RaftFacts::default() }))
     });
-    let round = Round { group: GroupId(0), views: views.to_vec(), linearizable: None, took: SECOND };
+    let round = Round { took: SECOND, ..Round::of(GroupId(0), views.to_vec()) };
     judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now)
 }
 
@@ -312,7 +310,7 @@ fn followers_that_do_not_say_whom_they_follow() {
             let member = member.to_owned();
             NodeView::Answered(Facts::Raft(RaftFacts { member, leader, term: *term, ..RaftFacts::default() }))
         });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
         (judgement.verdict, judgement.evidence.agreeing)
     };
@@ -370,7 +368,7 @@ fn a_follower_without_messages_from_its_leader_has_none() {
                     ..RaftFacts::default()
                 })),
             });
-            let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+            let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
             let judged = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
             verdicts.push(judged.verdict);
         }
@@ -388,7 +386,7 @@ fn an_old_leader_without_a_term_is_no_split() {
             let (leader, member) = (Some((*leader).to_owned()), member.to_owned());
             NodeView::Answered(Facts::Raft(RaftFacts { member, leader, ..RaftFacts::default() }))
         });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
         (judgement.verdict, judgement.evidence.leader)
     };
@@ -433,7 +431,7 @@ fn catches_up_before_it_counts() {
     };
     let mut round = |applied: [u64; 3]| {
         let views = applied.iter().zip(1..).map(|(applied, member)| facts(member, *applied)).collect();
-        let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
         judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now).verdict
     };
     assert_eq!(round([90, 50, 50]), Standing::Recovering);
@@ -513,7 +511,7 @@ fn what_answers_for_another_cluster_is_no_partition() {
         bench.now = bench.now + SECOND;
         let answers = [facts("theirs", "1", "1", 5), facts("ours", "2", "2", 6), facts("ours", "3", "2", 6)];
         let views = answers.map(|facts| NodeView::Answered(Facts::Raft(facts))).to_vec();
-        let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
         let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
         assert_eq!(judgement.verdict, Standing::Degraded);
         assert_eq!(judgement.regions[&RegionId(0)].0, Standing::Unknown);
@@ -529,7 +527,7 @@ fn names_do_nothing_to_a_terminal() {
     let facts = RaftFacts { leader: Some(name.to_owned()), term: 9, ..RaftFacts::default() };
     let views = vec![NodeView::Answered(Facts::Raft(facts)); 3];
     bench.now = bench.now + 100 * SECOND;
-    let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+    let round = Round::of(GroupId(0), views);
     for _ in 0..7 {
         bench.now = bench.now + SECOND;
         judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
@@ -635,7 +633,7 @@ fn brokers(regions: &[u16], elsewhere: bool, rounds: &[&str]) -> Judgement {
                 _ => NodeView::Answered(Facts::Raft(facts)),
             }
         });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         judged = Some(judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now));
     }
     judged.unwrap()

@@ -146,8 +146,9 @@ impl ReplicaView<'_> {
         let within = turn.max(self.case.cluster.time_to_truth);
         local.iter().copied().find(|member| {
             let passed = self.notes.passed.get(member);
-            passed
-                .is_some_and(|at| self.case.now.since(*at) <= within && after.is_none_or(|after| *at > after))
+            passed.is_some_and(|at| {
+                self.case.ended().since(*at) <= within && after.is_none_or(|after| *at > after)
+            })
         })
     }
 

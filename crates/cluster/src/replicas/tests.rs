@@ -112,7 +112,7 @@ impl Bench {
         let views = views.collect();
         let read = self.read.clone();
         let linearizable = read.map(|(member, result)| Linearizable { at: self.now, member, result });
-        let round = Round { group: GroupId(0), views, linearizable, took: SECOND };
+        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 

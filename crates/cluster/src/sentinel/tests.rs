@@ -69,7 +69,7 @@ impl Bench {
             }
         };
         let views = sentinels.chars().map(sentinel).chain(servers.chars().enumerate().map(server));
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 

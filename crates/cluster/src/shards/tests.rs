@@ -52,7 +52,7 @@ impl Bench {
 
     fn round(&mut self, views: Vec<NodeView>) -> Judgement {
         self.now = self.now + SECOND;
-        let round = Round { group: GroupId(0), views, linearizable: None, took: SECOND };
+        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
         let mut regions = BTreeMap::new();
         regions.insert(RegionId(0), (self.first, "follows".to_owned()));
         regions.insert(RegionId(1), (Standing::Unknown, "silent".to_owned()));

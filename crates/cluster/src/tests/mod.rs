@@ -92,7 +92,7 @@ impl Watch<'_> {
             };
             Linearizable { at: self.now, member, result }
         });
-        (self.now, Round { group: GroupId(0), views, linearizable, took: SECOND })
+        (self.now, Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) })
     }
 
     fn hear(&mut self, (now, round): &(Mono, Round)) -> Judgement {

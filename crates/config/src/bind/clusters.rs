@@ -7,6 +7,7 @@ use pointsman_base::{ClusterId, RegionId, SecretRef, SourceSpan, show_span};
 use url::Url;
 
 use super::Binder;
+use super::schedule::Holding;
 use crate::model::{
     Access, Application, Check, CheckKind, Cluster, ClusterKind, DatabaseTarget, Endpoint, EtcdOptions,
     EtcdUser, Group, HostPort, Lag, LagBound, LagUnit, Layer, MaximumLag, Member, PatroniRest,
@@ -291,6 +292,7 @@ impl Binder<'_> {
             rise: frame.rise,
             fall: frame.fall,
             retry_interval: frame.retry_interval.clone(),
+            hold_connection: frame.hold_connection.clone(),
             jitter: frame.jitter.clone(),
             source: frame.source.clone(),
             ..spec::Schedule::default()
@@ -312,6 +314,8 @@ impl Binder<'_> {
         if matches!(kind.profile().family, SystemFamily::Canary) {
             schedule.retry = schedule.retry.at_least(WRITE_INTERVAL_MIN);
         }
+        schedule.hold =
+            self.hold(frame.hold_connection.as_ref(), &schedule, Holding::of_cluster(&kind), kind.as_str());
         let unattended =
             kind.failover().filter(|failover| failover.unreachable_writer == UnreachableWriter::Promote);
         if let Some(bound) =

@@ -6,12 +6,55 @@ use std::time::Duration;
 use pointsman_base::{SourceSpan, parse_span, show_span};
 
 use super::Binder;
-use crate::model::{CheckKind, Jitter, Retry, Schedule, Source};
+use crate::model::{CheckKind, ClusterKind, Jitter, Retry, Schedule, Source};
+use crate::read::Placed;
 use crate::spec;
 use crate::yaml::{Node, Value};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+
+/// When a kind of check or cluster keeps the last probe's connection open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Holding {
+    /// The protocol has no request after which a connection is expected to be idle.
+    Never,
+    /// Only with its own `hold_connection: true`, because a database session takes one of few slots.
+    IfAsked,
+    ByDefault,
+}
+
+impl Holding {
+    pub(super) fn of_check(kind: &CheckKind) -> Self {
+        if matches!(kind, CheckKind::Http(_) | CheckKind::Grpc(_)) { Self::ByDefault } else { Self::Never }
+    }
+
+    pub(super) fn of_cluster(kind: &ClusterKind) -> Self {
+        use ClusterKind as K;
+        match kind {
+            K::Etcd(_)
+            | K::Consul(_)
+            | K::Nomad(_)
+            | K::Nats(_)
+            | K::RaftHttp(_)
+            | K::Rabbitmq(_)
+            | K::Patroni(_)
+            | K::Search(_)
+            | K::Vault(_)
+            | K::Cockroachdb(_)
+            | K::Yugabytedb(_)
+            | K::Tikv(_) => Self::ByDefault,
+            K::Postgres(_) | K::Mysql(_) | K::Galera(_) | K::MysqlGr(_) | K::Redis(_) => Self::IfAsked,
+            K::ZooKeeper(_)
+            | K::Kafka(_)
+            | K::Canary(_)
+            | K::RedisSentinel(_)
+            | K::RedisCluster(_)
+            | K::Cassandra(_)
+            | K::Mongodb(_) => Self::Never,
+        }
+    }
+}
 
 impl Binder<'_> {
     /// A schedule, with what is left out taken from `default`.
@@ -30,6 +73,7 @@ impl Binder<'_> {
             rise: spec.rise.unwrap_or(default.rise),
             fall: spec.fall.unwrap_or(default.fall),
             retry: self.retry(spec, interval, default.retry),
+            hold: spec.hold_connection.as_ref().map_or(default.hold, |hold| hold.value),
             jitter: self.jitter(spec.jitter.as_ref(), interval, default.jitter),
             source: spec.source.as_ref().map_or(default.source, |node| self.source(node)),
         };
@@ -47,6 +91,35 @@ impl Binder<'_> {
             self.diagnostics.error(place, "`rise` and `fall` must be at least 1");
         }
         schedule
+    }
+
+    /// Whether a check or cluster of the kind `name` holds connections. `key` is its own `hold_connection`.
+    pub(super) fn hold(
+        &mut self,
+        key: Option<&Placed<bool>>,
+        schedule: &Schedule,
+        holding: Holding,
+        name: &str,
+    ) -> bool {
+        let asked = key.filter(|key| key.value);
+        match asked {
+            Some(key) if holding == Holding::Never => {
+                self.diagnostics
+                    .error(&key.place, format!("`{name}` cannot hold a connection"))
+                    .help("remove `hold_connection`; docs/reference/sensing.md lists the checks and systems that can");
+            }
+            Some(key) if !schedule.is_eager() => {
+                self.diagnostics
+                    .error(&key.place, "`hold_connection` has no effect without early probes")
+                    .help("set a `retry_interval` that is shorter than the interval");
+            }
+            _ => {}
+        }
+        match holding {
+            Holding::Never => false,
+            Holding::IfAsked => asked.is_some(),
+            Holding::ByDefault => schedule.hold,
+        }
     }
 
     /// Reads `retry_interval`. A check that sets `rise` or `fall` but no `retry_interval` counts

@@ -24,6 +24,8 @@ pub struct Schedule {
     pub fall: u32,
     /// How soon to probe again after a result that contradicts the known state of the target.
     pub retry: Retry,
+    /// Whether the last probe's connection may stay open. See [`Self::holds_connection`].
+    pub hold: bool,
     /// How much shorter than the interval a gap between two probes may be.
     pub jitter: Jitter,
     /// The addresses of this machine that probes come from.
@@ -38,6 +40,7 @@ impl Schedule {
         rise: 3,
         fall: 2,
         retry: Retry { rise: RETRY, fall: RETRY, asked: false },
+        hold: true,
         jitter: Jitter::DEFAULT,
         source: Source { v4: None, v6: None },
     };
@@ -55,6 +58,11 @@ impl Schedule {
     /// Whether a target that begins to fail is probed again before the interval is over.
     pub fn is_eager(&self) -> bool {
         self.falling() < self.interval
+    }
+
+    /// Whether the last probe's connection stays open, so that its closing can cause an early probe.
+    pub fn holds_connection(&self) -> bool {
+        self.hold && self.is_eager()
     }
 }
 

@@ -13,6 +13,13 @@ pub struct Site {
     pub probes_max: usize,
 }
 
+impl Site {
+    /// The limit on connections that stay open between probes.
+    pub fn held_connections_max(&self) -> usize {
+        self.probes_max / 8
+    }
+}
+
 /// A place on the globe, in degrees.
 #[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Location {

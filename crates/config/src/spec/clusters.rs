@@ -68,6 +68,7 @@ pub struct Frame {
     pub rise: Option<u32>,
     pub fall: Option<u32>,
     pub retry_interval: Option<Placed<Span>>,
+    pub hold_connection: Option<Placed<bool>>,
     pub jitter: Option<Node>,
     pub source: Option<Node>,
     pub time_to_truth: Option<Span>,

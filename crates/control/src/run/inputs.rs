@@ -35,7 +35,7 @@ impl Control {
                 let voters = round.views.iter().map(NodeView::as_str).collect();
                 Some(TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters })
             }
-            Report::Load(_) => None,
+            Report::Load(_) | Report::Hints(_) => None,
         });
         match report {
             Report::Sample(sample) => {
@@ -47,6 +47,7 @@ impl Control {
                 self.daemon.round(round, now);
             }
             Report::Load(sample) => self.daemon.load(sample, now),
+            Report::Hints(hints) => hints.into_iter().for_each(|hint| self.daemon.hint(hint, now)),
         }
         if let Some((listener, traced)) = self.listener.as_ref().zip(traced) {
             // An error means that the listener has gone.

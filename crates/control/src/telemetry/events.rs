@@ -96,6 +96,10 @@ pub(crate) fn keep(daemon: &Daemon, durations: &Durations) {
     let Durations { checks, groups } = durations;
     checks.values().chain(groups.values()).for_each(|gauge| gauge.increment(0.0));
     gauge!("pointsman_probes_in_flight").increment(0.0);
+    gauge!("pointsman_held_connections").increment(0.0);
+    for outcome in ["hint", "idle_timeout", "over_budget"] {
+        counter!("pointsman_held_connections_closed_total", "outcome" => outcome).increment(0);
+    }
     if daemon.signed().is_some() {
         for name in SIGNING {
             gauge!(name).increment(0.0);

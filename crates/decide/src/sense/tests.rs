@@ -127,7 +127,7 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
             }))
         });
         let linearizable = Some(Linearizable { at: now.mono, member: 0, result });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable, took: Duration::ZERO };
+        let round = Round { linearizable, ..Round::of(GroupId(0), views.collect()) };
         senses.round(&config, &round, now);
         assert_eq!(senses.checks[check].verdict(), Verdict::Pass);
         senses.unmeasured(&config, check, now.mono)
@@ -175,7 +175,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             );
             let facts = if well { CanaryFacts::Passed } else { CanaryFacts::Failed("no answer".to_owned()) };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
-            let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+            let round = Round::of(GroupId(0), views);
             senses.round(&config, &round, now);
             senses.settle(now.mono);
             found.push(senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict);

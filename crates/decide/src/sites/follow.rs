@@ -73,7 +73,7 @@ impl Daemon {
         let known = sites.peers.reports.keys().chain(&self.setup.config.sites);
         let gone: Vec<String> =
             known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
-        gone.iter().for_each(|site| sites.reported(site, None, now.wall));
+        gone.iter().for_each(|site| drop(sites.reported(site, None, now.wall)));
         let (durable, rest): (Vec<_>, Vec<_>) =
             content.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
         sites.compare_with(Content::of(durable), now.mono);
@@ -111,7 +111,13 @@ impl Daemon {
                 Key::Leader => {
                     sites.leader = text.as_deref().and_then(read).map(|leader: Leader| leader.site)
                 }
-                Key::Report(site) => sites.reported(site, text.as_deref(), now.wall),
+                Key::Report(site) => {
+                    let config = &self.setup.config;
+                    let lost = sites.reported(site, text.as_deref(), now.wall);
+                    for region in lost.iter().filter_map(|name| config.regions.id(name)) {
+                        self.senses.suspect_region(config, region, now.mono);
+                    }
+                }
                 Key::Applied(site) if site != sites.name => {
                     update(&mut sites.peers.applied, site, text.as_deref())
                 }
@@ -368,17 +374,18 @@ impl Sites {
         }
     }
 
-    fn reported(&mut self, site: &str, text: Option<&str>, now: Timestamp) {
-        match text.and_then(read::<SiteReport>) {
-            Some(report) => {
-                self.peers.reports.insert(site.to_owned(), report);
-                self.peers.away.remove(site);
-            }
-            None => {
-                self.peers.reports.remove(site);
-                self.peers.away.entry(site.to_owned()).or_insert(now);
-            }
-        }
+    /// Records the report of a site, or its absence. Returns the regions that another site has just lost.
+    fn reported(&mut self, site: &str, text: Option<&str>, now: Timestamp) -> Vec<String> {
+        let Some(report) = text.and_then(read::<SiteReport>) else {
+            self.peers.reports.remove(site);
+            self.peers.away.entry(site.to_owned()).or_insert(now);
+            return Vec::new();
+        };
+        let before = self.peers.reports.get(site).filter(|_| site != self.name);
+        let lost = before.map(|before| report.lost_since(before)).unwrap_or_default();
+        self.peers.reports.insert(site.to_owned(), report);
+        self.peers.away.remove(site);
+        lost
     }
 }
 

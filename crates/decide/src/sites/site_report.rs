@@ -63,6 +63,19 @@ pub struct SiteReport {
     pub(super) copy: Option<CopyReport>,
 }
 
+impl SiteReport {
+    /// The regions that have failed in this report, and had not in an earlier one.
+    pub(super) fn lost_since(&self, earlier: &Self) -> Vec<String> {
+        let has_failed =
+            |report: &Self, name| report.regions.get(name).is_some_and(|seen| seen.health.is_bad());
+        self.regions
+            .keys()
+            .filter(|name| has_failed(self, *name) && !has_failed(earlier, *name))
+            .cloned()
+            .collect()
+    }
+}
+
 /// How one site sees a region.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sighting {

@@ -482,13 +482,14 @@ impl<'a> Inventory<'a> {
     }
 }
 
-fn schedule_fields(schedule: &Schedule) -> [Field; 5] {
-    let Schedule { interval, timeout, rise, fall, retry, jitter, source } = schedule;
+fn schedule_fields(schedule: &Schedule) -> [Field; 6] {
+    let Schedule { interval, timeout, rise, fall, retry, hold, jitter, source } = schedule;
     [
         shown("interval", show_span(*interval)),
         shown("timeout", show_span(*timeout)),
         shown("rise", rise),
         shown("fall", fall),
+        shown("hold_connection", hold),
         hidden("retry, jitter or source", (retry, jitter, source)),
     ]
 }

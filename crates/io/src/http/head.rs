@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::types::{
-    AGENT, Answer, CLOSE_REASON_WAIT, ENCODING, Exchange, HEADER_BYTES_MAX, LINES_MAX, Request, host, target,
-    too_long,
+    AGENT, Answer, CLOSE_REASON_WAIT, ENCODING, Exchange, HEADER_BYTES_MAX, LINES_MAX, Request, host,
+    persistence, target, too_long,
 };
 use crate::{Clock, Contact, Failure};
 
@@ -33,8 +33,8 @@ pub(super) fn is_all(request: &Request<'_>) -> bool {
     request.body_bytes_max == 0 && request.body.is_empty() && !framed
 }
 
-/// The request as bytes.
-pub(super) fn message(request: &Request<'_>) -> Vec<u8> {
+/// The request as bytes. `holds`: the server is asked to keep the connection open.
+pub(super) fn message(request: &Request<'_>, holds: bool) -> Vec<u8> {
     let Request { method, url, headers, .. } = request;
     let mut message = Vec::with_capacity(256);
     let host = host(url);
@@ -56,17 +56,17 @@ pub(super) fn message(request: &Request<'_>) -> Vec<u8> {
     if matches!(*method, Method::POST | Method::PUT | Method::PATCH) {
         message.extend_from_slice(b"\r\ncontent-length: 0");
     }
-    message.extend_from_slice(b"\r\nconnection: close\r\n\r\n");
+    let _ = write!(message, "\r\nconnection: {}\r\n\r\n", persistence(holds));
     message
 }
 
-/// Sends a request and reads the head of the answer.
+/// Sends a request and reads the head of the answer. Also returns the bytes that were read beyond the head.
 pub(super) async fn exchange<S>(
     contact: &mut Contact,
     mut stream: S,
     to: &HostPort,
     message: &[u8],
-) -> Result<Exchange, Failure>
+) -> Result<(Exchange, Vec<u8>), Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -97,7 +97,10 @@ where
                         heard.drain(..end);
                         seen = 0;
                     }
-                    Ok(Some((head, _))) => return Ok(head),
+                    Ok(Some((head, end))) => {
+                        heard.drain(..end);
+                        return Ok((head, heard));
+                    }
                 }
             }
         }
@@ -171,7 +174,7 @@ mod tests {
         for (name, value) in headers {
             request.headers.append(*name, HeaderValue::from_static(value));
         }
-        String::from_utf8(message(&request)).unwrap()
+        String::from_utf8(message(&request, false)).unwrap()
     }
 
     #[test]
@@ -239,7 +242,7 @@ mod tests {
             let mut contact = Contact::new(std::time::Duration::from_secs(2));
             // In this order, so that the first piece is read before the second comes.
             let (read, _open) = tokio::join!(biased; exchange(&mut contact, ours, &to, b"GET"), speak);
-            assert_eq!(read.unwrap().answer.status, StatusCode::NO_CONTENT, "cut at {cut}");
+            assert_eq!(read.unwrap().0.answer.status, StatusCode::NO_CONTENT, "cut at {cut}");
             assert!(contact.phases.heard.is_some());
         }
     }

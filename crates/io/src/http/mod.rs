@@ -2,13 +2,14 @@
 //! the address that it was given, and time every phase.
 
 mod head;
+mod idle;
 mod types;
 
 pub(crate) use types::ENCODING;
 pub use types::{AGENT, Answer, Exchange, Request};
 
 use std::future::Future;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http_body_util::{BodyExt, Full};
@@ -23,7 +24,9 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-use self::types::{CLOSE_REASON_WAIT, HEADER_BYTES_MAX, host, target, too_long};
+use self::idle::Framing;
+use self::types::{CLOSE_REASON_WAIT, HEADER_BYTES_MAX, host, persistence, target, too_long};
+use super::held::{Offer, Parting};
 use super::{Contact, Failure, Late, Meter, Metered, Net, causes};
 
 /// Bytes of a body that a peer may send over HTTP/2 before they are read.
@@ -59,11 +62,12 @@ pub async fn whole_exchange(
 ) -> Result<Exchange, Failure> {
     let authority = authority(request.url).ok_or_else(|| unusable(&request))?;
     let to = request.connect.unwrap_or(&authority);
+    let offer = net.offer();
     let stream = contact.connect(net, to, request.close).await?;
     if request.url.scheme() != "https" {
         return match request.version {
-            HttpVersion::V2 => Box::pin(over_h2(contact, stream, to, &request)).await,
-            HttpVersion::Auto | HttpVersion::V1_1 => over_h1(contact, stream, to, &request).await,
+            HttpVersion::V2 => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
+            HttpVersion::Auto | HttpVersion::V1_1 => over_h1(contact, stream, to, &request, offer).await,
         };
     }
     let trust = match &request.own_trust {
@@ -82,8 +86,8 @@ pub async fn whole_exchange(
     let agreed = stream.get_ref().1.alpn_protocol() == Some(H2);
     match request.version {
         HttpVersion::V2 if !agreed => Err(Failure::rubbish(format!("{to} does not offer HTTP/2 (ALPN)"))),
-        _ if agreed => Box::pin(over_h2(contact, stream, to, &request)).await,
-        _ => Box::pin(over_h1(contact, stream, to, &request)).await,
+        _ if agreed => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
+        _ => Box::pin(over_h1(contact, stream, to, &request, offer)).await,
     }
 }
 
@@ -92,14 +96,23 @@ async fn over_h1<S>(
     stream: S,
     to: &HostPort,
     request: &Request<'_>,
+    offer: Option<Offer>,
 ) -> Result<Exchange, Failure>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    match head::is_all(request) {
-        true => head::exchange(contact, stream, to, &head::message(request)).await,
-        false => Box::pin(whole_over_h1(contact, stream, to, request)).await,
+    let mut stream = Parting::new(stream, offer.is_some());
+    if !head::is_all(request) {
+        return Box::pin(whole_over_h1(contact, stream, to, request, offer)).await;
     }
+    let message = head::message(request, offer.is_some());
+    let (exchange, body) = head::exchange(contact, &mut stream, to, &message).await?;
+    if let Some(offer) = offer
+        && let Some(framing) = Framing::of(&request.method, &exchange)
+    {
+        offer.hold(contact.peer, idle::hold_stream(stream, framing, body));
+    }
+    Ok(exchange)
 }
 
 async fn whole_over_h1<S>(
@@ -107,24 +120,27 @@ async fn whole_over_h1<S>(
     stream: S,
     to: &HostPort,
     request: &Request<'_>,
+    offer: Option<Offer>,
 ) -> Result<Exchange, Failure>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let message = message(request, Version::HTTP_11)?;
+    let message = message(request, Version::HTTP_11, offer.is_some())?;
     // The bytes kept of an answer are limited in `read`; the bytes received are limited by the deadline only.
     let (stream, meter) = Metered::new(stream, u64::MAX);
-    let stream = TokioIo::new(stream.closing(request.close));
+    let (stream, peer) = (TokioIo::new(stream.closing(request.close)), contact.peer);
     let talk = async {
         let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
             .max_buf_size(HEADER_BYTES_MAX)
             .handshake(stream)
             .await?;
-        let exchange = async {
-            let answer = sender.send_request(message).await?;
-            read(answer, request).await
-        };
-        converse(exchange, connection).await
+        let (exchange, open) = converse(sender.send_request(message), connection, request).await?;
+        if let Some((offer, (connection, body))) = offer.zip(open)
+            && Framing::of(&request.method, &exchange).is_some()
+        {
+            offer.hold(peer, idle::hold_connection(connection, sender, body));
+        }
+        Ok(exchange)
     };
     // Pinned, so that only a pointer is moved.
     let talked = contact.deadline().bound(pin!(talk)).await;
@@ -136,13 +152,14 @@ async fn over_h2<S>(
     stream: S,
     to: &HostPort,
     request: &Request<'_>,
+    offer: Option<Offer>,
 ) -> Result<Exchange, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let message = message(request, Version::HTTP_2)?;
-    let (stream, meter) = Metered::new(stream, u64::MAX);
-    let stream = TokioIo::new(stream.closing(request.close));
+    let message = message(request, Version::HTTP_2, offer.is_some())?;
+    let (stream, meter) = Metered::new(Parting::new(stream, offer.is_some()), u64::MAX);
+    let (stream, peer) = (TokioIo::new(stream.closing(request.close)), contact.peer);
     let executor = ScopedExecutor::default();
     let talk = async {
         let (mut sender, connection) = hyper::client::conn::http2::Builder::new(executor.clone())
@@ -152,24 +169,29 @@ where
             .initial_connection_window_size(WINDOW_BYTES)
             .handshake(stream)
             .await?;
-        let exchange = async {
-            let answer = sender.send_request(message).await?;
-            read(answer, request).await
-        };
-        converse(exchange, connection).await
+        let (exchange, open) = converse(sender.send_request(message), connection, request).await?;
+        if let Some((offer, (connection, body))) = offer.zip(open) {
+            offer.hold(peer, idle::hold_connection(connection, (sender, executor.clone()), body));
+        }
+        Ok(exchange)
     };
     let talked = contact.deadline().bound(pin!(talk)).await;
     conclude(contact, talked, &meter, to, "HTTP/2")
 }
 
-/// Runs an exchange and the connection that moves its bytes. The connection may end first; the answer that it
-/// brought can still be read. If the exchange fails, the connection's error is preferred, because it holds
+/// A connection that is still open, and the unread part of its answer.
+type Open<C> = (Pin<Box<C>>, Incoming);
+
+/// Reads an answer while it runs the connection that moves the bytes. The connection may end first; the answer that
+/// it brought can still be read. If the exchange fails, the connection's error is preferred, because it holds
 /// the cause, such as a TLS alert that came before the request was written.
-async fn converse(
-    exchange: impl Future<Output = Result<Exchange, hyper::Error>>,
-    connection: impl Future<Output = Result<(), hyper::Error>>,
-) -> Result<Exchange, hyper::Error> {
-    let (mut exchange, mut connection) = (pin!(exchange), pin!(connection));
+async fn converse<C: Future<Output = Result<(), hyper::Error>>>(
+    answer: impl Future<Output = Result<hyper::Response<Incoming>, hyper::Error>>,
+    connection: C,
+    request: &Request<'_>,
+) -> Result<(Exchange, Option<Open<C>>), hyper::Error> {
+    let mut exchange = pin!(async { read(answer.await?, request).await });
+    let mut connection = Box::pin(connection);
     let mut ended: Option<Result<(), hyper::Error>> = None;
     let answer = loop {
         tokio::select! {
@@ -179,11 +201,12 @@ async fn converse(
         }
     };
     if answer.is_err() && ended.is_none() {
-        ended = tokio::time::timeout(CLOSE_REASON_WAIT, connection).await.ok();
+        ended = tokio::time::timeout(CLOSE_REASON_WAIT, &mut connection).await.ok();
     }
     match (answer, ended) {
+        (Ok((exchange, body)), ended) => Ok((exchange, ended.is_none().then_some((connection, body)))),
         (Err(_), Some(Err(deeper))) => Err(deeper),
-        (answer, _) => answer,
+        (Err(error), _) => Err(error),
     }
 }
 
@@ -204,8 +227,8 @@ fn conclude(
     }
 }
 
-/// Runs the background tasks of an HTTP/2 connection, and aborts them when the exchange is over, however it
-/// ends, so that no connection outlives its contact.
+/// Runs the background tasks of an HTTP/2 connection, and aborts them when the last clone is dropped, so that no
+/// connection stays open by accident.
 #[derive(Clone, Default)]
 struct ScopedExecutor(Arc<Mutex<JoinSet<()>>>);
 
@@ -250,7 +273,11 @@ fn unusable(request: &Request<'_>) -> Failure {
 }
 
 /// The request in hyper's form.
-fn message(request: &Request<'_>, version: Version) -> Result<hyper::Request<Full<Bytes>>, Failure> {
+fn message(
+    request: &Request<'_>,
+    version: Version,
+    holds: bool,
+) -> Result<hyper::Request<Full<Bytes>>, Failure> {
     let (target, host) = (target(request.url), host(request.url));
     let uri = |text: &str| text.parse().map_err(|_| unusable(request));
     let mut message = hyper::Request::new(Full::new(request.body.clone()));
@@ -269,13 +296,17 @@ fn message(request: &Request<'_>, version: Version) -> Result<hyper::Request<Ful
         if let Ok(host) = HeaderValue::from_str(&host) {
             headers.entry(HOST).or_insert(host);
         }
-        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        headers.insert(CONNECTION, HeaderValue::from_static(persistence(holds)));
     }
     *message.headers_mut() = headers;
     Ok(message)
 }
 
-async fn read(answer: hyper::Response<Incoming>, request: &Request<'_>) -> Result<Exchange, hyper::Error> {
+/// Reads as much of an answer as the request wants. Also returns the rest of the body.
+async fn read(
+    answer: hyper::Response<Incoming>,
+    request: &Request<'_>,
+) -> Result<(Exchange, Incoming), hyper::Error> {
     let (head, mut body) = answer.into_parts();
     let (bytes_max, sink) =
         (request.body_bytes_max, request.sink.as_ref().filter(|_| head.status.is_success()));
@@ -295,5 +326,5 @@ async fn read(answer: hyper::Response<Incoming>, request: &Request<'_>) -> Resul
         }
     }
     let (status, headers, version) = (head.status, head.headers, head.version);
-    Ok(Exchange { answer: Answer { status, headers, body: read.into(), cut }, trailers, version })
+    Ok((Exchange { answer: Answer { status, headers, body: read.into(), cut }, trailers, version }, body))
 }

@@ -119,3 +119,8 @@ pub(super) fn host(url: &Url) -> Cow<'_, str> {
         None => Cow::Borrowed(host),
     }
 }
+
+/// Value of the `Connection` header.
+pub(super) fn persistence(holds: bool) -> &'static str {
+    if holds { "keep-alive" } else { "close" }
+}

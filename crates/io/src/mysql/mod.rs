@@ -119,6 +119,13 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
+    /// Ends the session, or leaves it open and idle if `net` holds connections.
+    pub fn finish(self, contact: &Contact, net: &Net) {
+        if let Some(offer) = net.offer().filter(|_| !self.unanswered) {
+            offer.hold(contact.peer, crate::held::closed(self.wire));
+        }
+    }
+
     /// Connects and logs in.
     ///
     /// # Errors

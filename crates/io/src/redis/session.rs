@@ -48,6 +48,13 @@ impl Session {
         }
     }
 
+    /// Ends the session, or leaves it open and idle if `net` holds connections.
+    pub fn finish(self, contact: &Contact, net: &Net) {
+        if let Some((offer, wire)) = net.offer().zip(self.wire) {
+            offer.hold(contact.peer, crate::held::closed(wire));
+        }
+    }
+
     /// Sends all commands at once, and returns a reply to each. An error of one command does not stop the next.
     ///
     /// # Errors

@@ -43,6 +43,7 @@ pub(super) async fn status(
         let mut session = open(&mut contact, net, &options.login, address).await?;
         let status = session.query(&contact, STATUS).await?;
         let variables = session.query(&contact, VARIABLES).await?;
+        session.finish(&contact, net);
         Ok::<_, pointsman_io::mysql::MysqlFailure>((named(status), named(variables)))
     };
     let (status, variables) = asked.await.map_err(|error| error.failure)?;

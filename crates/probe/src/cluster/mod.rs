@@ -40,6 +40,8 @@ use pointsman_cluster::{Facts, LinearizableResult, NodeView};
 use pointsman_config::{Cluster, ClusterKind, Group, Member};
 use pointsman_io::{Class, Failure, Net};
 
+use crate::holding::StreamEnd;
+
 /// Probes all voters of a group concurrently, and returns one view per member, in order. Each member is probed once
 /// and for at most `timeout`, so that a member that hangs never has two open requests.
 pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duration) -> Vec<NodeView> {
@@ -48,19 +50,40 @@ pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duratio
         let (net, kind, member) = (net.clone(), cluster.kind.clone(), member.clone());
         asking.spawn(async move { (position, view(&net, &kind, &member, timeout).await) });
     }
-    let mut views = vec![NodeView::Unmeasured("the probe crashed".to_owned()); group.members.len()];
+    let mut views = vec![crashed(); group.members.len()];
     while let Some(asked) = asking.join_next().await {
         match asked {
             Ok((position, view)) => views[position] = view,
-            Err(why) => {
-                pointsman_log::error!(%why, "a probe of a voter crashed: this is a bug in Pointsman")
-            }
+            Err(why) => log_crash(&why),
         }
     }
     views
 }
 
-async fn view(net: &Net, kind: &ClusterKind, member: &Member, timeout: Duration) -> NodeView {
+/// The view of a member whose probe has panicked.
+pub(super) fn crashed() -> NodeView {
+    NodeView::Unmeasured("the probe crashed".to_owned())
+}
+
+pub(super) fn log_crash(why: &tokio::task::JoinError) {
+    pointsman_log::error!(%why, "a probe of a voter crashed: this is a bug in Pointsman");
+}
+
+/// A stream that ends when a member loses the leader that it has just named; `None` if the system offers none.
+pub(super) fn leader_stream(
+    net: Net,
+    kind: &ClusterKind,
+    member: &Member,
+    view: &NodeView,
+) -> Option<Probe<'static, StreamEnd>> {
+    let (ClusterKind::Etcd(options), NodeView::Answered(Facts::Raft(facts))) = (kind, view) else {
+        return None;
+    };
+    let url = member.endpoint.url().filter(|_| facts.leader.is_some() && !facts.learner)?;
+    Some(Box::pin(etcd::watch::until_leader_lost(net, options.access.clone(), url.clone())))
+}
+
+pub(super) async fn view(net: &Net, kind: &ClusterKind, member: &Member, timeout: Duration) -> NodeView {
     let asked = match probes(net, kind, member, timeout) {
         Some(probes) => probes.status.await,
         None => Err(Failure::unmeasured(format!("{} is not a {} server", member.endpoint, kind.as_str()))),
@@ -92,7 +115,7 @@ pub async fn linearizable(net: &Net, kind: &ClusterKind, member: &Member) -> Lin
     }
 }
 
-type Probe<'a, Answer> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
+pub(super) type Probe<'a, Answer> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
 
 /// The probes of one member. Each is sent when it is awaited, not before.
 struct Probes<'a> {

@@ -31,7 +31,9 @@ pub(super) async fn status(
     let asked = async {
         let mut session = open(&mut contact, net, &options.login, address).await?;
         let state = session.state(&contact).await?;
-        Ok::<_, MysqlFailure>((state, last_move(&mut session, &contact).await?))
+        let last_move = last_move(&mut session, &contact).await?;
+        session.finish(&contact, net);
+        Ok::<_, MysqlFailure>((state, last_move))
     };
     let (state, last_move) = asked.await.map_err(|error| error.failure)?;
     Ok(Facts::Database(facts(state, last_move.as_ref())))

@@ -50,7 +50,9 @@ pub(super) async fn status(
     let mut contact = Contact::new(timeout);
     let asked = async {
         let mut session = open(&mut contact, net, &options.login, address).await?;
-        session.query(&contact, STATUS_QUERY).await
+        let rows = session.query(&contact, STATUS_QUERY).await?;
+        session.finish(&contact, net);
+        Ok(rows)
     };
     let rows = match asked.await {
         Ok(rows) => rows,

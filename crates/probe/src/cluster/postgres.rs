@@ -105,6 +105,7 @@ async fn ask(
         asked => asked?,
     };
     let fenced = fenced(&session, &row, !roles.is_empty(), contact).await?;
+    session.finish(net);
     facts(&row, fenced).ok_or_else(|| invalid_response(target).into())
 }
 

@@ -23,7 +23,9 @@ pub(super) async fn status(
     let mut contact = Contact::new(timeout);
     let mut session =
         Session::open(&mut contact, net, &Login { address, user, password, tls: tls.as_ref() }).await?;
-    Ok(Facts::Database(facts(session.state(&contact).await?)))
+    let state = session.state(&contact).await?;
+    session.finish(&contact, net);
+    Ok(Facts::Database(facts(state)))
 }
 
 fn facts(state: ServerState) -> DatabaseFacts {

@@ -48,7 +48,7 @@ impl Bench {
                 assert!(sample.heard, "a report is an answer");
                 Some(format!("{} {}", sample.check.0, sample.finding.describe()))
             }
-            Report::Round(_) | Report::Load(_) => None,
+            Report::Round(_) | Report::Load(_) | Report::Hints(_) => None,
         }
     }
 

@@ -130,12 +130,7 @@ impl Cluster {
             NodeRole::Refuses => NodeView::Refused(String::new()),
             role => NodeView::Answered(Facts::Database(self.facts(at, role))),
         };
-        Round {
-            group: GroupId(0),
-            views: self.all().map(view).collect(),
-            linearizable: None,
-            took: Duration::ZERO,
-        }
+        Round::of(GroupId(0), self.all().map(view).collect())
     }
 
     fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {

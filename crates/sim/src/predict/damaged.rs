@@ -183,7 +183,8 @@ impl Surroundings for Damaged {
             return (Duration::ZERO, round);
         }
         let took = config.clusters[config.groups[id].cluster].schedule.timeout;
-        (took, Round { took, ..round })
+        let all_silent = self.groups[id].states.iter().all(|state| *state == MemberState::Silent);
+        (took, Round { took, waited: if all_silent { Duration::ZERO } else { took }, ..round })
     }
 
     fn call(&mut self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {

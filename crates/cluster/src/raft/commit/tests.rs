@@ -95,7 +95,7 @@ impl Bench {
             }))
         });
         let linearizable = self.read.clone().map(|result| Linearizable { at: self.now, member: 0, result });
-        let round = Round { group: GroupId(0), views: views.collect(), linearizable, took: SECOND };
+        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views.collect()) };
         judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
     }
 

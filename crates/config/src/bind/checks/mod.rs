@@ -13,6 +13,7 @@ use pointsman_base::{RegionId, SourceSpan};
 
 use super::Binder;
 use super::layers::{CheckScope, Part};
+use super::schedule::Holding;
 use crate::model::{Check, CheckKind, Layer, Retry};
 use crate::read::{Beside, Placed, read};
 use crate::spec;
@@ -93,6 +94,8 @@ impl Binder<'_> {
                     .help("an immediate retry would return the same report");
             }
         }
+        bound.hold =
+            self.hold(schedule.hold_connection.as_ref(), &bound, Holding::of_check(&kind), kind.as_str());
         Some((Check { region, layer, monitoring_only, kind, schedule: bound }, part))
     }
 

@@ -8,6 +8,7 @@
 mod certificate;
 pub(super) mod gateway;
 pub(super) mod user;
+pub(super) mod watch;
 
 use std::time::Duration;
 

@@ -1,0 +1,70 @@
+//! Finds the servers of a configuration to which connections are held.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use pointsman_base::{CheckId, GroupId};
+use pointsman_config::{Check, CheckKind, Config};
+use pointsman_health::Hint;
+use pointsman_io::http::authority;
+use tokio::sync::mpsc;
+
+use super::Report;
+use super::habits::Habits;
+use super::holding::{Pool, Server};
+
+/// All such servers. The keys do not depend on ids, so that what is known of a server survives a reload.
+#[derive(Debug)]
+pub(super) struct Servers(HashMap<String, Arc<Server>>);
+
+impl Servers {
+    pub(super) fn new(
+        config: &Config,
+        reports: &mpsc::Sender<Report>,
+        mut known: HashMap<String, Habits>,
+    ) -> Self {
+        let checks =
+            config.checks.iter().filter_map(|(id, check)| Some((check_key(check)?, Hint::Check(id))));
+        let members = config.groups.iter().flat_map(|(id, group)| {
+            (0..group.members.len())
+                .filter_map(move |at| Some((member_key(config, id, at)?, Hint::Member(id))))
+        });
+        let mut targets: HashMap<String, Vec<Hint>> = HashMap::new();
+        checks.chain(members).for_each(|(key, hint)| targets.entry(key).or_default().push(hint));
+        let pool = Pool::new(config.site.held_connections_max(), reports.clone());
+        let servers = targets.into_iter().map(|(key, targets)| {
+            let habits = known.remove(&key).unwrap_or_default();
+            (key, Server::new(&pool, targets, habits))
+        });
+        Self(servers.collect())
+    }
+
+    pub(super) fn of_check(&self, config: &Config, check: CheckId) -> Option<Arc<Server>> {
+        self.0.get(&check_key(&config.checks[check])?).cloned()
+    }
+
+    pub(super) fn of_member(&self, config: &Config, group: GroupId, position: usize) -> Option<Arc<Server>> {
+        self.0.get(&member_key(config, group, position)?).cloned()
+    }
+
+    /// Closes all connections, and returns what is known of each server.
+    pub(super) fn retire(self) -> HashMap<String, Habits> {
+        self.0.into_iter().map(|(key, server)| (key, server.retire())).collect()
+    }
+}
+
+fn check_key(check: &Check) -> Option<String> {
+    let (url, connect) = match &check.kind {
+        _ if !check.schedule.holds_connection() => return None,
+        CheckKind::Http(http) => (&http.url, &http.connect),
+        CheckKind::Grpc(grpc) => (&grpc.url, &grpc.connect),
+        _ => return None,
+    };
+    Some(format!("{} {:?}", connect.clone().or_else(|| authority(url))?, check.schedule.source))
+}
+
+fn member_key(config: &Config, group: GroupId, position: usize) -> Option<String> {
+    let (name, group) = (config.groups.name(group), &config.groups[group]);
+    let holds = config.clusters[group.cluster].schedule.holds_connection();
+    holds.then(|| format!("{} in {name}", group.members[position].endpoint))
+}
