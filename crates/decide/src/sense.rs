@@ -375,7 +375,11 @@ impl HealthTracker {
         let cluster = &config.clusters[group.cluster];
         let state = &mut self.groups[round.group];
         let doubt = self.self_check.round(group, round, now.mono);
-        self.again.ask(doubt.ask, now.mono);
+        // A group that asks for itself would otherwise be probed without a pause.
+        let is_own = |source: &Source| matches!(source, Source::Voters(of, _) if *of == round.group);
+        let (own, others) = doubt.ask.into_iter().partition(is_own);
+        self.again.ask(own, now.mono.max(now.mono - round.took + cluster.schedule.falling()));
+        self.again.ask(others, now.mono);
         let silent_means = if doubt.silence { SilentMeans::Unknown } else { cluster.silent_means };
         let mut judgement = judge(cluster, group, round, &mut state.memory, now.mono);
         if let Some(why) = doubt.why {

@@ -4,7 +4,7 @@
 //! 1. A connection is held only after the server has answered a second connection in parallel with it. A server with
 //!    one worker, or without a free one, would otherwise stop answering its clients and the other sites.
 //! 2. Every request that exists only because of holding is paid from a budget, which grows by a tenth of a request
-//!    with each regular probe. A hint that finds the server broken is free.
+//!    with each regular probe. A hint that finds the server broken is free, and so is the test after a failure.
 
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ const PROBES_PER_EXTRA: u32 = 10;
 const EXTRAS_MAX: u32 = 4;
 /// Probes without holding after the server had no room. The pause doubles each time, up to the end of this range.
 const PAUSE: std::ops::RangeInclusive<u32> = 10..=640;
+/// The pause halves again after this many probes in a row that a held connection has not delayed.
+const PAUSE_HALVES: u32 = 20;
 /// Closes that are remembered. One at an unusual age, as in a reload, is forgotten after this many others.
 const CLOSES_MAX: usize = 4;
 /// Timers of servers are not exact.
@@ -26,6 +28,10 @@ pub(super) struct Habits {
     credit: u32,
     /// The server has answered while a connection was held.
     has_room: bool,
+    /// Probes in a row that passed promptly while a connection was held.
+    prompt: u32,
+    /// A probe has failed since the last test.
+    has_failed: bool,
     /// Probes until a connection is held again, and the length of the next pause.
     pause: u32,
     next_pause: u32,
@@ -63,6 +69,8 @@ impl Default for Habits {
         Self {
             credit: EXTRAS_MAX * PROBES_PER_EXTRA,
             has_room: false,
+            prompt: 0,
+            has_failed: false,
             pause: 0,
             next_pause: *PAUSE.start(),
             stream_pause: 0,
@@ -75,7 +83,7 @@ impl Default for Habits {
 impl Habits {
     /// Whether the next probe should leave its connection open.
     pub(super) fn may_hold(&self) -> bool {
-        self.pause == 0 && (self.has_room || self.credit >= PROBES_PER_EXTRA)
+        self.pause == 0 && (self.has_room || self.has_failed || self.credit >= PROBES_PER_EXTRA)
     }
 
     /// Whether a connection may be held without a test.
@@ -92,33 +100,37 @@ impl Habits {
             (false, _) => 1,
         };
         self.credit = (self.credit + earned).min(EXTRAS_MAX * PROBES_PER_EXTRA);
+        if !passed {
+            // The server may come back with fewer workers.
+            (self.has_room, self.has_failed) = (false, true);
+        }
         self.pause = self.pause.saturating_sub(1);
         self.stream_pause = self.stream_pause.saturating_sub(1);
         hinted && !passed
     }
 
-    /// Records whether a probe passed promptly while a connection of this age was still held.
-    pub(super) fn probed_while_holding(&mut self, age: Duration, promptly: bool) {
-        self.has_room = promptly;
-        // A frozen server closes nothing, whatever its idle timeout is.
-        if promptly {
-            self.closes.retain(|closed| *closed > age);
+    /// Records that a probe passed promptly while a connection of this age was still held.
+    pub(super) fn passed_while_holding(&mut self, age: Duration) {
+        (self.has_room, self.prompt) = (true, (self.prompt + 1) % PAUSE_HALVES);
+        if self.prompt == 0 {
+            self.next_pause = (self.next_pause / 2).max(*PAUSE.start());
         }
+        self.closes.retain(|closed| *closed > age);
     }
 
     /// Pays for the request that tests whether the server has room; `false` if the budget is used up.
     pub(super) fn begin_test(&mut self) -> bool {
-        self.pay(1)
+        std::mem::take(&mut self.has_failed) || self.pay(1)
     }
 
     /// Records that the server passed the test.
     pub(super) fn found_room(&mut self) {
-        (self.has_room, self.next_pause) = (true, *PAUSE.start());
+        self.has_room = true;
     }
 
-    /// Records that the server failed the test, or that its answers are too long to finish.
+    /// Records that the server failed the test or was slow while a connection was held, or that its answers are too long to finish.
     pub(super) fn back_off(&mut self) {
-        (self.has_room, self.pause) = (false, self.next_pause);
+        (self.has_room, self.prompt, self.pause) = (false, 0, self.next_pause);
         self.next_pause = (self.next_pause * 2).min(*PAUSE.end());
     }
 
@@ -180,7 +192,11 @@ mod tests {
                     extra += 1;
                     assert!(!habits.probed(true));
                 }
-                habits.probed_while_holding(SECOND * 5, rng.f64() >= crowded);
+                if rng.f64() < crowded {
+                    habits.back_off()
+                } else {
+                    habits.passed_while_holding(SECOND * 5)
+                }
                 assert!(extra <= EXTRAS_MAX + regular / 10, "seed {seed}: {extra} after {regular}");
             }
         }
@@ -208,7 +224,7 @@ mod tests {
             habits.closed(SECOND);
             habits.probed(true);
         }
-        habits.probed_while_holding(SECOND * 5, true);
+        habits.passed_while_holding(SECOND * 5);
         assert_eq!(habits.closed(SECOND * 3), Closure::Hint);
     }
 
@@ -216,9 +232,10 @@ mod tests {
     fn a_server_that_keeps_crashing_is_noticed_every_time() {
         let mut habits = Habits::default();
         for _ in 0..50 {
-            habits.probed_while_holding(SECOND * 5, true);
+            habits.passed_while_holding(SECOND * 5);
             assert_eq!(habits.closed(SECOND), Closure::Hint);
             assert!(habits.probed(false));
+            assert!(habits.may_hold() && !habits.has_room() && habits.begin_test());
         }
     }
 

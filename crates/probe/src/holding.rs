@@ -119,13 +119,15 @@ pub(super) struct Server {
     pool: Arc<Pool>,
     /// A hint for each target that is probed at this server.
     targets: Vec<Hint>,
+    /// The shortest timeout of these targets, none of which a held connection may cause to fail.
+    timeout: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Default, Debug)]
 struct State {
     habits: Habits,
-    /// The target whose probes leave their connections open, as long as they pass.
+    /// The target whose probe has left the held connection. Only its next probe replaces that connection.
     owner: Option<Hint>,
     /// A probe of the owner is in flight.
     is_probed: bool,
@@ -152,9 +154,9 @@ impl Drop for Turn<'_> {
 }
 
 impl Server {
-    pub(super) fn new(pool: &Arc<Pool>, targets: Vec<Hint>, habits: Habits) -> Arc<Self> {
+    pub(super) fn new(pool: &Arc<Pool>, targets: Vec<Hint>, timeout: Duration, habits: Habits) -> Arc<Self> {
         let state = Mutex::new(State { habits, ..State::default() });
-        Arc::new(Self { pool: Arc::clone(pool), targets, state })
+        Arc::new(Self { pool: Arc::clone(pool), targets, timeout, state })
     }
 
     /// Closes the connections, and returns what is known of the server.
@@ -169,7 +171,7 @@ impl Server {
     pub(super) async fn probe<T: Outcome, F: Future<Output = T> + Send + 'static>(
         self: &Arc<Self>,
         target: Hint,
-        (net, budget): (Net, Duration),
+        net: Net,
         probe: impl Fn(Net) -> F,
     ) -> T {
         let turn = self.begin(target);
@@ -178,23 +180,28 @@ impl Server {
         let started = Clock.mono();
         let mut probing = pin!(probe(if holds { net.holding(&holder) } else { net.clone() }));
         let Some((_turn, patience)) = turn else { return probing.await };
-        let outcome = match timeout(patience, &mut probing).await {
-            Ok(outcome) => outcome,
+        let (outcome, was_delayed) = match timeout(patience, &mut probing).await {
+            Ok(outcome) => (outcome, false),
             Err(_) => {
-                self.replace_held(false);
-                probing.await
+                let was_held = lock(&self.state).held.take().is_some();
+                (probing.await, was_held)
             }
         };
         let (passed, took) = (outcome.passed(), Clock.mono().since(started));
-        self.replace_held(passed);
 
         let mut state = lock(&self.state);
+        if let Some(held) = state.held.take().filter(|_| passed) {
+            state.habits.passed_while_holding(Clock.mono().since(held.since));
+        }
+        if was_delayed && passed {
+            state.habits.back_off();
+        }
         if state.habits.probed(passed) && self.targets.len() > 1 {
             self.pool.hint(self.targets.iter().copied().filter(|other| *other != target).collect());
         }
         // A probe that the held connection delays must still have time to finish after the release.
-        state.patience = took * 2 + budget / 8;
-        let held = holder.take().filter(|_| passed && took < budget / 4);
+        state.patience = took * 2 + self.timeout / 8;
+        let held = holder.take().filter(|_| passed && !was_delayed && took < self.timeout / 4);
         state.owner = held.is_some().then_some(target);
         state.held = held.and_then(|held| {
             // Boxed, so that a held connection does not reserve the memory of a probe.
@@ -210,7 +217,7 @@ impl Server {
     /// Starts the turn of a target, unless the connection is another one's or a probe is in flight.
     fn begin(&self, target: Hint) -> Option<(Turn<'_>, Duration)> {
         let mut state = lock(&self.state);
-        if state.is_probed || state.owner.is_some_and(|owner| owner != target) {
+        if state.is_probed || (state.held.is_some() && state.owner != Some(target)) {
             return None;
         }
         state.is_probed = true;
@@ -220,14 +227,6 @@ impl Server {
     fn may_hold(&self) -> bool {
         let state = lock(&self.state);
         state.habits.may_hold() && (state.held.is_some() || !self.pool.is_full())
-    }
-
-    /// Closes the held connection, and records whether a probe has passed promptly in parallel with it.
-    fn replace_held(&self, promptly: bool) {
-        let mut state = lock(&self.state);
-        if let Some(held) = state.held.take() {
-            state.habits.probed_while_holding(Clock.mono().since(held.since), promptly);
-        }
     }
 
     /// Keeps a stream open for as long as connections are held. `hint` is reported if the member loses its leader.

@@ -49,14 +49,21 @@ struct Silence {
     timeouts: u32,
     /// End and description of the last timeout.
     last: Option<(Mono, String)>,
+    /// The last probe was answered.
+    has_answered: bool,
     /// A probe that no round waits for is in flight.
     is_probed: bool,
 }
 
 impl Silence {
-    fn record(&mut self, view: &NodeView, now: Mono) {
+    fn record(&mut self, view: &NodeView, started: Mono, now: Mono) {
+        // Probes that overlap may have met the same stall.
+        let is_new = self.last.as_ref().is_none_or(|(ended, _)| started >= *ended);
+        self.has_answered = view.passed();
         (self.timeouts, self.last) = match view {
-            NodeView::Silent(words) => (self.timeouts.saturating_add(1), Some((now, words.clone()))),
+            NodeView::Silent(words) => {
+                (self.timeouts.saturating_add(is_new.into()), Some((now, words.clone())))
+            }
             _ => (0, None),
         };
     }
@@ -156,12 +163,14 @@ impl Rounds {
     /// take the whole timeout, and delay what the other members report. Those members are still probed without a gap.
     pub(super) async fn round(&self) -> Option<Round> {
         let started = Clock.mono();
-        let timeout = parts(&self.config, self.id).0.schedule.timeout;
+        let cluster = parts(&self.config, self.id).0;
         while lock(&self.background).try_join_next().is_some() {}
         self.linearize();
-        let known = |member: &Arc<Member>| lock(&member.silence).known(started, timeout);
+        let known = |member: &Arc<Member>| lock(&member.silence).known(started, cluster.schedule.timeout);
         let mut views: Vec<Option<NodeView>> = self.members.iter().map(known).collect();
-        if views.iter().all(Option::is_some) {
+        // Only where the verdict rests on what the remaining members report, and not on the silence itself.
+        let has_witness = self.members.iter().any(|member| lock(&member.silence).has_answered);
+        if !(has_witness && cluster.kind.profile().family.decides_by_majority()) {
             views.fill(None);
         }
         let (mut awaited, mut unawaited) = (JoinSet::new(), Vec::new());
@@ -220,11 +229,12 @@ impl Rounds {
                     cluster::view(&net, &cluster.kind, &group.members[position], timeout).await
                 }
             };
+            let started = Clock.mono();
             let view = match &member.server {
-                Some(server) => server.probe(Hint::Member(id), (net.clone(), timeout), probe).await,
+                Some(server) => server.probe(Hint::Member(id), net.clone(), probe).await,
                 None => probe(net.clone()).await,
             };
-            lock(&member.silence).record(&view, Clock.mono());
+            lock(&member.silence).record(&view, started, Clock.mono());
             let (cluster, group) = parts(&config, id);
             if let Some(server) = &member.server
                 && let Some(stream) =
@@ -303,12 +313,13 @@ mod tests {
     fn a_member_is_known_to_be_silent_only_after_repeated_and_recent_timeouts() {
         let (timeout, at) = (Duration::from_secs(2), |seconds| Mono(Duration::from_secs(seconds)));
         let (mut silence, silent) = (Silence::default(), NodeView::Silent("no answer".to_owned()));
-        silence.record(&silent, at(2));
-        assert_eq!(silence.known(at(2), timeout), None);
-        silence.record(&silent, at(5));
+        silence.record(&silent, at(0), at(2));
+        silence.record(&silent, at(1), at(3));
+        assert_eq!(silence.known(at(3), timeout), None, "these two overlap");
+        silence.record(&silent, at(3), at(5));
         assert_eq!(silence.known(at(6), timeout), Some(silent));
         assert_eq!(silence.known(at(8), timeout), None);
-        silence.record(&NodeView::Refused("refused".to_owned()), at(6));
+        silence.record(&NodeView::Refused("refused".to_owned()), at(6), at(6));
         assert_eq!(silence.known(at(6), timeout), None);
     }
 }

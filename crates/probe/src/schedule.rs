@@ -313,7 +313,7 @@ impl Running {
                     let config = Arc::clone(&config);
                     async move { checks::check(&net, id, &config.checks[id].kind, timeout).await }
                 };
-                let sample = server.probe(Hint::Check(id), (net, timeout), probe).await?;
+                let sample = server.probe(Hint::Check(id), net, probe).await?;
                 deliver_sample(&reports, sample).await
             }),
             TargetKind::Group(_, rounds) => self.probing.spawn(async move {
@@ -418,8 +418,8 @@ fn pace(config: &Config, what: &TargetKind) -> Pace {
         // delayed.
         TargetKind::Group(..) => (Duration::ZERO, 2),
     };
-    let (interval, unanswered_min) = (schedule.interval, schedule.falling().min(unanswered));
-    Pace { interval, jitter: schedule.jitter.of(interval), unanswered, unanswered_min, at_once }
+    let interval = schedule.interval;
+    Pace { interval, jitter: schedule.jitter.of(interval), retry: schedule.falling(), unanswered, at_once }
 }
 
 /// Describes a target by its content, independent of its name and id.

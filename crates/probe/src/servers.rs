@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId};
 use pointsman_config::{Check, CheckKind, Config};
@@ -23,18 +24,24 @@ impl Servers {
         reports: &mpsc::Sender<Report>,
         mut known: HashMap<String, Habits>,
     ) -> Self {
-        let checks =
-            config.checks.iter().filter_map(|(id, check)| Some((check_key(check)?, Hint::Check(id))));
+        let checks = config.checks.iter();
+        let checks = checks
+            .filter_map(|(id, check)| Some((check_key(check)?, Hint::Check(id), check.schedule.timeout)));
         let members = config.groups.iter().flat_map(|(id, group)| {
+            let timeout = config.clusters[group.cluster].schedule.timeout;
             (0..group.members.len())
-                .filter_map(move |at| Some((member_key(config, id, at)?, Hint::Member(id))))
+                .filter_map(move |at| Some((member_key(config, id, at)?, Hint::Member(id), timeout)))
         });
-        let mut targets: HashMap<String, Vec<Hint>> = HashMap::new();
-        checks.chain(members).for_each(|(key, hint)| targets.entry(key).or_default().push(hint));
+        let mut targets: HashMap<String, (Vec<Hint>, Duration)> = HashMap::new();
+        for (key, hint, timeout) in checks.chain(members) {
+            let (hints, shortest) = targets.entry(key).or_insert((Vec::new(), timeout));
+            hints.push(hint);
+            *shortest = timeout.min(*shortest);
+        }
         let pool = Pool::new(config.site.held_connections_max(), reports.clone());
-        let servers = targets.into_iter().map(|(key, targets)| {
+        let servers = targets.into_iter().map(|(key, (targets, timeout))| {
             let habits = known.remove(&key).unwrap_or_default();
-            (key, Server::new(&pool, targets, habits))
+            (key, Server::new(&pool, targets, timeout, habits))
         });
         Self(servers.collect())
     }

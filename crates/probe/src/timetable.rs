@@ -49,10 +49,11 @@ pub(super) struct Pace {
     pub(super) interval: Duration,
     /// By how much a gap may be shorter than the interval; does not apply to the first gap.
     pub(super) jitter: Duration,
-    /// If a target that answered last time has not answered for this long, a second probe is started …
+    /// The gap between retries. Failures count only if they are this far apart, so a hint does not shorten it.
+    pub(super) retry: Duration,
+    /// If a target that answered last time has not answered for this long, or for twice the time of its slowest recent
+    /// answer and at least `retry`, a second probe is started …
     pub(super) unanswered: Duration,
-    /// … or already after twice the time of its slowest recent answer, but no sooner than this …
-    pub(super) unanswered_min: Duration,
     /// … as long as fewer probes than this are in flight for it.
     pub(super) at_once: u32,
 }
@@ -88,6 +89,8 @@ struct Target {
     line: u32,
     /// How long the target took to answer the last probe; `None` if it did not answer.
     answers_in: Option<Duration>,
+    /// Start of its latest probe.
+    started: Option<Mono>,
     /// The time of its slowest recent answer.
     slowest: Duration,
     /// A planned probe outside of its regular turns.
@@ -167,6 +170,7 @@ impl Timetable {
                     under_way: 0,
                     line: 0,
                     answers_in: None,
+                    started: None,
                     slowest: Duration::ZERO,
                     extra: None,
                 }
@@ -230,9 +234,10 @@ impl Timetable {
                 target.due = target.due.min(now);
             }
             target.under_way += 1;
+            target.started = Some(now);
             // If the answer is late, a packet may have been lost: plan a second probe.
             let usual = target.answers_in.is_some_and(|took| took * 2 < target.pace.unanswered);
-            let at = now + (target.slowest * 2).clamp(target.pace.unanswered_min, target.pace.unanswered);
+            let at = now + (target.slowest * 2).max(target.pace.retry).min(target.pace.unanswered);
             target.extra = usual.then_some(Extra { at, cause: Cause::Retry, asked: false, placed: false });
             self.plan(slot);
             return Some(slot);
@@ -243,6 +248,10 @@ impl Timetable {
     /// Requests an extra probe of a target at this time, unless its regular turn comes first.
     pub(super) fn hasten(&mut self, slot: Slot, at: Mono, cause: Cause) {
         let target = &mut self.targets[slot];
+        let at = match (cause, target.started) {
+            (Cause::Hint, Some(started)) => at.max(started + target.pace.retry),
+            _ => at,
+        };
         let planned = target.extra.filter(|extra| extra.asked);
         if planned.is_some_and(|extra| extra.at <= at && extra.cause <= cause) {
             return;
@@ -293,7 +302,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn pace(interval: Duration, jitter: Duration) -> Pace {
-        Pace { interval, jitter, unanswered: interval / 10, unanswered_min: interval / 10, at_once: 1 }
+        Pace { interval, jitter, unanswered: interval / 10, retry: interval / 10, at_once: 1 }
     }
 
     /// A pace with a jitter of a twentieth of the interval.
@@ -416,7 +425,7 @@ mod tests {
             interval: SECOND * 5,
             jitter: Duration::ZERO,
             unanswered: SECOND,
-            unanswered_min: SECOND,
+            retry: SECOND,
             at_once: 2,
         };
         let settled = Phase { due: Mono(SECOND), settled: true };
@@ -451,7 +460,7 @@ mod tests {
     #[test]
     fn the_second_probe_starts_sooner_for_a_target_that_is_always_fast() {
         let (mut table, mut rng) = (eager(), rng());
-        table.targets[0].pace.unanswered_min = SECOND * 3 / 10;
+        table.targets[0].pace.retry = SECOND * 3 / 10;
         // Returns when the second probe would have started, and lets the first one be answered.
         let mut probe = |took: Duration| {
             let now = table.next_due().unwrap();
@@ -471,6 +480,14 @@ mod tests {
             });
             assert!(doubled.count() <= 200, "{slow_share}");
         }
+    }
+
+    #[test]
+    fn a_hint_does_not_shorten_the_gap_between_probes() {
+        let mut table = eager();
+        table.take_due(Mono(SECOND)).unwrap();
+        table.hasten(0, Mono(SECOND), Cause::Hint);
+        assert_eq!(table.next_due(), Some(Mono(SECOND * 2)));
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! Real clusters whose members die or freeze.
 
 use pointsman_base::SecretRef;
+use pointsman_cluster::{NodeView, Round};
+use pointsman_io::Net;
+use pointsman_probe::{Probes, Report};
 
 use super::{HOURLY, PATIENCE, daemon, flips, hints, until_health, until_held};
-use crate::common::daemon::Daemon;
+use crate::common::daemon::{Daemon, complete};
 use crate::common::etcd::Etcd;
 use crate::common::mysql_pair::{self, Kind};
 use crate::common::postgres::Postgres;
@@ -102,4 +105,30 @@ fn redis_sessions_are_held_only_if_asked() {
     let mut server = redis_servers::Server::new(&program, "");
     let keys = format!("user: pointsman, password: {{file: {}}}", server.file("password").display());
     holds_a_session_only_if_asked("redis", format!("127.0.0.1:{}", server.port), &keys, || server.kill());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn close_rounds_do_not_wait_for_frozen_members_and_still_see_them_return() {
+    let Some(etcd) = Etcd::start(3) else { return };
+    let config = crate::common::config(&complete(&format!(
+        "clusters: {{store: {{etcd: {{inside: {{eu: {:?}}}, interval: 1s}}}}}}\n\
+         regions:\n  eu: {{layers: {{quorum: [store]}}}}\n",
+        etcd.urls()
+    )));
+    [1, 2].into_iter().for_each(|member| etcd.pause(member));
+    let (_probes, mut reports) = Probes::start(&Net::new(), &config);
+    let mut until_round = async |wanted: fn(&Round) -> bool| {
+        let found = async {
+            let mut skipped = 0;
+            while !matches!(reports.recv().await.unwrap(), Report::Round(round) if wanted(&round)) {
+                skipped += 1;
+            }
+            skipped
+        };
+        tokio::time::timeout(PATIENCE, found).await.unwrap()
+    };
+    let is_short = |round: &Round| round.took.as_secs() == 0 && matches!(round.views[1], NodeView::Silent(_));
+    assert!(until_round(is_short).await >= 2, "two rounds wait for the whole timeout");
+    [1, 2].into_iter().for_each(|member| etcd.resume(member));
+    until_round(|round| round.views.iter().all(|view| matches!(view, NodeView::Answered(_)))).await;
 }

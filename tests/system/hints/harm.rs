@@ -122,6 +122,7 @@ async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
         ("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n", ""),
         (OK, "hold_connection: false"),
         (OK, "fall: 2"),
+        (OK, "headers: {Connection: close}"),
     ];
     let (mut targets, mut checks) = (Vec::new(), Vec::new());
     for (answer, keys) in cases {

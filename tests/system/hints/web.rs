@@ -51,6 +51,8 @@ fn a_killed_server_is_noticed_over_every_protocol() {
     until_held(&daemon, cases.len() as u32);
     // A restart is noticed too, and so is the next death.
     for _ in 0..2 {
+        // A connection that closes right after the probe is no hint.
+        std::thread::sleep(Duration::from_millis(500));
         server.kill();
         listeners.iter().for_each(|(port, _)| until_health(&daemon, &format!("r{port}"), "unreachable"));
         until_held(&daemon, 0);

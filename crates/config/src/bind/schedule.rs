@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{SourceSpan, parse_span, show_span};
 
 use super::Binder;
-use crate::model::{CheckKind, ClusterKind, Jitter, Retry, Schedule, Source};
+use crate::model::{CheckKind, ClusterKind, HeaderValue, Jitter, Retry, Schedule, Source};
 use crate::read::Placed;
 use crate::spec;
 use crate::yaml::{Node, Value};
@@ -26,7 +26,15 @@ pub(super) enum Holding {
 
 impl Holding {
     pub(super) fn of_check(kind: &CheckKind) -> Self {
-        if matches!(kind, CheckKind::Http(_) | CheckKind::Grpc(_)) { Self::ByDefault } else { Self::Never }
+        let closes = |(name, value): (&String, &HeaderValue)| {
+            name.eq_ignore_ascii_case("connection")
+                && matches!(value, HeaderValue::Plain(text) if text.eq_ignore_ascii_case("close"))
+        };
+        match kind {
+            CheckKind::Http(http) if http.headers.iter().any(closes) => Self::IfAsked,
+            CheckKind::Http(_) | CheckKind::Grpc(_) => Self::ByDefault,
+            _ => Self::Never,
+        }
     }
 
     pub(super) fn of_cluster(kind: &ClusterKind) -> Self {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId, Mono, RegionId};
-use pointsman_config::{CheckKind, Config, Layer, LayerChecks, SystemFamily};
+use pointsman_config::{CheckKind, Config, Layer};
 use pointsman_health::{Hint, Target, Verdict};
 
 use super::HealthTracker;
@@ -15,7 +15,10 @@ impl HealthTracker {
     /// Probes a target early, because something suggests that it has failed.
     pub fn hint(&mut self, config: &Config, hint: Hint, now: Mono) {
         match hint {
-            Hint::Check(check) => self.suspect(config, check, now),
+            Hint::Check(check) => {
+                let layer = self.hints.alternatives.get(&check).cloned().unwrap_or_default();
+                self.suspect(config, &[check], &layer, now);
+            }
             Hint::Member(group) if self.can_spare_member(config, group) => return,
             Hint::Member(group) | Hint::Leader(group) => self.again.hint(Target::Group(group), now),
         }
@@ -24,11 +27,13 @@ impl HealthTracker {
 
     /// Probes a region early, because another site has seen it fail.
     pub(crate) fn suspect_region(&mut self, config: &Config, region: RegionId, now: Mono) {
-        for check in config.regions[region].layers.values().flat_map(LayerChecks::deciding) {
-            if config.checks[check].layer < Layer::Replication {
-                self.hint(config, Hint::Check(check), now);
-            }
+        for (_, layer) in
+            config.regions[region].layers.iter().filter(|(layer, _)| **layer < Layer::Replication)
+        {
+            let checks: Vec<CheckId> = layer.deciding().collect();
+            self.suspect(config, &checks, if layer.needs_all() { &[] } else { &checks }, now);
         }
+        self.news = true;
     }
 
     /// Counts a closed connection, and tells whether the group still has a majority without those members. A rolling
@@ -39,32 +44,35 @@ impl HealthTracker {
         *closed += 1;
         let margin =
             self.groups[group].judgement.as_ref().map_or(0, |(judgement, _)| judgement.evidence.margin);
-        matches!(family, SystemFamily::Raft | SystemFamily::Component | SystemFamily::Peers)
-            && *closed <= margin
+        family.decides_by_majority() && *closed <= margin
     }
 
-    fn suspect(&mut self, config: &Config, check: CheckId, now: Mono) {
-        // More probes of a failed check would shorten its `rise`.
-        if self.checks[check].verdict() != Verdict::Pass {
-            return;
-        }
+    /// Probes those of the `suspects` that pass; more probes of a failed check would only shorten its `rise`.
+    /// `alternatives`: all checks of their layer, if it tolerates failures.
+    fn suspect(&mut self, config: &Config, suspects: &[CheckId], alternatives: &[CheckId], now: Mono) {
+        let having = |checks: &[CheckId], verdict| -> Vec<CheckId> {
+            checks.iter().copied().filter(|check| self.checks[*check].verdict() == verdict).collect()
+        };
         // In a rolling restart, the previous server is back although its check still fails. Those checks get the time
         // to pass first, or the layer would fail with a working server in it.
-        let alternatives = self.hints.alternatives.get(&check).into_iter().flat_map(|checks| checks.iter());
-        let failed: Vec<CheckId> =
-            alternatives.copied().filter(|other| self.checks[*other].verdict() == Verdict::Fail).collect();
-        let rises_in =
-            |other: &CheckId| config.checks[*other].schedule.rising() * config.checks[*other].schedule.rise;
-        let delay = failed.iter().map(rises_in).max().unwrap_or_default();
-        let schedule = config.checks[check].schedule;
-        if delay >= schedule.interval {
+        let (mut suspects, failed) = (having(suspects, Verdict::Pass), having(alternatives, Verdict::Fail));
+        let schedule = |check: &CheckId| config.checks[*check].schedule;
+        let delay = failed.iter().map(schedule).map(|of| of.rising() * of.rise).max().unwrap_or_default();
+        suspects.retain(|check| delay < schedule(check).interval);
+        if suspects.is_empty() {
             return;
         }
-        for (check, at) in failed.into_iter().map(|other| (other, now)).chain([(check, now + delay)]) {
-            targets(config, check).into_iter().for_each(|target| self.again.hint(target, at));
+        for (checks, at) in [(&failed, now), (&suspects, now + delay)] {
+            checks
+                .iter()
+                .flat_map(|check| targets(config, *check))
+                .for_each(|target| self.again.hint(target, at));
         }
-        if schedule.rising() < schedule.interval {
-            self.hints.followed.insert(check, (now + delay + RECOVERY_WATCH, schedule.rising()));
+        for check in suspects {
+            let schedule = schedule(&check);
+            if schedule.rising() < schedule.interval {
+                self.hints.followed.insert(check, (now + delay + RECOVERY_WATCH, schedule.rising()));
+            }
         }
     }
 }

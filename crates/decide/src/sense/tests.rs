@@ -343,3 +343,50 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
     let seen = run(&|_, step| step >= DIES && (step % 100).wrapping_sub(outages[step / 100]) < 30);
     assert!(seen.left.is_empty() && seen.failed < 10, "{:?}, {}", seen.left, seen.failed);
 }
+
+/// Runs the rounds that the tracker asks for, at most 5 s apart, while two of three voters are frozen and each round
+/// waits 2 s for them. The survivor names its leader for `names_leader_for`. Returns the start of each round until the
+/// group is lost, or for two minutes.
+fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
+    use pointsman_cluster::RaftFacts;
+    use pointsman_config::{Environment, parse};
+    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\nclusters:\n  \
+        kv: {etcd: {inside: {eu: ['http://a:1', 'http://a:2', 'http://a:3']}}}\nregions:\n  eu: {layers: {quorum: [kv]}}\n";
+    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
+    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("valid").0;
+    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let (second, mut starts) = (Duration::from_secs(1), vec![Duration::ZERO]);
+    loop {
+        let start = starts[starts.len() - 1];
+        let leader = (start < names_leader_for).then(|| "2".to_owned());
+        let facts =
+            RaftFacts { cluster: "kv".to_owned(), member: "1".to_owned(), leader, ..RaftFacts::default() };
+        let mut views = vec![NodeView::Silent(String::new()); 3];
+        views[0] = NodeView::Answered(Facts::Raft(facts));
+        let round = Round { took: second * 2, waited: second * 2, ..Round::of(GroupId(0), views) };
+        let now = Now { mono: Mono(start + round.took), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        senses.round(&config, &round, now);
+        let verdict = senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict;
+        if verdict == Standing::NoQuorum || start > second * 120 {
+            return starts;
+        }
+        let asked = senses.take_early_probes(&config).into_iter().map(|probe| probe.at.0);
+        starts.push(asked.fold(start + second * 5, Duration::min));
+    }
+}
+
+#[test]
+fn the_time_to_truth_runs_between_the_answers_and_not_between_the_ends_of_rounds() {
+    let starts = rounds_with_frozen_majority(Duration::ZERO);
+    let deciding = starts[starts.len() - 1];
+    assert!(deciding > Duration::from_secs(5) && deciding < Duration::from_secs(7), "{starts:?}");
+}
+
+#[test]
+fn rounds_are_frequent_only_while_the_survivor_may_still_report_the_loss() {
+    let starts = rounds_with_frozen_majority(Duration::MAX);
+    for pair in starts.windows(2) {
+        let is_frequent = pair[1] - pair[0] < Duration::from_secs(3);
+        assert_eq!(is_frequent, pair[0] < Duration::from_secs(10), "{starts:?}");
+    }
+}

@@ -49,6 +49,13 @@ pub enum SystemFamily<'a> {
     Canary,
 }
 
+impl SystemFamily<'_> {
+    /// Whether any majority of the members keeps the system working, and each member reports whether it is in one.
+    pub fn decides_by_majority(self) -> bool {
+        matches!(self, Self::Raft | Self::Component | Self::Peers)
+    }
+}
+
 /// Which members of a group count towards a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voters<'a> {
