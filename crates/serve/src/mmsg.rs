@@ -14,12 +14,16 @@
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
-use std::mem::{offset_of, size_of};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::mem::size_of;
+use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd};
 use std::ptr::{NonNull, addr_of_mut, null_mut};
 
 use pointsman_dns::UDP_PAYLOAD;
+
+use super::envelope::{
+    CONTROL_OCTETS, NAME_OCTETS, RECEIVED_OCTETS, add_segment, client, from_destination, port,
+};
 
 /// Messages per system call. gdnsd takes 16, Knot 10. Larger batches gain nothing measurable, and their
 /// buffers no longer fit the first-level cache.
@@ -27,16 +31,6 @@ pub const BATCH: usize = 16;
 
 /// Buffer size for one message. Longer ones are truncated by the kernel, and then fail to parse.
 const OCTETS: usize = UDP_PAYLOAD as usize;
-/// Size of `struct sockaddr_in6`, the longest address that we handle.
-const NAME_OCTETS: usize = size_of::<libc::sockaddr_in6>();
-/// Offset of a control message's data: after its header, whose size is already aligned (cmsg(3)).
-const CONTROL_DATA: usize = size_of::<libc::cmsghdr>();
-/// Room for the one control message that we ask the kernel for, with some to spare.
-const RECEIVED_OCTETS: usize = 64;
-/// Size of the control message that holds the segment length, a u16.
-const SEGMENT_OCTETS: usize = (CONTROL_DATA + size_of::<u16>()).next_multiple_of(size_of::<usize>());
-/// Room for both control messages.
-const CONTROL_OCTETS: usize = RECEIVED_OCTETS + SEGMENT_OCTETS;
 // The kernel accepts at most 64 segments at once (UDP_MAX_SEGMENTS), and no more than fits one datagram.
 const _: () = assert!(BATCH <= 64 && BATCH <= u32::BITS as usize && BATCH * OCTETS < 60_000);
 
@@ -229,6 +223,7 @@ impl Batch {
         // SAFETY: as in `answer`; this one only reads.
         let memory = unsafe { self.memory.as_ref() };
         let (mut rest, mut groups) = (replied, Groups { masks: [0; BATCH], count: 0 });
+        let together = together && memory.may_share_a_port(replied);
         while rest != 0 {
             let first = rest & rest.wrapping_neg();
             let group = if together { memory.alike(rest) } else { first };
@@ -305,6 +300,18 @@ impl Batch {
 }
 
 impl Memory {
+    /// Whether two of these messages may come from the same port. Those of resolvers do not, and finding that out with
+    /// [`Memory::alike`] would compare each pair of them.
+    fn may_share_a_port(&self, of: u32) -> bool {
+        // Unused places hold port 0, which gets no reply.
+        let mut ports = [0; BATCH];
+        for nth in bits(of) {
+            ports[nth] = port(&self.slots[nth].name);
+        }
+        // A sum has no branches, so the compiler compares all ports at once.
+        bits(of).any(|nth| ports.iter().map(|other| u16::from(*other == ports[nth])).sum::<u16>() > 1)
+    }
+
     /// Of these messages, the ones whose replies can be sent as one with the first's: same length, same
     /// client, same local address. The first is always included.
     #[allow(clippy::unnecessary_cast, reason = "lengths are of another type with other C libraries")]
@@ -385,21 +392,6 @@ fn knows_segments(release: &str) -> bool {
     }
 }
 
-/// Appends the control message that has the kernel split the data into segments of this length (udp(7)).
-/// Returns the new total length. There is always room: the kernel may fill only the first `RECEIVED_OCTETS`
-/// octets.
-fn add_segment(control: &mut [u8; CONTROL_OCTETS], len: usize, segment: u16) -> usize {
-    let start = len.min(RECEIVED_OCTETS).next_multiple_of(size_of::<usize>());
-    let message = &mut control[start..start + SEGMENT_OCTETS];
-    message.fill(0);
-    let mut put = |at: usize, octets: &[u8]| message[at..at + octets.len()].copy_from_slice(octets);
-    put(0, &(CONTROL_DATA + size_of::<u16>()).to_ne_bytes());
-    put(offset_of!(libc::cmsghdr, cmsg_level), &libc::SOL_UDP.to_ne_bytes());
-    put(offset_of!(libc::cmsghdr, cmsg_type), &libc::UDP_SEGMENT.to_ne_bytes());
-    put(CONTROL_DATA, &segment.to_ne_bytes());
-    start + SEGMENT_OCTETS
-}
-
 impl Drop for Batch {
     fn drop(&mut self) {
         // SAFETY: allocated in `new` with the same layout, and freed nowhere else. Nothing in it needs to be
@@ -424,60 +416,6 @@ impl Answered<'_> {
     #[inline]
     pub fn send(self, socket: impl AsFd) -> usize {
         self.batch.send(&socket, self.replied)
-    }
-}
-
-/// The sender's address; `None` for port 0 and for unknown address families.
-#[inline]
-fn client(name: &[u8; NAME_OCTETS]) -> Option<IpAddr> {
-    // The family is in host byte order, port and address are in network order.
-    let [f0, f1, p0, p1, a, b, c, d, ..] = *name;
-    if (p0, p1) == (0, 0) {
-        return None;
-    }
-    match libc::c_int::from(u16::from_ne_bytes([f0, f1])) {
-        libc::AF_INET => Some(Ipv4Addr::new(a, b, c, d).into()),
-        libc::AF_INET6 => {
-            let address = name.get(offset_of!(libc::sockaddr_in6, sin6_addr)..)?.first_chunk::<16>()?;
-            Some(Ipv6Addr::from(*address).into())
-        }
-        _ => None,
-    }
-}
-
-/// Turns the control message that says which local address a query was sent to into the one that sets a
-/// reply's source address. Returns its length, 0 if there is none.
-///
-/// The interface is cleared, so that routing chooses it: a reply need not leave where the query came in.
-/// Link-local addresses keep theirs, because they mean nothing without it.
-fn from_destination(control: &mut [u8; CONTROL_OCTETS], len: usize) -> usize {
-    if len < CONTROL_DATA {
-        return 0;
-    }
-    let int_at = |at: usize| {
-        control.get(at..).and_then(|rest| rest.first_chunk()).map(|int| libc::c_int::from_ne_bytes(*int))
-    };
-    let level = int_at(offset_of!(libc::cmsghdr, cmsg_level));
-    let kind = int_at(offset_of!(libc::cmsghdr, cmsg_type));
-    let data = &mut control[CONTROL_DATA..];
-    match (level, kind) {
-        (Some(libc::IPPROTO_IP), Some(libc::IP_PKTINFO)) => {
-            // struct in_pktinfo: interface, local address, destination in the header (ip(7)). The reply is
-            // sent from the local address, which differs from the destination only for broadcasts.
-            const INTERFACE: usize = offset_of!(libc::in_pktinfo, ipi_ifindex);
-            data[INTERFACE..INTERFACE + 4].fill(0);
-            len
-        }
-        (Some(libc::IPPROTO_IPV6), Some(libc::IPV6_PKTINFO)) => {
-            // struct in6_pktinfo: local address, interface (RFC 3542 §6.2).
-            const INTERFACE: usize = offset_of!(libc::in6_pktinfo, ipi6_ifindex);
-            let link_local = data[0] == 0xfe && data[1] & 0xc0 == 0x80;
-            if !link_local {
-                data[INTERFACE..INTERFACE + 4].fill(0);
-            }
-            len
-        }
-        _ => 0,
     }
 }
 
@@ -524,251 +462,4 @@ fn set_option(
 }
 
 #[cfg(test)]
-mod tests {
-    use std::net::UdpSocket;
-    use std::time::Duration;
-
-    use super::*;
-
-    fn socket() -> UdpSocket {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        socket
-    }
-
-    #[test]
-    fn answers_in_batches_and_skips_those_without_a_reply() {
-        let (server, client) = (socket(), socket());
-        client.connect(server.local_addr().unwrap()).unwrap();
-        let mut batch = Batch::new(false);
-        for round in 0..3u8 {
-            for n in 0..40u8 {
-                client.send(&[round, n]).unwrap();
-            }
-            let mut seen = 0;
-            while seen < 40 {
-                let received = batch.receive(&server).unwrap();
-                assert!((1..=BATCH).contains(&received));
-                seen += received;
-                let answered = batch.answer(|_, query, from, reply| {
-                    assert_eq!(from, IpAddr::from([127, 0, 0, 1]));
-                    reply[..2].copy_from_slice(query);
-                    // Every third query gets no reply.
-                    (!query[1].is_multiple_of(3)).then_some(2)
-                });
-                assert_eq!(answered.send(&server), 0);
-            }
-            let mut buffer = [0; 16];
-            for n in (0..40).filter(|n: &u8| !n.is_multiple_of(3)) {
-                assert_eq!(client.recv(&mut buffer).unwrap(), 2);
-                assert_eq!(buffer[..2], [round, n]);
-            }
-        }
-        assert_eq!(batch.receive_waiting(&server).unwrap_err().kind(), io::ErrorKind::WouldBlock);
-    }
-
-    fn joining(server: &UdpSocket, has_packet_info: bool) -> Batch {
-        let mut batch = Batch::new(has_packet_info);
-        batch.enable_segmentation(server);
-        assert!(batch.together, "tests run on kernels that can");
-        batch
-    }
-
-    /// Receives everything that was just sent as one batch.
-    fn receive(batch: &mut Batch, server: &UdpSocket, count: usize) {
-        std::thread::sleep(Duration::from_millis(100));
-        assert_eq!(batch.receive(server).unwrap(), count);
-    }
-
-    fn is_empty(client: &UdpSocket) -> bool {
-        client.set_nonblocking(true).unwrap();
-        client.recv(&mut [0; 1]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    }
-
-    /// Replies are grouped by client, local address and length, and still arrive as separate datagrams.
-    #[test]
-    fn replies_that_are_alike_go_out_as_one() {
-        let server = UdpSocket::bind("0.0.0.0:0").unwrap();
-        enable_packet_info(&server, false).unwrap();
-        let port = server.local_addr().unwrap().port();
-        let clients = [socket(), socket()];
-        let mut batch = joining(&server, true);
-        // (client, last octet of the server's address, length of the reply)
-        let asked = [(0, 1, 9), (0, 1, 9), (1, 1, 9), (0, 2, 9), (0, 1, 8), (0, 1, 9), (1, 1, 9), (0, 2, 9)];
-        for (nth, (client, to, len)) in (0..).zip(asked) {
-            clients[client].send_to(&[nth, len], (Ipv4Addr::new(127, 0, 0, to), port)).unwrap();
-        }
-        receive(&mut batch, &server, asked.len());
-        let answered = batch.answer(|_, query, _, reply| {
-            reply[0] = query[0];
-            // The sixth query gets no reply.
-            (query[0] != 5).then_some(query[1].into())
-        });
-        assert_eq!(
-            answered.batch.groups(answered.replied, true).as_slice(),
-            [0b11, 0b0100_0100, 0b1000_1000, 0b1_0000]
-        );
-        assert_eq!(answered.send(&server), 0);
-        assert!(batch.together, "nothing was refused");
-        for (client, expected) in [(0, &[0, 1, 3, 7, 4][..]), (1, &[2, 6])] {
-            let mut buffer = [0; 100];
-            for nth in expected {
-                let (len, from) = clients[client].recv_from(&mut buffer).unwrap();
-                let (_, to, wanted) = asked[usize::from(*nth)];
-                assert_eq!((buffer[0], len), (*nth, usize::from(wanted)));
-                assert_eq!(from, ([127, 0, 0, to], port).into());
-            }
-            assert!(is_empty(&clients[client]));
-        }
-    }
-
-    #[test]
-    fn over_ipv6_too_and_empty_ones_alone() {
-        let server = UdpSocket::bind("[::]:0").unwrap();
-        enable_packet_info(&server, true).unwrap();
-        let client = UdpSocket::bind("[::1]:0").unwrap();
-        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        client.connect(("::1", server.local_addr().unwrap().port())).unwrap();
-        let mut batch = joining(&server, true);
-        let lens = [1000, 0, 1000, 0, 1000];
-        (0..5).for_each(|nth| assert_eq!(client.send(&[nth]).unwrap(), 1));
-        receive(&mut batch, &server, lens.len());
-        let answered = batch.answer(|_, query, _, reply| {
-            reply[0] = query[0];
-            Some(lens[usize::from(query[0])])
-        });
-        assert_eq!(answered.batch.groups(answered.replied, true).as_slice(), [0b1_0101, 0b10, 0b1000]);
-        assert_eq!(answered.send(&server), 0);
-        assert!(batch.together, "nothing was refused");
-        let mut buffer = [0; 2000];
-        for nth in [0, 2, 4] {
-            assert_eq!((client.recv(&mut buffer).unwrap(), buffer[0]), (1000, nth));
-        }
-        assert_eq!((client.recv(&mut buffer).unwrap(), client.recv(&mut buffer).unwrap()), (0, 0));
-        assert!(is_empty(&client));
-    }
-
-    /// If the kernel refuses segments, each reply is sent on its own, exactly once, and so are all later
-    /// ones.
-    #[test]
-    fn where_segments_are_refused_nothing_is_lost() {
-        let (server, client) = (socket(), socket());
-        client.connect(server.local_addr().unwrap()).unwrap();
-        // The kernel cannot segment on a socket without checksums.
-        set_option(&server, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
-        let mut batch = joining(&server, false);
-        for round in 0..2 {
-            assert_eq!(batch.together, round == 0);
-            (0..8).for_each(|nth| assert_eq!(client.send(&[round, nth]).unwrap(), 2));
-            receive(&mut batch, &server, 8);
-            let answered = batch.answer(|_, query, _, reply| {
-                reply[..2].copy_from_slice(query);
-                Some(2)
-            });
-            assert_eq!(answered.send(&server), 0);
-            for nth in 0..8 {
-                let mut buffer = [0; 100];
-                assert_eq!((client.recv(&mut buffer).unwrap(), &buffer[..2]), (2, &[round, nth][..]));
-            }
-        }
-        assert!(is_empty(&client));
-    }
-
-    #[test]
-    fn a_full_queue_and_no_route_are_no_refusals() {
-        let refused = |code| {
-            let mut pushed = Pushed::default();
-            pushed.note(0b1011, &io::Error::from_raw_os_error(code));
-            assert_eq!((pushed.unsent, pushed.refused), (0, 0b1011));
-            pushed
-        };
-        for (code, unsent_alone, together) in [
-            (libc::EINVAL, 0, false),
-            (libc::EIO, 2, false),
-            (libc::EINVAL, 3, true),
-            (libc::ENETUNREACH, 3, true),
-            (libc::EAGAIN, 1, true),
-            (libc::ENOBUFS, 0, true),
-        ] {
-            assert_eq!(refused(code).should_keep_grouping(unsent_alone), together, "{code} {unsent_alone}");
-        }
-        let mut pushed = Pushed::default();
-        pushed.note(0b100, &io::Error::from_raw_os_error(libc::EPERM));
-        assert_eq!((pushed.unsent, pushed.refused), (1, 0));
-    }
-
-    #[test]
-    fn old_kernels_are_not_asked_for_segments() {
-        for (release, knows) in [
-            ("4.17.19", false),
-            ("3.10.0-1160.el7.x86_64", false),
-            ("4.18.0-553.el8_10.x86_64", true),
-            ("5.4.0", true),
-            ("6.18.44-fc", true),
-            ("10.0", true),
-            ("unknown", false),
-        ] {
-            assert_eq!(knows_segments(release), knows, "{release}");
-        }
-        // Replies are not grouped unless `enable_segmentation` was called.
-        assert!(!Batch::new(false).together);
-    }
-
-    #[test]
-    fn a_timeout_is_no_fault() {
-        let server = socket();
-        server.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-        let error = Batch::new(false).receive(&server).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
-    }
-
-    #[test]
-    fn what_is_too_long_is_cut() {
-        let (server, client) = (socket(), socket());
-        client.send_to(&[7; 1300], server.local_addr().unwrap()).unwrap();
-        let mut batch = Batch::new(false);
-        batch.receive(&server).unwrap();
-        let _ = batch.answer(|_, query, _, _| {
-            assert_eq!(query.len(), OCTETS);
-            None
-        });
-    }
-
-    #[test]
-    fn a_reply_that_cannot_be_sent_holds_up_nobody() {
-        let (server, client) = (socket(), socket());
-        for n in 0..3 {
-            client.send_to(&[n], server.local_addr().unwrap()).unwrap();
-        }
-        let mut batch = joining(&server, false);
-        let mut received = 0;
-        while received < 3 {
-            received += batch.receive(&server).unwrap();
-            // An IPv6 socket cannot send to these IPv4 clients.
-            let answered = batch.answer(|_, query, _, reply| {
-                reply[0] = query[0];
-                Some(1)
-            });
-            let other = UdpSocket::bind("[::1]:0").unwrap();
-            let replies = answered.replied.count_ones() as usize;
-            assert_eq!(answered.send(&other), replies);
-            assert!(batch.together, "that was not for their going out as one");
-        }
-    }
-
-    #[test]
-    fn port_zero_and_other_families_have_no_client() {
-        let mut name = [0; NAME_OCTETS];
-        name[..2].copy_from_slice(&(libc::AF_INET as u16).to_ne_bytes());
-        assert_eq!(client(&name), None);
-        name[3] = 53;
-        name[4..8].copy_from_slice(&[192, 0, 2, 1]);
-        assert_eq!(client(&name), Some(IpAddr::from([192, 0, 2, 1])));
-        name[..2].copy_from_slice(&(libc::AF_INET6 as u16).to_ne_bytes());
-        name[8] = 0x20;
-        name[9] = 1;
-        assert_eq!(client(&name), Some("2001::".parse().unwrap()));
-        name[..2].copy_from_slice(&(libc::AF_UNIX as u16).to_ne_bytes());
-        assert_eq!(client(&name), None);
-    }
-}
+mod tests;

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -47,17 +48,19 @@ impl Worker {
     pub(super) fn run(self) {
         let Self { socket, has_packet_info, limiter, table, stop, published, updates, mut tap } = self;
         let socket = Arc::new(socket);
+        let descriptor = socket.as_fd();
         // Dynamic updates in a batch: their number, the message and the client.
         let mut taken: Vec<(usize, Vec<u8>, IpAddr)> = Vec::new();
         let mut table = Cache::new(table);
         let mut batch = Batch::new(has_packet_info);
-        batch.enable_segmentation(&*socket);
+        batch.enable_segmentation(descriptor);
         let mut worker = WorkerState { limiter, ..WorkerState::new(Rng::new(), Clock.seconds()) };
         // Batches that may still be answered during shutdown.
         let mut left = LAST_BATCHES_MAX;
         loop {
             let stopping = stop.load(Ordering::Relaxed);
-            let received = if stopping { batch.receive_waiting(&*socket) } else { batch.receive(&*socket) };
+            let received =
+                if stopping { batch.receive_waiting(descriptor) } else { batch.receive(descriptor) };
             match received {
                 Ok(_) => {}
                 Err(_) if stopping => break,
@@ -94,7 +97,7 @@ impl Worker {
                 }
                 length
             });
-            for _ in 0..replies.send(&*socket) {
+            for _ in 0..replies.send(descriptor) {
                 worker.counts.add(Counter::Unsent);
             }
             for (nth, message, client) in taken.drain(..) {
