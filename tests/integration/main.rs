@@ -25,6 +25,7 @@ mod promotions;
 mod readme;
 mod reference;
 mod returns;
+mod shortcut;
 mod simulate;
 mod sizes;
 mod steering;

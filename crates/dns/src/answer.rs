@@ -19,7 +19,7 @@ use super::transfer::head;
 use super::transport::{Asker, PLAIN_UDP_PAYLOAD, Transport, UDP_PAYLOAD};
 use super::update::is_update;
 use super::worker_state::WorkerState;
-use super::{transfer, update};
+use super::{shortcut, transfer, update};
 
 /// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It is never
 /// longer than the client accepts, nor than `out`.
@@ -35,6 +35,9 @@ pub fn answer(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     worker.counts.add(asker.transport.counter());
+    if let Some(length) = shortcut::answer(message, out, table, asker, worker) {
+        return Some(length);
+    }
     let length = reply(message, out, table, asker, worker);
     if length.is_none() && !worker.is_update {
         worker.counts.add(Counter::Dropped);
@@ -42,7 +45,8 @@ pub fn answer(
     length
 }
 
-#[inline]
+/// The general path. It is not inlined: with both paths in one function, the compiler stops inlining their lookups.
+#[inline(never)]
 fn reply(
     message: &[u8],
     out: &mut [u8],

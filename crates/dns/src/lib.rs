@@ -3,6 +3,7 @@
 //!
 //! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name and follows CNAMEs
 //! (`resolve`), and copies whole record sets into the caller's buffer (`reply`), followed by the EDNS options (`opt`).
+//! Plain queries for addresses take a `shortcut` to the same reply.
 //! The state that it keeps between queries is the caller's [`WorkerState`]. It does not allocate, lock or read a
 //! clock, except that it allocates for TSIG-signed queries, for online DNSSEC signing and for zone differences over
 //! UDP. Zone transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
@@ -25,6 +26,7 @@ mod opt;
 mod reply;
 mod resolve;
 mod walk;
+mod shortcut;
 mod stop;
 mod tally;
 mod dnssec;

@@ -9,6 +9,8 @@ use super::transport::UDP_PAYLOAD;
 
 /// Length of an OPT record without options.
 const BARE_OCTETS: usize = 11;
+/// The flag DO, in the first octet of the flags.
+pub(super) const DNSSEC_OK: u8 = 1 << 7;
 /// Length of an option's header: code and length.
 const HEAD_OCTETS: usize = 4;
 /// Replies are padded to a multiple of this many octets (RFC 8467 §4.1).
@@ -89,12 +91,10 @@ impl<'a> Opt<'a> {
     /// Appends the record; `None` if no room was reserved.
     #[inline]
     pub(super) fn write(&self, writer: &mut Writer<'_>, rcode: Rcode) -> Option<()> {
-        // Name, type, our payload size, upper bits of the response code, version, flags with DO as received
-        // (RFC 3225 §3), length.
-        let [high, low] = UDP_PAYLOAD.to_be_bytes();
-        let upper = (rcode.0 >> 4) as u8;
-        let flags = u8::from(self.dnssec_ok) << 7 | u8::from(self.compact && self.compact_ok) << 6;
-        writer.put(&[0, 0, RecordType::OPT.0 as u8, high, low, upper, 0, flags, 0, 0, 0])?;
+        // DO goes back as received (RFC 3225 §3).
+        let flags =
+            if self.dnssec_ok { DNSSEC_OK } else { 0 } | u8::from(self.compact && self.compact_ok) << 6;
+        writer.put(&fixed_part(rcode, flags, 0))?;
         let start = writer.len();
         // Family, source prefix length and address go back as received (RFC 7871 §7.2.1). A malformed query
         // may have no subnet that can be sent back.
@@ -125,6 +125,15 @@ impl<'a> Opt<'a> {
         }
         Some(())
     }
+}
+
+/// An OPT record up to its options: name, type, our payload size, upper bits of the response code, version, flags, and
+/// the length of the options.
+#[inline]
+pub(super) fn fixed_part(rcode: Rcode, flags: u8, length: u16) -> [u8; BARE_OCTETS] {
+    let [length_high, length_low] = length.to_be_bytes();
+    let [high, low] = UDP_PAYLOAD.to_be_bytes();
+    [0, 0, RecordType::OPT.0 as u8, high, low, (rcode.0 >> 4) as u8, 0, flags, 0, length_high, length_low]
 }
 
 #[inline]

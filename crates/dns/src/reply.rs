@@ -9,11 +9,11 @@ use super::explain::Explanation;
 use super::limit::Kind;
 use super::opt::Opt;
 
-const QR: u16 = 1 << 15;
-const AA: u16 = 1 << 10;
+pub(super) const QR: u16 = 1 << 15;
+pub(super) const AA: u16 = 1 << 10;
 const TC: u16 = 1 << 9;
-const RD: u16 = 1 << 8;
-const OPCODE: u16 = 0x7800;
+pub(super) const RD: u16 = 1 << 8;
+pub(super) const OPCODE: u16 = 0x7800;
 
 /// Links of a CNAME chain that are followed. Resolvers ask for the rest themselves.
 pub(super) const LINKS_MAX: usize = 8;
@@ -234,16 +234,13 @@ impl<'a> Reply<'a> {
         self.put_rotated(section, set, owner, 0)
     }
 
-    /// Appends a set of addresses, starting with a random one, so that clients which use the first address
-    /// are spread.
+    /// Appends a set of addresses, starting with a random one.
     #[inline]
     pub(super) fn put_addresses(&mut self, set: &Set<'_>, owner: Owner, rng: &mut Rng) -> Option<usize> {
-        let first = if set.count > 1 { usize::from(rng.u16(0..set.count)) } else { 0 };
-        self.put_rotated(Section::Answer, set, owner, first)
+        self.put_rotated(Section::Answer, set, owner, first_address(set, rng))
     }
 
-    /// Appends a set with its first `first` records moved to the end. Unless that is 0, all records must have
-    /// the same length.
+    /// Appends a set in the order of [`copy_rotated`].
     #[inline]
     fn put_rotated(&mut self, section: Section, set: &Set<'_>, owner: Owner, first: usize) -> Option<usize> {
         let place = Placement { at: self.writer.len(), owner_at: owner.at, owner_end: owner.end };
@@ -251,14 +248,7 @@ impl<'a> Reply<'a> {
             return None;
         }
         let copy = self.writer.gap(set.records.len())?;
-        if first == 0 {
-            copy.copy_from_slice(set.records);
-        } else {
-            let (last, rest) = set.records.split_at(set.records.len() / usize::from(set.count) * first);
-            let (front, back) = copy.split_at_mut(rest.len());
-            front.copy_from_slice(rest);
-            back.copy_from_slice(last);
-        }
+        copy_rotated(copy, set, first);
         if !set.fits_as_it_is(place) {
             set.relocate(copy, place);
         }
@@ -331,5 +321,25 @@ impl<'a> Reply<'a> {
             counts.add(Counter::Truncated);
         }
         Some(self.writer.len())
+    }
+}
+
+/// Chooses the address that an answer starts with, so that clients which use the first address are spread.
+#[inline]
+pub(super) fn first_address(set: &Set<'_>, rng: &mut Rng) -> usize {
+    if set.count > 1 { usize::from(rng.u16(0..set.count)) } else { 0 }
+}
+
+/// Fills `copy`, which is as long as the set's records, with these records. The first `first` of them move to the end.
+/// Unless that is 0, all records must have the same length.
+#[inline]
+pub(super) fn copy_rotated(copy: &mut [u8], set: &Set<'_>, first: usize) {
+    if first == 0 {
+        copy.copy_from_slice(set.records);
+    } else {
+        let (last, rest) = set.records.split_at(set.records.len() / usize::from(set.count) * first);
+        let (front, back) = copy.split_at_mut(rest.len());
+        front.copy_from_slice(rest);
+        back.copy_from_slice(last);
     }
 }
