@@ -96,7 +96,7 @@ bench:
 bench-peers:
 	cargo bench --bench peers -- --install
 	cargo bench --bench peers -- zone dynamic --share
-	cargo bench --bench peers -- zone dynamic --share --sockets 100
+	cargo bench --bench peers -- zone weighted dynamic --share --sockets 100
 	cargo bench --bench peers -- zone dynamic --flood
 	cargo bench --bench updates
 

@@ -38,10 +38,10 @@ impl Queries {
         if dnssec_ok {
             edns.push("-D");
         }
-        if content.is_dynamic() {
+        if content.is_located() {
             edns.extend(["-E", SUBNET]);
         }
-        let options = content.is_dynamic().then(|| (option_code::CLIENT_SUBNET, SUBNET_DATA.to_vec()));
+        let options = content.is_located().then(|| (option_code::CLIENT_SUBNET, SUBNET_DATA.to_vec()));
         let asked = AskEdns { payload: 1232, dnssec_ok, options: options.into_iter().collect() };
         let message = |(n, name): (usize, &String)| {
             ask_by_edns(n as u16, &Name::parse(name).unwrap(), RecordType::A, Some(&asked))

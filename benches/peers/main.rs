@@ -10,6 +10,7 @@
 //! | part | measures |
 //! |---|---|
 //! | `zone` | 1000 names with one address each, by dnsperf |
+//! | `weighted` | a weighted choice between two addresses, by dnsperf; Pointsman, gdnsd and the echo |
 //! | `dynamic` | a weighted choice within the country of the client subnet in each query, by dnsperf; not all servers |
 //! | `signed` | the same for a signed zone, with and without DO, and for a dynamic name in one |
 //! | `latency` | percentiles at a steady rate; for Pointsman, seconds with a new table and seconds without |
@@ -74,7 +75,7 @@ fn main() {
     let after = |key: &str| args.iter().skip_while(|arg| *arg != key).nth(1);
     let number = |key: &str| after(key).map(|text| text.parse::<f64>().expect("options take numbers"));
     let named = |part: &&str| args.iter().any(|arg| arg == part);
-    const PARTS: [&str; 5] = ["zone", "dynamic", "signed", "latency", "start"];
+    const PARTS: [&str; 6] = ["zone", "weighted", "dynamic", "signed", "latency", "start"];
     let mut parts: Vec<_> = PARTS.into_iter().filter(named).map(str::to_owned).collect();
     if parts.is_empty() {
         parts = PARTS.map(str::to_owned).to_vec();
@@ -100,6 +101,7 @@ fn main() {
     for part in &options.parts {
         match part.as_str() {
             "zone" => rates("names of a zone", zone::Content::Plain, false, &options),
+            "weighted" => rates("dynamic names: weights", zone::Content::Weighted, false, &options),
             "dynamic" => rates(
                 "dynamic names: country, weights, client subnet",
                 zone::Content::Dynamic,

@@ -79,6 +79,7 @@ impl Kind {
     pub fn serves(self, content: Content) -> bool {
         match content {
             Content::Plain => true,
+            Content::Weighted => matches!(self, Self::Pointsman | Self::Echo | Self::Gdnsd),
             Content::Dynamic => !matches!(self, Self::Nsd | Self::Bind),
             Content::Signed => matches!(self, Self::Pointsman | Self::Knot),
             Content::SignedDynamic => self == Self::Pointsman,
@@ -198,8 +199,14 @@ impl Place {
         if content.is_signed() {
             text += "    dnssec: {}\n";
         }
-        if content.is_dynamic() {
+        let mut policy = "{weighted: {eu: 2, us: 1}}".to_owned();
+        if content.is_located() {
             let _ = writeln!(text, "geo: {{databases: [\"{}\"]}}", database().display());
+            policy = format!(
+                "{{geo: {{rules: [{{countries: [SE], to: {policy}}}], default: {{failover: [us, eu]}}}}}}"
+            );
+        }
+        if content.is_dynamic() {
             text += "regions: {eu: {}, us: {}}\nservices:\n";
         }
         for n in 0..names * usize::from(content.is_dynamic()) {
@@ -207,14 +214,15 @@ impl Place {
             let _ = writeln!(
                 text,
                 "  s{n}: {{names: [dynamic{n}.example.com], answers: {{eu: {{a: [10.{a}.{b}.{c}]}}, us: {{a: [11.{a}.{b}.{c}]}}}}, \
-                 policy: {{geo: {{rules: [{{countries: [SE], to: {{weighted: {{eu: 2, us: 1}}}}}}], default: {{failover: [us, eu]}}}}}}}}"
+                 policy: {policy}}}"
             );
         }
         self.write("config.yaml", &text);
     }
 
     fn gdnsd(&self, content: Content, names: usize) {
-        let dynamic = |n| Some(format!("dynamic{n} 60 DYNA geoip!r{n}"));
+        let resource = if content.is_located() { "geoip!r" } else { "weighted!w" };
+        let dynamic = |n| Some(format!("dynamic{n} 60 DYNA {resource}{n}"));
         self.write("zones/example.com", &zone::text(content, names, dynamic));
         let directory = self.directory.display();
         let mut text = format!(
@@ -236,13 +244,16 @@ impl Place {
                     "w{n} => {{ service_types => up, x => [ 10.{a}.{b}.{c}, 2 ], y => [ 11.{a}.{b}.{c}, 1 ] }}"
                 );
             }
-            let _ = write!(
-                text,
-                "plugins => {{ geoip => {{ maps => {{ m => {{ geoip2_db => {}, datacenters => [se, us], \
-                 map => {{ EU => {{ SE => [se, us] }}, default => [us, se] }} }} }}, resources => {{\n{maps}}} }}, \
-                 weighted => {{\n{weights}}} }}\n",
-                database().display()
-            );
+            text += "plugins => { ";
+            if content.is_located() {
+                let _ = write!(
+                    text,
+                    "geoip => {{ maps => {{ m => {{ geoip2_db => {}, datacenters => [se, us], \
+                     map => {{ EU => {{ SE => [se, us] }}, default => [us, se] }} }} }}, resources => {{\n{maps}}} }}, ",
+                    database().display()
+                );
+            }
+            let _ = writeln!(text, "weighted => {{\n{weights}}} }}");
         }
         self.write("config", &text);
         for name in ["run", "state"] {

@@ -7,6 +7,8 @@ use std::fmt::Write as _;
 pub enum Content {
     /// Names with one address each.
     Plain,
+    /// Names with two addresses, of which one is chosen by weight.
+    Weighted,
     /// Names with several addresses, of which one in the client's country is chosen.
     Dynamic,
     /// [`Content::Plain`] in a signed zone.
@@ -17,6 +19,11 @@ pub enum Content {
 
 impl Content {
     pub fn is_dynamic(self) -> bool {
+        self == Self::Weighted || self.is_located()
+    }
+
+    /// Whether answers depend on the client subnet in the query.
+    pub fn is_located(self) -> bool {
         matches!(self, Self::Dynamic | Self::SignedDynamic)
     }
 
