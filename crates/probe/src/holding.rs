@@ -26,6 +26,9 @@ use super::lock::lock;
 const PER_PEER_MAX: usize = 8;
 /// Some servers close a connection right after an answer that did not say so. That is no hint, and needs no test.
 const TEST_AFTER: Duration = Duration::from_millis(50);
+/// A member that stops gracefully also ends its streams. Its held connection closes within this time, which cancels
+/// the stream's hint.
+const STOPPING_WAIT: Duration = Duration::from_millis(250);
 
 /// The result of a probe.
 pub(super) trait Outcome: Send + 'static {
@@ -243,6 +246,9 @@ impl Server {
         let server = Arc::downgrade(self);
         state.stream = self.pool.open(peer, async move {
             let end = stream.await;
+            if end == StreamEnd::LeaderLost {
+                sleep(STOPPING_WAIT).await;
+            }
             let Some(server) = server.upgrade() else { return };
             let mut state = lock(&server.state);
             if state.stream.take_if(|stream| stream.is_of_this_task()).is_none() {

@@ -36,7 +36,7 @@ fn a_majority_that_dies_is_noticed_and_a_single_member_causes_no_probe() {
     let Some(mut etcd) = Etcd::start(3) else { return };
     let daemon = watching_etcd(&etcd);
     let leader = etcd.leader();
-    etcd.kill(leader);
+    etcd.signal(leader, rustix::process::Signal::TERM);
     until("a hint", PATIENCE, || hints(&daemon) >= 1.0);
     until_held(&daemon, 4);
     std::thread::sleep(std::time::Duration::from_secs(1));
