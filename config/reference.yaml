@@ -952,8 +952,8 @@ regions:
 # Lets teams declare services as GlobalService objects in the regions' Kubernetes clusters. See
 # docs/how-to/declare-names-in-kubernetes.md.
 global_services:                # default: no cluster is watched
-  regions: [us-east]            # the regions to watch; each needs `kubernetes` and checks; default: all regions
-                                # that have `kubernetes`
+  regions: [us-east]            # the regions to watch; each needs `kubernetes` and checks; default: all
+                                # regions that have `kubernetes`
   claims:                       # required; which namespaces may claim which names
     - namespaces: [petstore]    # required; "*" is every namespace
       names: ["*.apps.gtm.example.com"]      # required; `*.` stands for all names below, at any depth

@@ -37,6 +37,12 @@ fn parse(text: &str) -> Result<Config, String> {
     parsed.map(|(config, _)| config).map_err(|why| why.to_string())
 }
 
+fn image(config: &Config, records: &str) -> Arc<Image> {
+    let (text, apex) = (SourceText::new("x", format!("{ZONE}{records}")), Name::parse("x.test").unwrap());
+    let zone = pointsman_zone::parse(&text, &apex, &mut |_: &Path| Err(String::new())).unwrap().0;
+    Image::build(&[zone], config).unwrap().0
+}
+
 #[derive(Clone)]
 struct Site {
     config: Config,
@@ -65,9 +71,7 @@ fn with(mut object: Value, key: &str, value: Value) -> Value {
 impl Site {
     fn new() -> Self {
         let config = parse(CONFIG).unwrap();
-        let (text, apex) = (SourceText::new("x", ZONE), Name::parse("x.test").unwrap());
-        let zone = pointsman_zone::parse(&text, &apex, &mut |_: &Path| Err(String::new())).unwrap().0;
-        let image = Image::build(&[zone], &config).unwrap().0;
+        let image = image(&config, "");
         let clusters = ["eu", "us"].map(|region| (region.to_owned(), Arc::default())).into();
         let (outcome, now) = (Outcome::default(), Timestamp::UNIX_EPOCH);
         let mut site = Self { config, image, clusters, outcome, is_follower: false, now };
@@ -102,7 +106,8 @@ impl Site {
     fn after(&mut self, seconds: u64, accepted: &[String]) {
         self.now += Duration::from_secs(seconds);
         let Self { config, image, clusters, is_follower, now, .. } = &*self;
-        let inputs = Inputs { config, image, clusters, is_follower: *is_follower, accepted, now: *now };
+        let (is_follower, now) = (*is_follower, *now);
+        let inputs = Inputs { config, image, clusters, is_follower, has_updates: true, accepted, now };
         // Through JSON, as over a restart.
         let ledger = serde_json::from_str(&serde_json::to_string(&self.outcome.ledger).unwrap()).unwrap();
         self.outcome = reconcile(&reconcile(&ledger, inputs).ledger, inputs);
@@ -123,7 +128,7 @@ impl Site {
     }
 
     fn unready(&self) -> Vec<&str> {
-        self.outcome.ledger.unready().map(|(_, region)| region).collect()
+        self.outcome.ledger.unready().map(|(_, region, _)| region).collect()
     }
 
     /// The objects with the status that this site would write in `eu`.
@@ -227,6 +232,71 @@ fn the_first_owner_keeps_a_name_at_all_sites() {
 }
 
 #[test]
+fn a_site_without_state_keeps_refusals_until_it_has_listed_all_clusters() {
+    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    let new = with(old.clone(), "policy", json!({"failover": ["us", "eu"]}));
+    let (owner, thief) = (object("shop", "api", "api.apps"), object("blog", "api", "api.apps"));
+    for (region, object) in [("us", &old), ("eu", &new), ("us", &owner), ("eu", &thief)] {
+        site.apply(region, object);
+    }
+    for object in site.with_status([&new, &thief]) {
+        site.apply("eu", &object);
+    }
+    let mut new_site = Site { outcome: Outcome::default(), ..site.clone() };
+    let away = new_site.clusters.remove("us").unwrap();
+    new_site.after(0, &[]);
+    assert_eq!(new_site.served(), ["shop/web eu,us"]);
+    new_site.clusters.insert("us".to_owned(), away);
+    new_site.after(0, &[]);
+    assert_eq!(new_site.served(), site.served());
+
+    new_site.event("us", Kind::GlobalService, &owner, true);
+    new_site.after(5, &[]);
+    assert_eq!(new_site.reason("blog", "api", "eu"), None);
+}
+
+#[test]
+fn a_wildcard_protects_its_names_unless_a_claim_is_narrower() {
+    let mut site = Site::new();
+    site.apply("eu", &object("blog", "early", "early.shop.apps"));
+    site.apply("eu", &object("shop", "all", "*.shop.apps"));
+    site.apply("eu", &object("shop", "pool", "*.apps"));
+    site.image = image(&site.config, "* A 192.0.2.7\n*.tenants.apps A 192.0.2.7\n");
+    for (namespace, host, reason) in [
+        ("blog", "a.shop.apps", Some(Reason::NameTaken)),
+        ("blog", "*.a.shop.apps", Some(Reason::NameTaken)),
+        ("blog", "a.b.tenants.apps", Some(Reason::NameTaken)),
+        ("shop", "a.shop.apps", None),
+        ("blog", "free.apps", None),
+    ] {
+        site.apply("eu", &object(namespace, "new", host));
+        assert_eq!(site.reason(namespace, "new", "eu"), reason, "{namespace}: {host}");
+    }
+    assert_eq!(site.reason("blog", "early", "eu"), None);
+
+    site.config =
+        parse(&CONFIG.replace("'*.apps.x.test'", "'*.apps.x.test', a.tenants.apps.x.test")).unwrap();
+    site.apply("eu", &object("blog", "new", "a.tenants.apps"));
+    assert_eq!(site.reason("blog", "new", "eu"), None);
+}
+
+#[test]
+fn a_name_that_was_taken_before_the_object_had_an_address_stays_taken() {
+    let (mut site, target) = (Site::new(), json!({"kind": "Service", "name": "late"}));
+    site.apply("eu", &with(object("shop", "web", "web.apps"), "targetRef", target));
+    // Services are compiled with the zone's file, which lacks the records of dynamic updates.
+    let file = std::mem::replace(&mut site.image, image(&site.config, "web.apps A 192.0.2.7\n"));
+    let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
+    site.put(
+        "eu",
+        Kind::Service,
+        &json!({"metadata": {"namespace": "shop", "name": "late"}, "status": status}),
+    );
+    assert_eq!(site.reason("shop", "web", "eu"), Some(Reason::NameTaken));
+    assert!(services(&site.config, &file, &site.outcome.ledger).is_empty());
+}
+
+#[test]
 fn an_empty_server_changes_nothing() {
     let mut site = Site::new();
     site.apply("eu", &object("shop", "web", "web.apps"));
@@ -238,6 +308,18 @@ fn an_empty_server_changes_nothing() {
     assert!(site.outcome.ledger.compiles_like(&before) && site.unready().is_empty());
     site.after(0, &[site.outcome.held["eu"].hash.clone()]);
     assert!(site.outcome.ledger.is_empty());
+}
+
+#[test]
+fn a_held_deletion_completes_no_rollout() {
+    let (mut site, old) = (Site::new(), object("shop", "web", "web.apps"));
+    site.apply("eu", &old);
+    site.apply("us", &with(old, "policy", json!({"failover": ["us", "eu"]})));
+    site.clusters.insert("eu".to_owned(), Arc::default());
+    site.after(3600, &[]);
+    assert_eq!(site.served(), ["shop/web eu,us"]);
+    site.after(0, &[site.outcome.held["eu"].hash.clone()]);
+    assert_eq!(site.served(), ["shop/web us,eu"]);
 }
 
 #[test]

@@ -255,8 +255,10 @@ fn every_key_and_kind_is_shown() {
         for shape in &shapes {
             // The versionless workflow format is only described in prose, since one file cannot show both formats. The
             // same goes for a certificate, because there is no certificate file to name. A file for one site also
-            // cannot set how many sites must agree.
-            if !["Article", "ArticleStage", "Certificate", "Evidence"].contains(&shape.name.as_str()) {
+            // cannot set how many sites must agree. `DeclaredRouting` is read from Kubernetes objects.
+            if !["Article", "ArticleStage", "Certificate", "Evidence", "DeclaredRouting"]
+                .contains(&shape.name.as_str())
+            {
                 missing.extend(found.missing(shape).into_iter().map(|what| format!("{reference}: {what}")));
             }
         }

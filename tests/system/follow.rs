@@ -152,6 +152,31 @@ fn a_rollback_stays_until_an_operator_reloads() {
 }
 
 #[test]
+fn a_file_that_is_cut_off_neither_ends_following_nor_removes_the_last_zone() {
+    let whole =
+        |address: u8| complete(&format!("follow: true\nreload_guard: {{enforce: true}}\n# {address}\n"));
+    let daemon = start("follow-cut", &whole(1));
+    swap(&daemon, &whole(1).replace("follow: true\n", ""));
+    until("the refusal", PATIENCE, || refusal(&daemon).contains("no longer have `follow: true`"));
+    swap(&daemon, &whole(1).replace("zones:", "# zones:"));
+    until("the guard", PATIENCE, || refusal(&daemon).contains("removes 2 of"));
+    swap(&daemon, &whole(2));
+    until("the restored file", PATIENCE, || refusal(&daemon).is_empty());
+    assert!(answers(&daemon, "ns1", 53));
+}
+
+#[test]
+fn a_stopping_daemon_leaves_a_change_to_the_next_one() {
+    let delayed = |address| config(address) + "dns: {shutdown_delay: 5m}\n";
+    let daemon = start("follow-stop", &delayed(1));
+    kill_process(Pid::from_raw(daemon.pid().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
+    until("the delay", PATIENCE, || !daemon.event("daemon.stop_delayed").is_null());
+    swap(&daemon, &delayed(2));
+    sleep(POLLS);
+    assert!(reloads(&daemon) == 0 && answers(&daemon, "www", 1));
+}
+
+#[test]
 fn a_change_waits_for_an_upgrade_and_is_applied_if_that_fails() {
     let mut daemon = Daemon::prepare("follow-upgrade");
     swap(&daemon, &config(1));

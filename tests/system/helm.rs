@@ -48,18 +48,18 @@ fn everything() -> Value {
     })
 }
 
-struct Helm {
+pub struct Helm {
     program: PathBuf,
     home: Scratch,
 }
 
 impl Helm {
-    fn find() -> Option<Self> {
+    pub fn find() -> Option<Self> {
         Some(Self { program: find_conda("helm")?, home: Scratch::new("helm") })
     }
 
     /// Runs a command on the chart. Without `--kubeconfig` it knows no cluster.
-    fn run(&self, arguments: &[&str], values: &Value) -> Said {
+    pub fn run(&self, arguments: &[&str], values: &Value) -> Said {
         let path = self.home.path().join("values.json");
         std::fs::write(&path, values.to_string()).unwrap();
         let mut helm = Command::new(&self.program);
@@ -132,6 +132,7 @@ fn values_that_cannot_work_are_refused() {
         (sites("0.0.0.0:5353", "0.0.0.0:53"), "listen.dns has 0.0.0.0:53"),
         (sites("0.0.0.0:8053", "127.0.0.1:8053"), "listen.http has 127.0.0.1:8053"),
         (sites("http: '0.0.0.0:8053', ", ""), "listen.http is missing"),
+        (sites("mode:", "regions: {eu: {kubernetes: {}}, us: {}}\nmode:"), "set rbac.watch"),
         (sites("1m30s", "90"), "shutdown_delay"),
         (sites("mode:", secret_keys), "cannot be in a Secret"),
     ] {

@@ -43,7 +43,7 @@ pub(super) enum ControlMessage {
     /// The reply lists what the operator must know.
     Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),
     /// A setup that differs only in the services of Kubernetes objects, with its zones updated and signed.
-    Redeclare(Arc<Setup>, Compiled, oneshot::Sender<Result<(), String>>),
+    Redeclare(Arc<Setup>, Compiled, oneshot::Sender<bool>),
     /// The newest readiness of those objects.
     Ledger(Arc<Ledger>),
     /// The state of their watches.
@@ -247,19 +247,23 @@ impl Handle {
         Ok(said)
     }
 
-    /// Applies other services of Kubernetes objects.
+    /// Applies other services of Kubernetes objects. Returns `false` if the caller must try again later.
     pub(super) async fn redeclare(
         &self,
         setup: Arc<Setup>,
         compiled: Compiled,
-    ) -> Result<Result<(), String>, DaemonStopped> {
+    ) -> Result<bool, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         let config = Arc::clone(&setup.config);
         self.messages
             .send(ControlMessage::Redeclare(setup, compiled, reply))
             .await
             .map_err(|_| DaemonStopped)?;
-        Ok(said.await.map_err(|_| DaemonStopped)?.map(|()| drop(self.config.send_replace(config))))
+        let is_applied = said.await.map_err(|_| DaemonStopped)?;
+        if is_applied {
+            self.config.send_replace(config);
+        }
+        Ok(is_applied)
     }
 
     /// Applies the readiness of Kubernetes objects.

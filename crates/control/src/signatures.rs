@@ -145,6 +145,12 @@ impl Signatures {
         Self { keys, due, made, work: None, outdated: false }
     }
 
+    /// Whether no signing is in progress, and `signed` was made with the current keys.
+    pub(super) fn are_settled_for(&self, signed: Option<&Arc<Signed>>) -> bool {
+        let mut keys = signed.into_iter().flat_map(|signed| signed.keys());
+        self.work.is_none() && keys.all(|keys| self.keys.contains(keys))
+    }
+
     /// Starts signing if signatures are due for renewal or lie in the future: once a clock that was ahead is
     /// set right, the signatures made by it are not valid yet.
     pub(super) fn renew(&mut self, setup: &Arc<Setup>, image: &Arc<Image>, now: Timestamp) {

@@ -180,6 +180,8 @@ pub struct Daemon {
     pub(super) bulletin: Bulletin,
     /// The newest state of the Kubernetes objects, which decides their readiness.
     pub(super) objects: Arc<pointsman_declared::Ledger>,
+    /// An earlier process has left its Kubernetes objects, so DNS need not wait for the clusters.
+    pub(super) has_inherited_objects: bool,
     pub(super) duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
     /// back, they resume from it.
@@ -286,6 +288,7 @@ impl Daemon {
             updates,
             bulletin: Bulletin::default(),
             objects: Arc::clone(&setup.declared.ledger),
+            has_inherited_objects: !setup.declared.ledger.is_empty(),
             moved: Moved::default(),
             events: Vec::new(),
             replies: Vec::new(),
@@ -446,6 +449,8 @@ impl Daemon {
     /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
     pub fn succeeds(&mut self) {
         self.outbox.hold();
+        // Even if there are none: the clusters are watched only after the handover.
+        self.has_inherited_objects = true;
     }
 
     /// Records that the previous process has ended, so that this process owns the store.

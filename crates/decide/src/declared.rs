@@ -12,7 +12,7 @@ use pointsman_base::Diagnostics;
 use pointsman_config::{Config, Service};
 use pointsman_declared::{Key, Ledger, services};
 use pointsman_region::Audience;
-use pointsman_table::Change;
+use pointsman_table::{Change, CounterLayout};
 
 use super::Setup;
 
@@ -95,6 +95,9 @@ impl Setup {
             if services.is_empty() { (files, None) } else { (Arc::new(config), Some(files)) };
         let mut setup = self.with_config(config);
         (setup.image, setup.audiences, setup.declared.files) = (image, audiences, files);
+        if let Some(layout) = CounterLayout::of(&setup.config) {
+            Arc::make_mut(&mut setup.dns_runtime).counter_layout = Some(Arc::new(layout));
+        }
         Ok(setup)
     }
 }

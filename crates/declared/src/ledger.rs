@@ -1,6 +1,6 @@
 //! The objects that are served, with all that was last known of them. It is kept across restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::Timestamp;
@@ -15,6 +15,9 @@ pub struct Ledger {
     /// By region: when copies were removed recently, so that a slow mass deletion is noticed too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) removed: BTreeMap<String, Vec<Timestamp>>,
+    /// The regions whose clusters were listed at least once. Any other cluster may have objects that are unknown here.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) listed: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub(crate) struct LastKnown {
     pub target: Option<Target>,
     pub addresses: Vec<String>,
     pub is_ready: Option<bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_target: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Missing>,
 }
@@ -63,11 +68,14 @@ impl Ledger {
             && self.entries.values().zip(other.entries.values()).all(is_alike)
     }
 
-    /// The services and regions that are known to have no ready endpoint.
-    pub fn unready(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// The services and regions that are known to have no ready endpoint, and why.
+    pub fn unready(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
         self.entries.iter().flat_map(|(key, entry)| {
             let unready = entry.copies.iter().filter(|(_, copy)| copy.is_ready == Some(false));
-            unready.map(move |(region, _)| (key.service(), region.as_str()))
+            unready.map(move |(region, copy)| {
+                let why = if copy.lacks_target { "the target does not exist" } else { "no ready endpoints" };
+                (key.service(), region.as_str(), why)
+            })
         })
     }
 }

@@ -18,6 +18,7 @@ mod object;
 mod reconcile;
 mod rules;
 mod status;
+mod status_fields;
 mod view;
 
 pub use cluster::{Cluster, Kind, Update};
@@ -25,5 +26,5 @@ pub use ledger::Ledger;
 pub use object::{Key, Object};
 pub use reconcile::{Inputs, Outcome, reconcile};
 pub use rules::{Reason, Rejection, services};
-pub use status::{Pointing, Status, StatusWrite, status_writes};
+pub use status::{Pointing, StatusWrite, status_writes};
 pub use view::{ClusterView, DeclaredView, HeldDeletion};

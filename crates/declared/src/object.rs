@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::status::Status;
+use super::status_fields::Status;
 
 const SPEC_BYTES_MAX: usize = 16 * 1024;
 /// Most names, and most required Services.
@@ -156,6 +156,12 @@ impl Object {
     pub(crate) fn was_given(&self, name: &Name) -> Option<bool> {
         let has = self.served.as_ref().is_some_and(|spec| spec.names.contains(name));
         (self.status.observed_generation == self.generation).then_some(has)
+    }
+
+    /// The reason in the condition `Accepted`, if that was written for the object as it is now.
+    pub(crate) fn verdict(&self) -> Option<&str> {
+        let accepted = self.status.accepted().filter(|it| it.observed_generation == self.generation);
+        accepted.map(|condition| condition.reason.as_str())
     }
 }
 

@@ -26,6 +26,8 @@ pub struct Inputs<'a> {
     pub clusters: &'a BTreeMap<String, Arc<Cluster>>,
     /// Another site writes the status of objects, and so decides who owns a contested name.
     pub is_follower: bool,
+    /// `image` has all stored dynamic updates.
+    pub has_updates: bool,
     /// Hashes of held deletions that an operator allows.
     pub accepted: &'a [String],
     /// The present time.
@@ -52,10 +54,21 @@ type Copies<'a> = Vec<(&'a str, &'a Object)>;
 pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
     let Inputs { config, clusters, accepted, now, .. } = inputs;
     let mut ledger = ledger.clone();
-    let Some(rules) = Rules::of(config, inputs.image) else {
+    let Some(mut rules) = Rules::of(config, inputs.image) else {
         return Outcome { ledger: Arc::new(ledger), ..Outcome::default() };
     };
     let regions: Vec<&str> = rules.section.regions.iter().map(|id| &**config.regions.name(*id)).collect();
+    ledger.listed.extend(clusters.keys().cloned());
+    ledger.listed.retain(|region| regions.contains(&region.as_str()));
+    ledger.removed.retain(|region, times| !times.is_empty() && regions.contains(&region.as_str()));
+    // Until an object has an address its names do not exist, so a dynamic update can take them.
+    ledger.entries.retain(|key, entry| {
+        entry.copies.values().any(|copy| !copy.addresses.is_empty()) || rules.check(key, &entry.spec).is_ok()
+    });
+    let unknown = match regions.iter().find(|region| !ledger.listed.contains(**region)) {
+        Some(region) => Some(format!("listed the cluster of {region}")),
+        None => (!inputs.has_updates).then(|| "read the dynamic updates".to_owned()),
+    };
     for (key, entry) in &mut ledger.entries {
         entry.copies.retain(|region, _| regions.contains(&region.as_str()));
         observe(key, entry, clusters, now);
@@ -78,8 +91,11 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
     objects.values_mut().for_each(|copies| copies.sort_by_key(|(_, object)| object.created));
     // This order does not depend on what this site has seen before, so new sites give a name to the same object.
     let mut order: Vec<_> = objects.iter().collect();
-    order.sort_by_key(|(_, copies)| (copies.iter().all(|(_, it)| it.served.is_none()), copies[0].1.created));
-    let mut admission = Admission::new(rules, ledger, &objects, inputs);
+    order.sort_by_key(|(_, copies)| {
+        let was_refused = copies.iter().any(|(_, it)| it.verdict() == Some(Reason::NameTaken.as_str()));
+        (copies.iter().all(|(_, it)| it.served.is_none()), was_refused, copies[0].1.created)
+    });
+    let mut admission = Admission { unknown, ..Admission::new(rules, ledger, &objects, inputs) };
     order.iter().for_each(|(key, copies)| admission.restore(key, copies));
     for (key, copies) in order {
         let rejected = admission.admit(key, copies);
@@ -110,6 +126,7 @@ fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster
         // A server that has lost the object has lost its target too, while the pods may still run.
         if sighting.exists || copy.missing.is_none_or(|missing| missing.was_reported) {
             copy.is_ready = sighting.is_ready.or(copy.is_ready);
+            copy.lacks_target = !sighting.exists && sighting.is_ready.is_some();
         }
         // Controllers clear the status while they restart.
         if !sighting.addresses.is_empty() {
@@ -127,6 +144,8 @@ struct Admission<'a> {
     owners: HashMap<Name, Key>,
     /// The number of entries by namespace.
     counts: HashMap<String, usize>,
+    /// What this site must do before it knows all that an earlier leader may have known.
+    unknown: Option<String>,
 }
 
 impl<'a> Admission<'a> {
@@ -141,7 +160,7 @@ impl<'a> Admission<'a> {
             owners.extend(entry.spec.names.iter().map(|name| (name.clone(), key.clone())));
             *counts.entry(key.namespace().to_owned()).or_default() += 1;
         }
-        Self { rules, ledger, objects, inputs, owners, counts }
+        Self { rules, ledger, objects, inputs, owners, counts, unknown: None }
     }
 
     /// Starts an object that this site does not know from the form that its status says is served.
@@ -166,6 +185,8 @@ impl<'a> Admission<'a> {
                     Some(entry) => ensure_agreement(&entry.copies, object.digest)?,
                     None => {}
                 }
+                self.check_wildcards(key, spec, copies)?;
+                self.check_earlier_refusal(object)?;
                 self.adopt(key, spec);
                 Ok(())
             });
@@ -193,6 +214,26 @@ impl<'a> Admission<'a> {
             return Err(Reason::TooManyObjects.with(&message));
         }
         Ok(())
+    }
+
+    /// Refuses a new name that another owner's wildcard answers for. A name that the object already has stays, so that
+    /// a new wildcard takes no name away.
+    fn check_wildcards(&self, key: &Key, spec: &Spec, copies: &Copies<'_>) -> Result<(), Rejection> {
+        let is_given = |name: &Name| {
+            self.owners.get(name) == Some(key)
+                || (self.inputs.is_follower && copies.iter().any(|(_, it)| it.was_given(name) == Some(true)))
+        };
+        let mut new = spec.names.iter().filter(|name| !is_given(name));
+        new.try_for_each(|name| self.rules.check_wildcards(key, name, |wildcard| self.owners.get(wildcard)))
+    }
+
+    /// Without this, a site that has lost its state would give a name to the object in the first cluster that responds,
+    /// or complete a rollout.
+    fn check_earlier_refusal(&self, object: &Object) -> Result<(), Rejection> {
+        let mut reasons = [Reason::NameTaken, Reason::ClustersDisagree].into_iter();
+        let refused = reasons.find(|reason| object.verdict() == Some(reason.as_str()));
+        let Some((reason, unknown)) = refused.zip(self.unknown.as_ref()) else { return Ok(()) };
+        Err(reason.with(&format!("an earlier refusal stays until Pointsman has {unknown}")))
     }
 
     /// Whether the leader site saw two claims in the other order than this site did.
@@ -226,9 +267,10 @@ impl<'a> Admission<'a> {
     }
 }
 
-/// The last known copy in an unreachable cluster counts: otherwise an outage would complete a rollout.
+/// The last known copy counts while its cluster is unreachable or its deletion is pending. Otherwise an outage or an
+/// accident would complete a rollout.
 fn ensure_agreement(copies: &BTreeMap<String, LastKnown>, digest: u64) -> Result<(), Rejection> {
-    let others = copies.iter().filter(|(_, copy)| copy.missing.is_none() && copy.digest != digest);
+    let others = copies.iter().filter(|(_, copy)| copy.digest != digest);
     let others: Vec<&String> = others.map(|(region, _)| region).collect();
     if others.is_empty() {
         return Ok(());

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use pointsman_base::{SourceSpan, SourceText, legible, show_span, stable_hash};
 use pointsman_config::{Config, GlobalServices, Service, declared_service};
-use pointsman_table::{Found, Image};
+use pointsman_table::{Found, Image, Node};
 use pointsman_wire::{Name, RecordType};
 
 use super::ledger::{Entry, Ledger};
@@ -108,8 +108,7 @@ impl<'a> Rules<'a> {
         }
         match self.image.locate(name.as_wire(), false) {
             Found::Node(node) if node.name() == name.as_wire() => {
-                let types = [RecordType::A, RecordType::AAAA, RecordType::CNAME];
-                if let Some(rtype) = types.into_iter().find(|rtype| node.set(*rtype).is_some()) {
+                if let Some(rtype) = address_type(&node) {
                     return taken(&format!("has a record of type {rtype} in its zone"));
                 }
             }
@@ -128,6 +127,49 @@ impl<'a> Rules<'a> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Refuses a name that is below a wildcard of the files or of another namespace, unless a narrower claim allows it.
+    /// `owner_of` returns the object that has a wildcard.
+    pub fn check_wildcards<'k>(
+        &self,
+        key: &Key,
+        name: &Name,
+        owner_of: impl Fn(&Name) -> Option<&'k Key>,
+    ) -> Result<(), Rejection> {
+        let zone = self.image.zone_number_of(name);
+        let parents = std::iter::successors(name.parent(), Name::parent);
+        for parent in parents.take_while(|parent| self.image.zone_number_of(parent) == zone) {
+            let Some(wildcard) = parent.child(b"*").ok().filter(|wildcard| wildcard != name) else {
+                continue;
+            };
+            let claims = self.section.claims_for(key.namespace(), name);
+            let mut claims = claims.filter(|claim| claim.is_at_or_under(&parent));
+            let has_record = matches!(
+                self.image.locate(wildcard.as_wire(), false),
+                Found::Node(node) if node.name() == wildcard.as_wire() && address_type(&node).is_some()
+            );
+            let (owner, is_allowed) = match owner_of(&wildcard) {
+                _ if has_record || self.taken.contains(&wildcard) => {
+                    ("Pointsman's files or zones".to_owned(), claims.any(|claim| *claim != wildcard))
+                }
+                // An object must not close the whole range of a claim to the other namespaces that share it.
+                Some(owner) => (
+                    format!("the GlobalService {owner}"),
+                    owner.namespace() == key.namespace()
+                        || claims.next().is_some()
+                        || !self.section.allows(owner.namespace(), &wildcard),
+                ),
+                None => continue,
+            };
+            if is_allowed {
+                break;
+            }
+            return Err(Reason::NameTaken.with(&format!(
+                "{name} is answered by {wildcard} of {owner}: list the name in `global_services.claims`"
+            )));
+        }
+        Ok(())
     }
 
     /// The service of an entry, with the names that the files leave to it. `None` without names or addresses.
@@ -158,6 +200,11 @@ impl<'a> Rules<'a> {
         let salt = stable_hash(key.service().as_bytes());
         (has_address && !service.names.is_empty()).then_some(Service { salt, place, ..service })
     }
+}
+
+/// The type of a record at this node that a service would hide.
+fn address_type(node: &Node<'_>) -> Option<RecordType> {
+    [RecordType::A, RecordType::AAAA, RecordType::CNAME].into_iter().find(|rtype| node.set(*rtype).is_some())
 }
 
 /// The services of the objects in a ledger, as far as a configuration allows them. `config` has no such services.

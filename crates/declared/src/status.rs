@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 
 use pointsman_base::{Timestamp, legible};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::object::{Key, Object};
 use super::reconcile::Outcome;
-
-const ACCEPTED: &str = "Accepted";
+use super::status_fields::{ACCEPTED, Condition, Status};
 
 /// Where the names of an object point.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -19,29 +17,6 @@ pub struct Pointing {
     pub regions: Vec<String>,
     /// Why others are not answered.
     pub why: String,
-}
-
-/// The status of an object. Every field is always written, because a merge patch keeps those that it lacks.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Status {
-    pub(crate) observed_generation: i64,
-    regions: String,
-    addresses: String,
-    why: String,
-    pub(crate) served: String,
-    conditions: Vec<Condition>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Condition {
-    r#type: String,
-    status: String,
-    reason: String,
-    message: String,
-    observed_generation: i64,
-    last_transition_time: String,
 }
 
 /// A status that differs from the one in the cluster.
@@ -149,7 +124,7 @@ fn status(
 /// The event for a new status; `None` if it has no news.
 fn event(key: &Key, object: &Object, new: &Status, now: &str) -> Option<Value> {
     let (old, accepted) = (&object.status, new.conditions.first()?);
-    let before = old.conditions.iter().find(|it| it.r#type == ACCEPTED);
+    let before = old.accepted();
     let (kind, reason, message) =
         if accepted.reason != ACCEPTED && before.is_none_or(|it| it.message != accepted.message) {
             ("Warning", accepted.reason.as_str(), accepted.message.clone())

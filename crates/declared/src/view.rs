@@ -10,6 +10,9 @@ pub struct DeclaredView {
     pub served: usize,
     /// The objects with an error in at least one cluster, as `NAMESPACE/NAME`.
     pub rejected: Vec<String>,
+    /// The objects whose spec differs between clusters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disagreeing: Vec<String>,
     /// One for each region that is watched.
     pub clusters: Vec<ClusterView>,
     /// Why the objects cannot be applied or saved.

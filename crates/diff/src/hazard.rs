@@ -78,21 +78,32 @@ pub fn service_hazards(
     is_in_zone: impl Fn(&[u8]) -> bool,
     file: &SourceSpan,
 ) -> Vec<Hazard> {
-    let names = |config| service_names(config).map(|name| name.as_wire()).collect::<HashSet<_>>();
-    let (before, after) = (names(old.config), names(new.config));
-    let removed = before.difference(&after).filter(|name| !is_in_zone(name)).map(|name| name.to_vec());
-    let removal = Removal { before: before.len(), names: removed.collect() };
-    let mut limits = new.config.reload_guard.and(old.config.reload_guard);
-    if after.is_empty() {
-        // A small file that is cut off loses its services too.
-        limits.min_names = 1;
-    }
-    let removal = removal.hazard(limits, "the configuration", "the services'", file);
+    let after = service_names(new.config, usize::MAX);
+    let hazard = |[old_services, new_services]: [usize; 2], whose: &str| {
+        let before = service_names(old.config, old_services);
+        let removed = before.difference(&after).filter(|name| !is_in_zone(name)).map(|name| name.to_vec());
+        let mut limits = new.config.reload_guard.and(old.config.reload_guard);
+        if new_services == 0 {
+            // A small file that is cut off loses its services too.
+            limits.min_names = 1;
+        }
+        Removal { before: before.len(), names: removed.collect() }.hazard(
+            limits,
+            "the configuration",
+            whose,
+            file,
+        )
+    };
+    // Thousands of Kubernetes objects must not hide the loss of the files' own services.
+    let removal = hazard([old, new].map(|it| it.config.services.len()), "the services'")
+        .or_else(|| hazard([old.of_files, new.of_files], "its own services'"));
     removal.into_iter().chain(stranded(old, new, conditions)).collect()
 }
 
-fn service_names(config: &Config) -> impl Iterator<Item = &pointsman_wire::Name> {
-    config.services.values().flat_map(|service| &service.names).map(|(name, _)| name)
+/// The names of the first `count` services, in wire form.
+fn service_names(config: &Config, count: usize) -> HashSet<&[u8]> {
+    let names = config.services.values().take(count).flat_map(|service| &service.names);
+    names.map(|(name, _)| name.as_wire()).collect()
 }
 
 /// Services whose clients have a usable region under the old configuration and none under the new one.

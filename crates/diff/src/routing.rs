@@ -19,11 +19,17 @@ pub struct Routing<'a> {
     pub config: &'a Config,
     /// The classes of each service's clients.
     pub audiences: &'a [Arc<Audience>],
+    /// How many of the services are from the files. Those of Kubernetes objects follow them.
+    pub of_files: usize,
 }
 
 impl<'a> From<&'a Setup> for Routing<'a> {
     fn from(setup: &'a Setup) -> Self {
-        Self { config: &setup.config, audiences: &setup.audiences }
+        Self {
+            config: &setup.config,
+            audiences: &setup.audiences,
+            of_files: setup.file_config().services.len(),
+        }
     }
 }
 
@@ -100,7 +106,7 @@ impl<'a> Situation<'a> {
     }
 
     fn evaluate<T>(&self, id: ServiceId, then: impl FnOnce(Choice, &Named<RegionId, Eligibility>) -> T) -> T {
-        let Routing { config, audiences } = self.routing;
+        let Routing { config, audiences, .. } = self.routing;
         let service = &config.services[id];
         let condition = self.dials.conditions.services.get(&**config.services.name(id));
         let ids = |names: &[String]| names.iter().filter_map(|name| config.regions.id(name)).collect();

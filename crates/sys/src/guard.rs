@@ -90,18 +90,18 @@ impl<'a> Guard<'a> {
         let is_in_zone =
             |name: &[u8]| matches!(new.image.locate(name, false), Found::Node(node) if node.name() == name);
         let mut hazards = service_hazards([old, new.into()], conditions, is_in_zone, &file);
+        let mut limits = self.limits(config);
+        if config.zones.is_empty() {
+            // A file that is cut off loses small zones too.
+            limits.min_names = 1;
+        }
         for zone in old.config.zones.iter().filter(|zone| new.image.zone(zone.name.as_wire()).is_none()) {
             let mut names = BTreeSet::new();
             self.older.each_name(config, &zone.name, &mut |name| names.extend([name.to_vec()]));
             let before = names.len();
             names.retain(|name| !is_in_zone(name));
             let whose = format!("the zone {}'s", zone.name.to_string().trim_end_matches('.'));
-            hazards.extend(Removal { before, names }.hazard(
-                self.limits(config),
-                "the configuration",
-                &whose,
-                &file,
-            ));
+            hazards.extend(Removal { before, names }.hazard(limits, "the configuration", &whose, &file));
         }
         hazards.extend(emptied_lists(config, old_world, &new.world));
         hazards.extend(upset_latency_map(config, self.limits(config), old_world, &new.world));

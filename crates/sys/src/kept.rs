@@ -87,7 +87,8 @@ impl Kept {
         self.write(CONDITIONS, conditions)
     }
 
-    pub(super) fn declared(&self) -> Result<Option<Ledger>, String> {
+    /// The Kubernetes objects that were saved last.
+    pub fn declared(&self) -> Result<Option<Ledger>, String> {
         self.read(OBJECTS)
     }
 

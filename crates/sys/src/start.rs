@@ -112,13 +112,15 @@ fn compare(
     // A database that was replaced may be gone. Then only the lists tell clients apart.
     config.geo.databases.retain(|database| database.path.is_file());
     let (world, _) = read_world(&config.geo, &files, Some(&new.world))?;
+    let of_files = config.services.len();
     // The new files may no longer allow the names of Kubernetes objects.
     for (key, service) in pointsman_declared::services(&config, &new.image, &new.declared.ledger) {
         let _ = config.services.push(key.service(), service);
     }
     let audiences = Audience::of_all(&config.services, &world)
         .unwrap_or_else(|_| config.services.values().map(Audience::unlocated).collect());
-    Ok(guard.admit_config((Routing { config: &config, audiences: &audiences }, &world), new, conditions))
+    let old = Routing { config: &config, audiences: &audiences, of_files };
+    Ok(guard.admit_config((old, &world), new, conditions))
 }
 
 fn unserved(mut refusal: Diagnostics, errors: Diagnostics) -> Diagnostics {

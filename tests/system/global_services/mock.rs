@@ -7,31 +7,30 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde_json::{Value, json};
 
-use super::{EU, PATIENCE, US, answer, object, start, until_answer, until_saved, until_status_says};
-use crate::common::daemon::ZONE;
-use crate::common::{Scratch, until};
+use super::object;
+use crate::common::Scratch;
 
 const PAGE: usize = 5;
 
 #[derive(Default)]
-struct State {
+pub struct State {
     /// What is listed, by resource.
-    objects: Vec<(&'static str, Value)>,
+    pub objects: Vec<(&'static str, Value)>,
     /// What the next watch of a resource gets.
-    events: Vec<(&'static str, Value)>,
+    pub events: Vec<(&'static str, Value)>,
     /// The status of all responses.
-    refusal: Option<u16>,
+    pub refusal: Option<u16>,
     /// `Some`: watches are accepted and kept here without a response.
-    silenced: Option<Vec<TcpStream>>,
-    requests: Vec<String>,
+    pub silenced: Option<Vec<TcpStream>>,
+    pub requests: Vec<String>,
 }
 
-struct Mock {
+pub struct Mock {
     state: Arc<Mutex<State>>,
     scratch: Scratch,
 }
 
-fn slice(is_ready: bool) -> Value {
+pub fn slice(is_ready: bool) -> Value {
     let labels = json!({"kubernetes.io/service-name": "web"});
     json!({
         "metadata": {"namespace": "shop", "name": "web-1", "labels": labels},
@@ -41,7 +40,7 @@ fn slice(is_ready: bool) -> Value {
 
 impl Mock {
     /// A cluster with the objects `n0` to `n11`.
-    fn start(address: &str) -> Self {
+    pub fn start(address: &str) -> Self {
         let (listener, scratch) = (TcpListener::bind("127.0.0.1:0").unwrap(), Scratch::new("api"));
         let status = json!({"loadBalancer": {"ingress": [{"ip": address}]}});
         let service = json!({"metadata": {"namespace": "shop", "name": "web"}, "status": status});
@@ -59,15 +58,15 @@ impl Mock {
         mock
     }
 
-    fn kubeconfig(&self) -> PathBuf {
+    pub fn kubeconfig(&self) -> PathBuf {
         self.scratch.path().join("kubeconfig")
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
-    fn put(&self, resource: &'static str, mut object: Value) {
+    pub fn put(&self, resource: &'static str, mut object: Value) {
         let mut state = self.state();
         state
             .objects
@@ -77,7 +76,18 @@ impl Mock {
         state.events.push((resource, json!({"type": "MODIFIED", "object": object})));
     }
 
-    fn expire(&self) {
+    pub fn delete(&self, name: &str) {
+        let (mut state, mut object) = (self.state(), object(name));
+        state.objects.retain(|(_, old)| old["metadata"]["name"] != name);
+        object["metadata"]["resourceVersion"] = json!("2");
+        state.events.push(("globalservices", json!({"type": "DELETED", "object": object})));
+    }
+
+    pub fn has_got_a_status(&self) -> bool {
+        self.state().requests.iter().any(|request| request.starts_with("PATCH"))
+    }
+
+    pub fn expire(&self) {
         self.state().events.push(("services", json!({"type": "ERROR", "object": {"code": 410}})));
     }
 }
@@ -109,106 +119,4 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
         }
     };
     let _ = write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-}
-
-#[test]
-fn a_server_that_refuses_or_has_lost_its_objects_changes_no_answer() {
-    let [eu, us] = [EU, US].map(Mock::start);
-    let (mut daemon, _up) = start("objects-lost", [&eu.kubeconfig(), &us.kubeconfig()], "");
-    assert_eq!(answer(&daemon, "n11"), EU, "DNS opens once all pages are listed");
-    let bookmark = json!({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "77"}}});
-    eu.state().events.push(("ingresses", bookmark));
-    until("the bookmark to be used", PATIENCE, || {
-        eu.state().requests.iter().any(|it| it.contains("Version=77"))
-    });
-
-    let compiled = daemon.log().matches("kubernetes.applied").count();
-    eu.put("endpointslices", slice(false));
-    until_answer(&daemon, "n0", US);
-    assert_eq!(daemon.log().matches("kubernetes.applied").count(), compiled);
-    until_saved(&daemon, "\"is_ready\":false");
-
-    (eu.state().refusal, us.state().refusal) = (Some(403), Some(404));
-    daemon.kill();
-    daemon.start();
-    assert_eq!(answer(&daemon, "n0"), US);
-    until_status_says(&daemon, "access denied");
-    until_status_says(&daemon, "is not installed");
-    assert_eq!(daemon.metric("pointsman_kubernetes_watch_up{region=\"eu\"}"), Some(0.0));
-    assert!(daemon.cli(&["reload"]).succeeded());
-    assert_eq!(answer(&daemon, "n0"), US);
-
-    (eu.state().refusal, us.state().refusal) = (None, None);
-    until("the watch", PATIENCE, || {
-        daemon.metric("pointsman_kubernetes_watch_up{region=\"us\"}") == Some(1.0)
-    });
-    us.state().objects.clear();
-    us.expire();
-    until_status_says(&daemon, "have disappeared in us");
-    assert_eq!(daemon.metric("pointsman_kubernetes_held_deletions{region=\"us\"}"), Some(12.0));
-    assert_eq!(answer(&daemon, "n0"), US);
-    let status = daemon.cli(&["status"]).out;
-    let hash = status.split_once("--accept ").unwrap().1.split_whitespace().next().unwrap();
-    assert!(daemon.cli(&["reload", "--accept", hash]).out.contains("accepted the deletion"));
-    until_answer(&daemon, "n0", EU);
-}
-
-#[test]
-fn files_dials_and_signatures_work_with_objects() {
-    let [eu, us] = [EU, US].map(Mock::start);
-    let (daemon, _up) = start("objects-files", [&eu.kubeconfig(), &us.kubeconfig()], ", dnssec: {}");
-    let (path, config) =
-        (daemon.config().display().to_string(), std::fs::read_to_string(daemon.config()).unwrap());
-    let write = |text: &str| std::fs::write(&path, text).unwrap();
-    let succeeds = |arguments: &[&str]| {
-        let said = daemon.cli(arguments);
-        assert!(said.succeeded(), "{said}");
-        said.out
-    };
-    succeeds(&["dial", "n1.shop", "us=100", "--expires", "1h", "--reason", "test"]);
-    eu.put("globalservices", object("a"));
-    until_answer(&daemon, "a", EU);
-    assert_eq!(answer(&daemon, "n1"), US, "a dial stays while other objects change");
-    assert!(!daemon.log().contains("daemon.reloaded"));
-    if let Some(dig) = crate::common::find("dig", "bind9-dnsutils", &[]) {
-        let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
-        let arguments = [&server, "-p", &port, "+dnssec", "+short", "a.apps.gtm.example.com"];
-        let output = std::process::Command::new(dig).args(arguments).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains("\nA 13 "), "{output:?}");
-    }
-    assert!(!succeeds(&["reload", "--dry-run"]).contains(".apps"));
-    assert!(!succeeds(&["diff"]).contains(".apps"));
-    assert!(succeeds(&["what-if", "--live", "--lose", "eu"]).contains("n0"));
-
-    write(config.split_once("global_services").unwrap().0);
-    assert!(daemon.cli(&["reload"]).err.contains("removes 13 of"));
-
-    let service =
-        "services: {own: {names: [n0.apps.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.9]}}}}\n";
-    write(&format!("{config}{service}"));
-    succeeds(&["reload", "--confirm-within", "5m"]);
-    assert_eq!(answer(&daemon, "n0"), "192.0.2.9");
-    eu.put("globalservices", object("b"));
-    until_answer(&daemon, "b", EU);
-    until_status_says(&daemon, "shop/n0");
-    succeeds(&["reload", "--roll-back"]);
-    assert_eq!([answer(&daemon, "n0"), answer(&daemon, "b")], [EU, EU]);
-
-    write(&config);
-    succeeds(&["reload"]);
-    for (line, wanted) in [("n2.apps A 192.0.2.8\n", "192.0.2.8"), ("", EU)] {
-        daemon.write("gtm.example.com.zone", &format!("{ZONE}{line}"));
-        succeeds(&["reload", "--zone", "gtm.example.com"]);
-        assert_eq!([answer(&daemon, "n2"), answer(&daemon, "n1")], [wanted, US]);
-    }
-}
-
-#[test]
-#[ignore = "long: part of `make test-long`"]
-fn a_silent_watch_is_noticed() {
-    let [eu, us] = [EU, US].map(Mock::start);
-    let (daemon, _up) = start("objects-silent", [&eu.kubeconfig(), &us.kubeconfig()], "");
-    eu.state().silenced = Some(Vec::new());
-    until("the failure", PATIENCE * 2, || daemon.log().contains("kubernetes.watch_failed"));
-    assert_eq!(answer(&daemon, "n0"), EU);
 }

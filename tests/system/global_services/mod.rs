@@ -2,8 +2,10 @@
 //! servers (long tests).
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod lifecycle;
 mod mock;
 mod real;
+mod served;
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -19,7 +21,14 @@ const EU: &str = "192.0.2.1";
 const US: &str = "198.51.100.1";
 
 /// A daemon that watches two clusters. Its regions are healthy while the listener is open.
-fn start(name: &str, [eu, us]: [&Path; 2], zone_options: &str) -> (Daemon, TcpListener) {
+fn start(name: &str, kubeconfigs: [&Path; 2], zone_options: &str) -> (Daemon, TcpListener) {
+    let (mut daemon, listener) = prepare(name, kubeconfigs, zone_options, "");
+    daemon.start();
+    (daemon, listener)
+}
+
+/// `more`: further top-level keys.
+fn prepare(name: &str, [eu, us]: [&Path; 2], zone_options: &str, more: &str) -> (Daemon, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let accepting = listener.try_clone().unwrap();
     std::thread::spawn(move || accepting.incoming().for_each(drop));
@@ -32,14 +41,13 @@ regions:
   eu: {{kubernetes: {{kubeconfig: {{file: {}}}}}, {layers}}}
   us: {{kubernetes: {{kubeconfig: {{file: {}}}}}, {layers}}}
 global_services: {{per_namespace_max: 10000, claims: [{{namespaces: [shop], names: ['*.apps.gtm.example.com']}}]}}
-",
+{more}",
         eu.display(),
         us.display()
     );
-    let mut daemon = Daemon::prepare(name);
+    let daemon = Daemon::prepare(name);
     daemon.write("pointsman.yaml", &complete(&config));
     daemon.write("gtm.example.com.zone", ZONE);
-    daemon.start();
     (daemon, listener)
 }
 

@@ -1,28 +1,52 @@
-//! Real API servers, with the shipped definition and permissions.
+//! Real API servers: one with the Helm chart, and one with the plain definition and permissions.
+#![allow(clippy::print_stderr, reason = "the manual quotes these figures")]
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{EU, PATIENCE, US, answer, object, start, until_answer, until_saved, until_status_says};
+use super::{EU, PATIENCE, US, answer, object, prepare, start, until_answer, until_saved, until_status_says};
+use crate::common::daemon::Daemon;
 use crate::common::kubernetes::Kubernetes;
 use crate::common::{now, until};
+use crate::helm::Helm;
 
 const OBJECTS: &str = "/apis/pointsman.io/v1alpha1/namespaces/shop/globalservices";
 const CRD: &str = include_str!("../../../deploy/helm/pointsman/crds/globalservice.yaml");
 const RBAC: &str = include_str!("../../../deploy/kubernetes-watch-rbac.yaml");
 
-/// A cluster with a Deployment behind a Service. The user `guest` has the permissions of Pointsman.
-fn cluster(address: &str) -> Option<Kubernetes> {
-    let cluster = Kubernetes::start()?;
-    let post = |path: &str, body: &Value| drop(cluster.ask("POST", path, body));
+/// The clusters of `eu` and `us`, each with a kubeconfig for Pointsman.
+fn clusters() -> Option<[(Kubernetes, PathBuf); 2]> {
+    let (helm, eu, us) = (Helm::find()?, cluster(EU)?, cluster(US)?);
+    let admin = eu.admin();
+    let install =
+        ["install", "pointsman", "--create-namespace", "-n", "dns", "--kubeconfig", admin.to_str()?];
+    let said = helm.run(&install, &json!({"rbac": {"watch": true}}));
+    assert!(said.succeeded(), "{said}");
+    let token =
+        eu.ask("POST", "/api/v1/namespaces/dns/serviceaccounts/pointsman/token", &json!({"spec": {}}));
+    let of_pod = eu.kubeconfig("pod");
+    let text = std::fs::read_to_string(&of_pod).unwrap();
+    std::fs::write(&of_pod, text.replace("token: pod", &format!("token: {}", token["status"]["token"])))
+        .unwrap();
+
     let yaml = |text: &str| serde_yaml::from_str::<Value>(text).unwrap();
-    post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &yaml(CRD));
+    us.ask("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &yaml(CRD));
     let (role, binding) = RBAC.split_once("---\n").unwrap();
     let mut binding = yaml(binding);
     binding["subjects"] = json!([{"kind": "User", "name": "guest"}]);
-    post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &yaml(role));
-    post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding);
+    us.ask("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", &yaml(role));
+    us.ask("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding);
+    until("the resource", PATIENCE, || us.curl("GET", OBJECTS, "").contains("GlobalServiceList"));
+    let of_guest = us.kubeconfig("guest");
+    Some([(eu, of_pod), (us, of_guest)])
+}
+
+/// A cluster with a Deployment behind a Service.
+fn cluster(address: &str) -> Option<Kubernetes> {
+    let cluster = Kubernetes::start()?;
+    let post = |path: &str, body: &Value| drop(cluster.ask("POST", path, body));
     post("/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
     post("/api/v1/nodes", &json!({"metadata": {"name": "n1"}}));
     let spec = json!({"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]});
@@ -52,15 +76,41 @@ fn until_event(cluster: &Kubernetes, reason: &str) {
     until(reason, PATIENCE, || cluster.get("/api/v1/namespaces/shop/events").to_string().contains(reason));
 }
 
+/// `--nocapture` prints the times.
+fn time_new_objects(daemon: &Daemon, cluster: &Kubernetes) {
+    for name in ["a", "b", "c", "d", "e"] {
+        std::thread::sleep(Duration::from_secs(3));
+        let began = now();
+        cluster.ask("POST", OBJECTS, &object(name));
+        until_answer(daemon, name, EU);
+        eprintln!("from apply to answer: {:?}", now() - began);
+    }
+}
+
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
-    let (Some(mut eu), Some(mut us)) = (cluster(EU), cluster(US)) else { return };
-    let (mut daemon, _up) = start("objects-real", [&eu.kubeconfig("guest"), &us.kubeconfig("guest")], "");
-    let began = now();
+    let Some([(mut eu, of_eu), (mut us, of_us)]) = clusters() else { return };
+    let (mut daemon, _up) =
+        prepare("objects-real", [&of_eu, &of_us], "", "dns: {resolvers: ['127.0.0.1:9']}\n");
+    daemon.start();
+    time_new_objects(&daemon, &eu);
+    let ingresses = "/apis/networking.k8s.io/v1/namespaces/shop/ingresses";
+    let spec = json!({"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}});
+    eu.ask("POST", ingresses, &json!({"metadata": {"name": "front"}, "spec": spec}));
+    eu.expose(&format!("{ingresses}/front"), &json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.80"}]}}));
+    let mut front = object("front");
+    front["spec"]["targetRef"] = json!({"kind": "Ingress", "name": "front"});
+    front["spec"]["policy"] = json!("eu");
+    eu.ask("POST", OBJECTS, &front);
+    until_answer(&daemon, "front", "192.0.2.80");
+    let unresolved = json!({"loadBalancer": {"ingress": [{"hostname": "lb.example.net"}]}});
+    eu.expose(&format!("{ingresses}/front"), &unresolved);
+    until_shown(&eu, "front", "eu: its load balancer's name has no address");
+    eu.ask("DELETE", &format!("{ingresses}/front"), &Value::Null);
+    until_shown(&eu, "front", "eu: the target does not exist");
+
     eu.ask("POST", OBJECTS, &object("web"));
-    until_answer(&daemon, "web", EU);
-    eprintln!("from apply to answer: {:?}", now() - began);
     us.ask("POST", OBJECTS, &object("web"));
     until_shown(&us, "web", r#""True","eu","192.0.2.1","all regions are available""#);
 
@@ -76,8 +126,6 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
         assert_eq!(eu.get(&format!("{OBJECTS}/{name}"))["status"]["conditions"][0]["reason"], reason);
         until_event(&eu, reason);
     }
-    let version = || eu.get(&format!("{OBJECTS}/typo"))["metadata"]["resourceVersion"].clone();
-    let written = version();
 
     eu.ask("PATCH", &format!("{OBJECTS}/web"), &json!({"spec": {"policy": {"failover": ["us", "eu"]}}}));
     until_shown(&eu, "web", "the object in us has another spec");
@@ -88,6 +136,12 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
     until_shown(&us, "web", "eu: no ready endpoints");
     until_event(&us, "AnswerChanged");
     until_saved(&daemon, "\"is_ready\":false");
+    let rejected = || eu.get(&format!("{OBJECTS}/typo"));
+    until("the condition", PATIENCE, || {
+        rejected()["status"]["conditions"][1]["reason"] == "NoReadyEndpoints"
+    });
+    let version = || rejected()["metadata"]["resourceVersion"].clone();
+    let written = version();
     // Longer than a watch lasts.
     std::thread::sleep(Duration::from_secs(45));
     assert!(!daemon.log().contains("kubernetes.watch_failed"), "{}", daemon.log());
@@ -105,22 +159,26 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
     eprintln!("{}", daemon.cli(&["status"]).out);
 }
 
-/// `--nocapture` prints the times.
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_new_object_is_answered_among_5000() {
-    let Some(cluster) = cluster(EU) else { return };
-    cluster.create_all(OBJECTS, (0..5000).map(|nth| object(&format!("n{nth}"))));
-    let kubeconfig = cluster.kubeconfig("guest");
-    let (daemon, _up) = start("objects-many", [&kubeconfig, &kubeconfig], "");
+    let Some([(mut eu, of_eu), (us, of_us)]) = clusters() else { return };
+    for cluster in [&eu, &us] {
+        cluster.create_all(OBJECTS, (0..5000).map(|nth| object(&format!("n{nth}"))));
+    }
+    let (mut daemon, _up) = start("objects-many", [&of_eu, &of_us], "");
     until("all objects", PATIENCE * 3, || {
         daemon.metric("pointsman_kubernetes_objects{state=\"served\"}") == Some(5000.0)
     });
-    for name in ["a", "b", "c", "d", "e"] {
-        std::thread::sleep(Duration::from_secs(3));
-        let began = now();
-        cluster.ask("POST", OBJECTS, &object(name));
-        until_answer(&daemon, name, EU);
-        eprintln!("from apply to answer: {:?}", now() - began);
-    }
+    time_new_objects(&daemon, &eu);
+
+    let began = now();
+    eu.ask("PATCH", "/apis/apps/v1/namespaces/shop/deployments/web", &json!({"spec": {"replicas": 0}}));
+    until_answer(&daemon, "n4999", US);
+    eprintln!("from scaling to zero to the changed answer: {:?}", now() - began);
+    until_saved(&daemon, "\"is_ready\":false");
+    eu.silence();
+    daemon.kill();
+    daemon.start();
+    assert_eq!([answer(&daemon, "n0"), answer(&daemon, "n4999"), answer(&daemon, "e")], [US, US, EU]);
 }

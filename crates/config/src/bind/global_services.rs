@@ -97,15 +97,19 @@ impl Binder<'_> {
 /// is read, so an object cannot name a program, a secret or an address to probe.
 ///
 /// # Errors
-/// The first error, with its hint.
+/// The first error, with its field.
 pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<Service, String> {
     let environment =
         Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
     let (tree, mut diagnostics) = (node(routing), Diagnostics::default());
+    let mut is_in_policy = false;
     let service = read::<spec::DeclaredRouting>(&tree, &mut diagnostics).and_then(|spec| {
         let mut binder = Binder::new(&tree, &environment, &mut diagnostics);
         binder.regions = config.regions.clone();
-        let Bound { policy, rules, nearest } = binder.policy(&spec.policy)?;
+        let errors_before = binder.diagnostics.errors();
+        let bound = binder.policy(&spec.policy);
+        is_in_policy = errors_before == 0 && binder.diagnostics.errors() > 0;
+        let Bound { policy, rules, nearest } = bound?;
         let regions = policy.regions();
         let after = spec.failback_after.map_or(DEFAULT_FAILBACK_AFTER, |after| after.0);
         Some(Service {
@@ -131,9 +135,12 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
     let Some(error) = diagnostics.iter().find(|it| it.severity == Severity::Error) else {
         return service.ok_or_else(|| "the policy cannot be read".to_owned());
     };
+    if !is_in_policy {
+        return Err(format!("in `ttl` or `failbackAfter`: {}", error.message));
+    }
     // The hints about regions are for those who edit the file.
     let regions: Vec<&str> = config.regions.names().collect();
-    Err(format!("{} (regions: {})", error.message, regions.join(", ")))
+    Err(format!("in `policy`: {} (regions: {})", error.message, regions.join(", ")))
 }
 
 fn node(json: &serde_json::Value) -> Node {

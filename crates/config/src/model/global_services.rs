@@ -26,13 +26,16 @@ pub struct Claim {
 impl GlobalServices {
     /// Whether a namespace may claim a name.
     pub fn allows(&self, namespace: &str, name: &Name) -> bool {
-        let is_below = |above: Name| *name != above && name.is_at_or_under(&above);
-        let matches = |allowed: &Name| {
-            allowed == name || (allowed.is_wildcard() && allowed.parent().is_some_and(is_below))
-        };
-        self.claims.iter().any(|claim| {
-            claim.namespaces.iter().any(|listed| listed == "*" || listed == namespace)
-                && claim.names.iter().any(matches)
+        self.claims_for(namespace, name).next().is_some()
+    }
+
+    /// The names in `claims` that allow a namespace to claim a name.
+    pub fn claims_for(&self, namespace: &str, name: &Name) -> impl Iterator<Item = &Name> {
+        let is_below = move |above: Name| *name != above && name.is_at_or_under(&above);
+        let is_listed = move |listed: &String| listed == "*" || listed == namespace;
+        let own = self.claims.iter().filter(move |claim| claim.namespaces.iter().any(is_listed));
+        own.flat_map(|claim| &claim.names).filter(move |allowed| {
+            *allowed == name || (allowed.is_wildcard() && allowed.parent().is_some_and(is_below))
         })
     }
 }

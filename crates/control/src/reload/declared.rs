@@ -3,6 +3,7 @@
 //! Each turn updates the ledger, passes its readiness to the control loop, compiles the services if names, policies or
 //! addresses have changed, saves the ledger, and begins to write statuses.
 
+mod acceptance;
 mod watch;
 mod writer;
 
@@ -23,6 +24,7 @@ use pointsman_table::Image;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use self::acceptance::Acceptance;
 use self::watch::{Seen, Watch};
 use self::writer::{BATCH_MAX, RETRY_AFTER, Writer};
 use super::{Reloader, blocking};
@@ -35,12 +37,15 @@ const TURN_EVERY: Duration = Duration::from_secs(1);
 const GATHER: Duration = Duration::from_millis(50);
 /// How long a change waits for the addresses of new load balancer names. All other objects wait with it.
 const ALIASES_WAIT: Duration = Duration::from_secs(1);
+/// How long a change waits for a reload in one turn. Changes of readiness wait with it.
+const RELOAD_WAIT: Duration = Duration::from_millis(500);
 
 /// What a turn needs from the control loop.
 #[derive(Clone)]
 struct Basis {
     setup: Arc<Setup>,
     image: Arc<Image>,
+    has_updates: bool,
     writes_status: bool,
     answers: (Generation, u64),
 }
@@ -56,6 +61,7 @@ impl Basis {
         Self {
             setup: Arc::clone(daemon.setup()),
             image: Arc::clone(daemon.image()),
+            has_updates: daemon.has_joined() && daemon.amendment().is_none(),
             writes_status: is_chosen && config.mode != Mode::Observe,
             answers: (daemon.generation(), daemon.traffic().revision()),
         }
@@ -64,7 +70,7 @@ impl Basis {
     fn decides_like(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.setup, &other.setup)
             && Arc::ptr_eq(&self.image, &other.image)
-            && self.writes_status == other.writes_status
+            && (self.has_updates, self.writes_status) == (other.has_updates, other.writes_status)
     }
 }
 
@@ -123,6 +129,7 @@ impl State {
                 image: &from.image,
                 clusters: &clusters,
                 is_follower: !from.writes_status,
+                has_updates: from.has_updates,
                 accepted: &accepted,
                 now: Clock.now().wall,
             };
@@ -183,6 +190,9 @@ impl State {
         let rejected = self.outcome.rejected.iter();
         let rejected =
             rejected.filter(|(_, why)| why.values().any(|it| it.reason != Reason::ClustersDisagree));
+        let disagreeing = self.outcome.rejected.iter();
+        let disagreeing =
+            disagreeing.filter(|(_, why)| why.values().all(|it| it.reason == Reason::ClustersDisagree));
         let clusters = self.regions.iter().map(|(name, region)| ClusterView {
             region: name.clone(),
             objects: region.seen.cluster.as_ref().map(|cluster| cluster.object_count()),
@@ -197,6 +207,7 @@ impl State {
                 .chain(setup.declared.unbuilt.keys())
                 .map(Key::to_string)
                 .collect(),
+            disagreeing: disagreeing.map(|(key, _)| key.to_string()).collect(),
             clusters: clusters.collect(),
             trouble,
         }
@@ -207,6 +218,10 @@ impl Reloader {
     /// Follows the objects until the daemon ends.
     pub async fn watch_declared(&self) {
         let Ok(ledger) = self.handle.query(|daemon, _| Arc::clone(daemon.ledger())).await else { return };
+        // The predecessor of an upgrade has followed the clusters since this process read the file at its start.
+        let kept = Kept::of(&self.handle.config());
+        let newest = blocking(move || kept.declared()).await.flatten().ok().flatten();
+        let ledger = newest.map_or(ledger, Arc::new);
         let outcome = Arc::new(Outcome { ledger: Arc::clone(&ledger), ..Outcome::default() });
         let mut state = State { outcome, saved: ledger, net: Net::new(), ..State::default() };
         loop {
@@ -223,17 +238,16 @@ impl Reloader {
         }
     }
 
-    /// Passes hashes to the next turn. Returns a line for each held deletion that they accept.
-    pub(super) async fn accept_deletions(&self, hashes: &[String]) -> Result<Vec<String>, DaemonStopped> {
+    /// Which held deletions the hashes of a reload accept.
+    pub(super) async fn held_deletions(&self, hashes: &[String]) -> Result<Acceptance, DaemonStopped> {
         let clusters =
             self.handle.query(|daemon, _| daemon.declared_view().map(|view| view.clusters.clone()));
-        let clusters = clusters.await?.unwrap_or_default();
-        let held = clusters.into_iter().filter_map(|cluster| Some((cluster.region, cluster.held?)));
-        let accepted = held.filter(|(_, held)| hashes.contains(&held.hash)).map(|(region, held)| {
-            self.accepted_deletions.lock().unwrap_or_else(PoisonError::into_inner).push(held.hash);
-            format!("accepted the deletion of GlobalService objects in {region} ({})", held.objects)
-        });
-        Ok(accepted.collect())
+        Ok(Acceptance::of(clusters.await?.unwrap_or_default(), hashes))
+    }
+
+    /// Passes accepted deletions to the next turn.
+    pub(super) fn accept_deletions(&self, hashes: Vec<String>) {
+        self.accepted_deletions.lock().unwrap_or_else(PoisonError::into_inner).extend(hashes);
     }
 
     async fn follow_declared(&self, state: &mut State) -> Result<(), DaemonStopped> {
@@ -248,12 +262,16 @@ impl Reloader {
         let ledger = Arc::clone(&state.outcome.ledger);
         self.handle.set_ledger(Arc::clone(&ledger)).await?;
         let compiled = &basis.setup.declared.ledger;
-        if !Arc::ptr_eq(compiled, &ledger) && !compiled.compiles_like(&ledger) {
-            // Waiting for a reload would delay changes of readiness.
-            let Ok(_turn) = self.turn.try_lock() else { return Ok(()) };
-            result = result.and(self.redeclare(ledger).await);
-        }
+        let is_applied = match Arc::ptr_eq(compiled, &ledger) || compiled.compiles_like(&ledger) {
+            true => Ok(true),
+            false => self.redeclare(ledger).await,
+        };
         result = result.and(state.save(&basis.setup.config).await);
+        // DNS opens when the view says that all clusters are listed, so their objects must be served first.
+        if is_applied == Ok(false) {
+            return Ok(());
+        }
+        result = result.and(is_applied.map(drop));
         let now = self.handle.query(|daemon, _| Basis::of(daemon)).await?;
         self.handle.show_declared(state.view(&now.setup, result.err())).await?;
         if !now.writes_status {
@@ -271,8 +289,9 @@ impl Reloader {
         Ok(())
     }
 
-    /// Serves the objects of a ledger. The caller holds the turn.
-    async fn redeclare(&self, ledger: Arc<Ledger>) -> Result<(), String> {
+    /// Serves the objects of a ledger. Returns `false` if the daemon is busy, so that a later turn must try again.
+    async fn redeclare(&self, ledger: Arc<Ledger>) -> Result<bool, String> {
+        let Ok(_turn) = timeout(RELOAD_WAIT, self.turn.lock()).await else { return Ok(false) };
         let stopped = |gone: DaemonStopped| gone.to_string();
         let query = self.handle.query(|daemon, _| {
             let keys: Vec<_> =
@@ -296,8 +315,10 @@ impl Reloader {
         }
         let compiled = self.catch_up(compiled, &setup).await?;
         let served = setup.config.services.len() - setup.file_config().services.len();
-        self.handle.redeclare(setup, compiled).await.map_err(stopped)??;
-        info!(event = "kubernetes.applied", served, "GlobalService objects have changed");
-        Ok(())
+        let is_applied = self.handle.redeclare(setup, compiled).await.map_err(stopped)?;
+        if is_applied {
+            info!(event = "kubernetes.applied", served, "GlobalService objects have changed");
+        }
+        Ok(is_applied)
     }
 }

@@ -15,6 +15,9 @@ use super::{ReloadRequest, Reloader, blocking};
 use crate::file_change::{FileAction, FileChange, OPEN_MAX, POLL_EVERY, Stamps};
 use crate::handle::DaemonStopped;
 
+const NOT_FOLLOWED: &str =
+    "the files no longer have `follow: true`; restore it, or apply them with `pointsman reload`";
+
 /// What the polls have found so far.
 #[derive(Default)]
 struct Follower {
@@ -90,7 +93,7 @@ impl Reloader {
         self.handle.query(|daemon, _| daemon.setup().config.follow).await
     }
 
-    /// The successor of an upgrade reads the files itself, and every reload would make it start again.
+    /// The next process reads the files itself, and every reload would make the successor of an upgrade start again.
     async fn is_leaving(&self) -> Result<bool, DaemonStopped> {
         self.handle.query(|_, running| running.is_leaving).await
     }
@@ -126,7 +129,12 @@ impl Reloader {
         }
         self.log_reading();
         let request = ReloadRequest::unattended(None, "the files have changed");
-        let prepared = self.prepare(&state, &request).await;
+        // A file that is cut off may lack the key. Restoring that file would then have no effect.
+        let prepared =
+            self.prepare(&state, &request).await.and_then(|prepared| match prepared.setup.config.follow {
+                true => Ok(prepared),
+                false => Err(NOT_FOLLOWED.to_owned().into()),
+            });
         // Files that have changed while they were read may be a mixture of two versions. A later poll reads them again.
         let is_stable = blocking(move || files.stamps()).await.is_ok_and(|after| after == seen);
         if !is_stable || self.is_leaving().await? {

@@ -220,8 +220,10 @@ impl Reloader {
         let state = self.turn.lock().await;
         let Prepared { before, setup, changes, .. } = self.prepare(&state, &request).await?;
         let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
-        let headline = format!("dry run: {}", changes.headline());
-        unless_refused(&setup, zone, "", Reloaded::new(headline, changes, warnings(&before, &setup)))
+        let deletions = self.held_deletions(&request.accepted).await?;
+        let headline = format!("dry run: {}", deletions.headline(changes.headline()));
+        let notes = [warnings(&before, &setup), deletions.warnings].concat();
+        unless_refused(&setup, zone, "", Reloaded::new(headline, changes, notes))
     }
 
     /// A copy of what is served.
@@ -314,7 +316,8 @@ impl Reloader {
         zone: Option<Name>,
         Prepared { before, setup, changes, trial }: Prepared,
     ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
-        let (headline, mut notes) = (changes.headline(), warnings(&before, &setup));
+        let deletions = self.held_deletions(&request.accepted).await?;
+        let (headline, mut notes) = (deletions.headline(changes.headline()), warnings(&before, &setup));
         let tried = trial.as_ref().filter(|trial| trial.is_pending());
         if let Some(next) = tried {
             self.begin_trial(state, next).await?;
@@ -329,7 +332,8 @@ impl Reloader {
                 return Err(why);
             }
         }
-        notes.extend(self.accept_deletions(&request.accepted).await?);
+        self.accept_deletions(deletions.hashes);
+        notes.extend(deletions.warnings);
         let (served, kept) = self.keep(zone).await?;
         notes.extend(
             kept.err().map(|why| format!("warning: the change could not be saved for the next start: {why}")),
@@ -395,7 +399,8 @@ impl Reloader {
         let setup = Arc::clone(setup);
         let compiled = spawn_blocking(move || {
             let image = setup.image.reusing(&served).with_updates(&updates);
-            let earlier = signed.as_deref().filter(|_| Arc::ptr_eq(&setup.config, &before.config));
+            let earlier =
+                signed.as_deref().filter(|_| Arc::ptr_eq(setup.file_config(), before.file_config()));
             let signed = signatures::sign_image(&setup, &image, &setup.keys, earlier);
             let read = (0..setup.config.zones.len() as u16)
                 .filter(|zone| !setup.image.shares_zone(*zone, &before.image));

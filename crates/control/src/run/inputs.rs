@@ -117,7 +117,8 @@ impl Control {
                 let _ = reply.send(said);
             }
             ControlMessage::Redeclare(setup, compiled, reply) => {
-                drop(reply.send(self.redeclare(setup, compiled)))
+                // An error means that the client has gone.
+                let _ = reply.send(self.redeclare(setup, compiled));
             }
             ControlMessage::Ledger(ledger) => self.daemon.set_ledger(ledger),
             ControlMessage::Declared(view) => self.daemon.show_declared(view),
@@ -226,14 +227,16 @@ impl Control {
         Ok(doubts.into_iter().chain(unresolved).collect())
     }
 
-    fn redeclare(&mut self, setup: Arc<Setup>, Compiled { image, signed }: Compiled) -> Result<(), String> {
-        if self.is_stopping() {
-            return Err("the daemon is stopping or hands over to another process".to_owned());
+    /// Returns whether the setup is applied. A renewal of signatures or a key rollover goes first: objects that change
+    /// without a pause would otherwise cancel it every time.
+    fn redeclare(&mut self, setup: Arc<Setup>, Compiled { image, signed }: Compiled) -> bool {
+        if self.is_stopping() || !self.signatures.are_settled_for(signed.as_ref()) {
+            return false;
         }
         self.signatures = Signatures::of(signed.as_ref());
         self.daemon.redeclare(setup, &image);
         self.daemon.sign(signed);
-        Ok(())
+        true
     }
 
     /// Compiles the stored updates that the last conclusion has left, because there are too many.

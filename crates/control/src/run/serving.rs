@@ -92,7 +92,7 @@ impl Control {
         let certificate_ends = self.certificate().map(|certificate| certificate.ends());
         let serving = self.server.is_some();
         let journal = self.store.as_ref().map(Store::reader);
-        let is_leaving = self.is_stopping() || self.upgrade.is_some();
+        let is_leaving = self.is_stopping() || self.beacon.is_stopping() || self.upgrade.is_some();
         Running {
             now: Clock.now(),
             serving,

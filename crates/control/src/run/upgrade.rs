@@ -235,10 +235,11 @@ impl Control {
                 drop(reply.send(Err(busy())))
             }
             ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),
-            ControlMessage::Redeclare(.., reply) => drop(reply.send(Err(busy()))),
             ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
-            // `false` leaves the old geo databases; the files are checked again later.
-            ControlMessage::Relocate(_, _, reply) => drop(reply.send(false)),
+            // `false` leaves the old geo databases or objects; the sender tries again later.
+            ControlMessage::Relocate(_, _, reply) | ControlMessage::Redeclare(_, _, reply) => {
+                let _ = reply.send(false);
+            }
             ControlMessage::Reloaded(..)
             | ControlMessage::Ledger(_)
             | ControlMessage::Declared(_)

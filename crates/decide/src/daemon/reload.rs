@@ -106,9 +106,9 @@ impl Daemon {
         let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         self.park(&old, &new);
+        self.forget_deleted(&old, &new);
         let (dials, parked) = (self.dials_in_force(), &self.parked);
         self.traffic.redeclare(&old, &new, |service| value(parked, StateKey::Service(service)));
-        self.balancer.reconfigured();
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.aliases.reconfigured(&setup, &image);
         // Otherwise every service with an alias target would be reported as changed.
@@ -116,11 +116,23 @@ impl Daemon {
         self.publisher.reconfigured(&setup, image, self.storeless.is_some(), &mut self.events);
         self.outside.nameless = self.aliases.gone();
         if let Some(sites) = &mut self.sites {
-            sites.reconfigured(&setup);
+            sites.redeclared();
         }
         self.setup = setup;
         self.inherit_dials(&dials);
         self.apply_readiness();
+    }
+
+    /// Drops the state of deleted objects, which would otherwise fill the store. A dial stays, in case they return.
+    fn forget_deleted(&mut self, old: &Config, new: &Config) {
+        for (id, _) in old.services.iter().filter(|(id, _)| self.traffic.ordered(*id).0.is_none()) {
+            let name = old.services.name(id);
+            if new.services.id(name).is_none()
+                && self.parked.remove(&StateKey::Service(name).to_string()).is_some()
+            {
+                self.outbox.remove(StateKey::Service(name));
+            }
+        }
     }
 
     /// The dials of the present services, and of those that are parked.

@@ -36,7 +36,7 @@ impl Daemon {
     /// Whether the names of objects are known as well as they can be. Before that, resolvers would cache NXDOMAIN.
     pub fn has_asked_for_objects(&self) -> bool {
         self.setup.config.global_services.is_none()
-            || !self.setup.declared.ledger.is_empty()
+            || self.has_inherited_objects
             || self.declared_view().is_some_and(DeclaredView::has_tried_all)
     }
 
@@ -51,9 +51,9 @@ impl Daemon {
 
     pub(crate) fn apply_readiness(&mut self) {
         let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
-        let unready = self.objects.unready().filter_map(|(service, region)| {
+        let unready = self.objects.unready().filter_map(|(service, region, why)| {
             let id = config.services.id(service).filter(|id| id.0 as usize >= of_files)?;
-            Some(((id, config.regions.id(region)?), "no ready endpoints"))
+            Some(((id, config.regions.id(region)?), why))
         });
         let mut unready: BTreeMap<_, _> = unready.collect();
         for (id, service) in config.services.iter().skip(of_files) {
@@ -71,14 +71,25 @@ impl Daemon {
         let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
         let name = |region: RegionId| config.regions.name(region).to_string();
         let served = config.services.iter().skip(of_files).map(|(id, service)| {
-            let mut answered = self.traffic.choice(id).map(Choice::regions).unwrap_or_default();
-            answered.retain(|it| service.aliases.contains_key(it) || !service.answers[it].is_empty());
-            let obstacles = service
-                .regions
-                .iter()
-                .filter_map(|region| Some(format!("{}: {}", name(*region), self.obstacle(id, *region)?)));
+            let choice = self.traffic.choice(id);
+            // With the addresses that the names of load balancers have.
+            let filled =
+                choice.map_or(service, |_| self.aliases.given(&self.setup, &self.traffic, id).service);
+            let has_address = |region: &RegionId| filled.answers.get(region).is_some_and(|it| !it.is_empty());
+            let mut answered: Vec<_> =
+                choice.into_iter().flat_map(Choice::regions).filter(has_address).collect();
+            if answered.is_empty() {
+                // As the table does.
+                answered = service.regions.iter().copied().filter(has_address).collect();
+            }
+            let obstacles = service.regions.iter().filter_map(|region| {
+                Some(format!("{}: {}", name(*region), self.obstacle(id, *region, has_address(region))?))
+            });
             let dial = self.traffic.dial(id).map(|_| "an operator has set a dial".to_owned());
-            let why = dial.into_iter().chain(obstacles).collect::<Vec<_>>().join("; ");
+            let is_unlocated = service.policy.asks_where() && config.geo.files().next().is_none();
+            let geo = is_unlocated
+                .then(|| "Pointsman has no `geo` data, so all clients are treated alike".to_owned());
+            let why = dial.into_iter().chain(obstacles).chain(geo).collect::<Vec<_>>().join("; ");
             let why = if why.is_empty() { "all regions are available".to_owned() } else { why };
             let regions = answered.into_iter().map(name).collect();
             (config.services.name(id).to_string(), Pointing { regions, why })
@@ -90,7 +101,7 @@ impl Daemon {
     }
 
     /// What keeps a region out of a service. The text stays the same as long as the cause does.
-    fn obstacle(&self, service: ServiceId, region: RegionId) -> Option<String> {
+    fn obstacle(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
         let place = self.traffic.place_of(service, region)?;
         let health = self.traffic.eligibility_of(region)?.known.filter(|health| health.is_bad());
         Some(match (health, self.traffic.unready(service, region)) {
@@ -98,7 +109,7 @@ impl Daemon {
             _ if place.drained => "drained".to_owned(),
             (Some(health), _) => format!("region health is {health}"),
             (None, Some(why)) => why.to_owned(),
-            _ if !place.fit() => "its load balancer's name has no address".to_owned(),
+            _ if !place.fit() || !has_address => "its load balancer's name has no address".to_owned(),
             _ if self.traffic.out_of(service).any(|out| out == region) => "waits for failback".to_owned(),
             _ => return None,
         })

@@ -17,6 +17,10 @@ pub(super) fn problems(view: &DeclaredView, now: Timestamp) -> Vec<Problem> {
         let detail = format!("{}; `kubectl get globalservices -A` says why", listed(&view.rejected));
         found.push(problem(Notice, "GlobalService objects are rejected").because(detail));
     }
+    if !view.disagreeing.is_empty() {
+        let detail = format!("{}; the previous spec is served until they agree", listed(&view.disagreeing));
+        found.push(problem(Notice, "GlobalService objects differ between clusters").because(detail));
+    }
     found
 }
 
@@ -27,6 +31,10 @@ fn of_cluster(cluster: &ClusterView, now: Timestamp) -> impl Iterator<Item = Pro
         let span = rounded_span(now.duration_since(*since).unsigned_abs());
         problem(format!("the watch of the Kubernetes cluster in {region} has failed for {span}"))
             .because(format!("{why}; its last known objects, addresses and readiness are served"))
+    });
+    let unlisted = (cluster.objects.is_none() && failing.is_none()).then(|| {
+        problem(format!("the Kubernetes cluster in {region} is not listed yet"))
+            .because("only the objects that this site knew before are served for it")
     });
     let held = cluster.held.as_ref().map(|held| {
         let examples = held.examples.join(", ");
@@ -40,5 +48,5 @@ fn of_cluster(cluster: &ClusterView, now: Timestamp) -> impl Iterator<Item = Pro
     let unwritten = cluster.status_error.as_ref().map(|why| {
         problem(format!("the status of GlobalService objects in {region} cannot be written")).because(why)
     });
-    [failing, held, unwritten].into_iter().flatten()
+    [failing, unlisted, held, unwritten].into_iter().flatten()
 }

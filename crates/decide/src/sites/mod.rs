@@ -329,6 +329,12 @@ impl Sites {
         self.unable.clear();
         (self.offers, self.reloaded, self.last_report) = (Offers::of(setup), true, None);
     }
+
+    /// Notes that only the services have changed. New services may have dials in the shared state.
+    pub(super) fn redeclared(&mut self) {
+        self.unable.clear();
+        self.reloaded = true;
+    }
 }
 
 /// What the shared state says of a region's health.

@@ -44,7 +44,6 @@ spec:
                   items: {type: string, maxLength: 254}
                 policy:
                   description: "As in Pointsman's configuration, such as {failover: [eu-west, us-east]}."
-                  type: object
                   x-kubernetes-preserve-unknown-fields: true
                 ttl:
                   description: Bounds of the answers' TTL. The default is 5s to 60s.

@@ -62,6 +62,18 @@
 {{- end -}}
 {{- end -}}
 {{- include "pointsman.validateSites" . -}}
+{{- include "pointsman.validateToken" . -}}
+{{- end -}}
+
+{{/* A region with `kubernetes` and no kubeconfig uses the pod's token, which is not mounted by default. */}}
+{{- define "pointsman.validateToken" -}}
+{{- if not (or .Values.rbac.watch .Values.serviceAccount.mountToken) -}}
+{{- range $name, $region := (fromYaml .Values.config).regions -}}
+{{- if and (hasKey ($region | default dict) "kubernetes") (not ($region.kubernetes).kubeconfig) -}}
+{{- fail (printf "config: regions.%s.kubernetes has no kubeconfig, so it needs the pod's token; set rbac.watch for GlobalService objects, or serviceAccount.mountToken" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "pointsman.validateSites" -}}
