@@ -21,6 +21,21 @@ pub struct Patroni {
     hosts: usize,
     /// Additional lines for the configuration of the REST API.
     pub rest: String,
+    pub timing: Timing,
+}
+
+/// Patroni's settings of these names, in seconds.
+#[derive(Clone, Copy)]
+pub struct Timing {
+    pub ttl: u64,
+    pub loop_wait: u64,
+    pub retry_timeout: u64,
+}
+
+impl Timing {
+    /// Patroni's defaults.
+    pub const DEFAULT: Self = Self { ttl: 30, loop_wait: 10, retry_timeout: 10 };
+    const SHORT: Self = Self { ttl: 20, loop_wait: 2, retry_timeout: 4 };
 }
 
 impl Patroni {
@@ -33,13 +48,15 @@ impl Patroni {
             patroni: find("patroni", "patroni", &[])?,
             hosts,
             rest: String::new(),
+            timing: Timing::SHORT,
         })
     }
 
     fn file(&self, net: &Net, host: usize, own: &Path) -> String {
         let stores = (0..self.hosts).map(|host| net.address(host).to_string()).collect();
         let address = net.address(host).to_string();
-        Member { name: format!("n{host}"), address, stores, rest: &self.rest, follows: None }.file(own)
+        let (name, timing) = (format!("n{host}"), self.timing);
+        Member { name, address, stores, rest: &self.rest, follows: None, timing }.file(own)
     }
 }
 
@@ -53,11 +70,12 @@ struct Member<'a> {
     rest: &'a str,
     /// The server that the cluster follows.
     follows: Option<&'a str>,
+    timing: Timing,
 }
 
 impl Member<'_> {
     fn file(&self, own: &Path) -> String {
-        let Self { name, address, rest, .. } = self;
+        let Self { name, address, rest, timing: Timing { ttl, loop_wait, retry_timeout }, .. } = self;
         let own = own.display();
         let stores: Vec<_> = self.stores.iter().map(|store| format!("\"{store}:2379\"")).collect();
         let follows = self.follows.map_or_else(String::new, |host| {
@@ -72,9 +90,9 @@ restapi: {{listen: \"{address}:8008\", connect_address: \"{address}:8008\"{rest}
 etcd3: {{hosts: [{stores}]}}
 bootstrap:
   dcs:
-    ttl: 20
-    loop_wait: 2
-    retry_timeout: 4
+    ttl: {ttl}
+    loop_wait: {loop_wait}
+    retry_timeout: {retry_timeout}
     postgresql: {{use_pg_rewind: true, parameters: {{max_connections: 40, shared_buffers: 16MB, fsync: \"off\", dynamic_shared_memory_type: mmap}}}}
 {follows}  initdb: [{{encoding: UTF8}}, data-checksums, no-sync, {{wal-segsize: \"1\"}}]
   pg_hba: [host all all 0.0.0.0/0 trust, host replication all 0.0.0.0/0 trust, local all all trust]
@@ -119,7 +137,7 @@ impl Region {
     /// a program is not installed.
     pub fn start(name: &str, follows: Option<&str>) -> Option<Self> {
         static NEXT: AtomicU8 = AtomicU8::new(70);
-        let Patroni { etcd, patroni, .. } = Patroni::find(2)?;
+        let Patroni { etcd, patroni, timing, .. } = Patroni::find(2)?;
         let part = NEXT.fetch_add(1, Ordering::Relaxed);
         let addresses = [1, 2].map(|host| format!("127.{part}.0.{host}"));
         let scratch = Scratch::new(&format!("patroni-{name}"));
@@ -132,8 +150,14 @@ impl Region {
             std::fs::create_dir(&own).unwrap();
             let stores = vec![region.addresses[0].clone()];
             let rest = ", authentication: {username: admin, password: patroni}";
-            let member =
-                Member { name: format!("{name}{n}"), address: address.clone(), stores, rest, follows };
+            let member = Member {
+                name: format!("{name}{n}"),
+                address: address.clone(),
+                stores,
+                rest,
+                follows,
+                timing,
+            };
             std::fs::write(own.join("patroni.yml"), member.file(&own)).unwrap();
             super::postgres::give_away(&own);
         }

@@ -3,7 +3,7 @@
 //!
 //! Each DNS server has the same names. Each name is answered with a web server of its own, or with a second
 //! one while the first is down. Every DNS server checks every web server every five seconds. In each round
-//! all first web servers die together, at a different point of the check intervals: gdnsd and PowerDNS check
+//! all first web servers die together, at a random point of the check intervals: gdnsd and PowerDNS check
 //! all names at once, Pointsman spreads the checks.
 //!
 //! Web servers have addresses of their own in a network namespace (which requires root), because Pointsman counts a
@@ -11,11 +11,6 @@
 //!
 //! `refused`: the process is killed, and its port closed. `silent`: the process is frozen, and the kernel
 //! still accepts connections for it. PowerDNS acts on one failure, gdnsd and Pointsman on two.
-//!
-//! `cargo bench --bench failover -- [refused] [silent] [--rounds N] [--install]`
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
-#![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
 use std::fmt::Write as _;
 use std::fs;
@@ -27,17 +22,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _};
 
-mod common;
-use common::median;
+use crate::measure::median;
+use crate::rounds::{self, random_point};
 
 /// Number of names, and of web servers of each kind. `INTERVAL` is in seconds.
 const NAMES: u8 = 32;
 const INTERVAL: u32 = 5;
 const TIMEOUT: u32 = 2;
 /// Time between two queries for all names.
-const POLL: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(10);
 /// Longest time to notice a failure, and to notice that all web servers are back.
 const NOTICED_MAX: Duration = Duration::from_secs(20);
 const BACK_MAX: Duration = Duration::from_secs(90);
@@ -46,8 +41,10 @@ const BACK_MAX: Duration = Duration::from_secs(90);
 const FIRST: u8 = 1;
 const OTHER: u8 = 2;
 
-fn main() {
-    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
+/// Name of the server that Pointsman is compared with.
+const POWERDNS: &str = "PowerDNS";
+
+pub fn run(args: &[String]) {
     if let Some(at) = args.iter().position(|arg| arg == "--target") {
         return target(args[at + 1].parse().unwrap(), args[at + 2].parse().unwrap());
     }
@@ -59,10 +56,9 @@ fn main() {
         assert!(installed.is_ok_and(|status| status.success()), "the peers cannot be installed");
     }
     if !args.iter().any(|arg| arg == "--inside") {
-        return inside(&args);
+        return inside(args);
     }
-    let rounds = args.iter().skip_while(|arg| *arg != "--rounds").nth(1);
-    let rounds: usize = rounds.map_or(12, |rounds| rounds.parse().expect("--rounds takes a number"));
+    let rounds = rounds::wanted(args, 12);
     let mut deaths: Vec<&str> =
         ["refused", "silent"].into_iter().filter(|death| args.iter().any(|arg| arg == death)).collect();
     if deaths.is_empty() {
@@ -77,7 +73,7 @@ fn main() {
         .flatten()
         .collect();
     println!(
-        "\n| a web server | {} |\n|---|{}",
+        "\n| a web server | {} | pointsman ÷ {POWERDNS} | pointsman − {POWERDNS} |\n|---|---|---|{}",
         servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "),
         "---|".repeat(servers.len())
     );
@@ -89,8 +85,8 @@ fn main() {
                 back.iter().all(|times| times.iter().all(Option::is_some)),
                 "not all is well at the start"
             );
-            // Start each round at another point of the check intervals.
-            std::thread::sleep(Duration::from_millis(10_000 + 1_700 * round as u64 % 5_000));
+            let interval = Duration::from_secs(INTERVAL.into());
+            std::thread::sleep(2 * interval + random_point(interval, round, rounds));
             match death {
                 "refused" => drop(first.kill()),
                 _ => first.signal(Signal::STOP),
@@ -103,16 +99,23 @@ fn main() {
                 _ => first.signal(Signal::CONT),
             }
         }
+        let of = |times: &[f64]| median(times.iter().copied()).expect("a round has names");
         let cells = took.iter().map(|times| {
-            let of = |times: &[f64]| median(times.iter().copied()).expect("a round has names");
             let (middle, _) = of(times);
             let rounds: Vec<f64> = times.chunks(NAMES.into()).map(|round| of(round).0).collect();
             let (_, range) = of(&rounds);
             let most = times.iter().copied().fold(0.0, f64::max);
-            format!("{middle:.1} s ({:.1} to {:.1}), at most {most:.1}", range.start(), range.end())
+            format!("{middle:.2} s ({:.2} to {:.2}), at most {most:.2}", range.start(), range.end())
         });
         let words = if death == "refused" { "refuses" } else { "falls silent" };
-        println!("| {words} | {} |", cells.collect::<Vec<_>>().join(" | "));
+        let compared = match servers.iter().position(|server| server.name == POWERDNS) {
+            Some(peer) => {
+                let (own, peer) = (of(&took[0]).0, of(&took[peer]).0);
+                format!("{:.2} | {:+.2} s", own / peer, own - peer)
+            }
+            None => "|".to_owned(),
+        };
+        println!("| {words} | {} | {compared} |", cells.collect::<Vec<_>>().join(" | "));
     }
     println!(
         "\nFrom the death to the changed answer, asked for every {POLL:?}: median with its 95 % interval over {rounds} \
@@ -176,18 +179,33 @@ fn target(kind: u8, port: u16) {
             let listener = socket.listen(64).unwrap();
             tokio::spawn(async move {
                 loop {
-                    let Ok((mut stream, _)) = listener.accept().await else { continue };
-                    tokio::spawn(async move {
-                        let _ = stream.read(&mut [0; 1024]).await;
-                        let answer = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok";
-                        let _ = stream.write_all(answer).await;
-                    });
+                    let Ok((stream, _)) = listener.accept().await else { continue };
+                    tokio::spawn(serve(stream));
                 }
             });
         }
         println!("ready");
         std::future::pending::<()>().await;
     });
+}
+
+/// Answers requests without a body until the client closes the connection or asks for that (RFC 9112 section 9.3).
+async fn serve(stream: tokio::net::TcpStream) -> Option<()> {
+    let mut stream = tokio::io::BufReader::new(stream);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            stream.read_line(&mut head).await.ok().filter(|octets| *octets > 0)?;
+        }
+        let head = head.to_ascii_lowercase();
+        let closes = head.contains(" http/1.0\r\n") || head.contains("\r\nconnection: close\r\n");
+        let connection = if closes { "close" } else { "keep-alive" };
+        let answer = format!("HTTP/1.1 200 OK\r\nconnection: {connection}\r\ncontent-length: 2\r\n\r\nok");
+        stream.write_all(answer.as_bytes()).await.ok()?;
+        if closes {
+            return Some(());
+        }
+    }
 }
 
 struct Target(Child);
@@ -335,7 +353,7 @@ impl Server {
     }
 
     fn powerdns(port: u16) -> Option<Self> {
-        Self::start("PowerDNS", "/usr/sbin/pdns_server", &["--config-dir=DIRECTORY"], |at, place| {
+        Self::start(POWERDNS, "/usr/sbin/pdns_server", &["--config-dir=DIRECTORY"], |at, place| {
             let mut names = String::new();
             for n in 0..NAMES {
                 let (first, other) = (address(FIRST, n), address(OTHER, n));

@@ -1,0 +1,23 @@
+//! Time from a failure until clients are served again. Requires root, for network namespaces.
+//!
+//! - [`web`], the default: `cargo bench --bench failover -- [refused] [silent] [--rounds N] [--install]`
+//! - [`postgres`]: `cargo bench --bench failover -- postgres [--rounds N]`
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
+#![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
+#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
+
+#[path = "../../tests/common/mod.rs"]
+mod common;
+#[path = "../common/mod.rs"]
+mod measure;
+mod postgres;
+mod rounds;
+mod web;
+
+fn main() {
+    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
+    match args.iter().any(|arg| arg == "postgres") {
+        true => postgres::run(rounds::wanted(&args, 10)),
+        false => web::run(&args),
+    }
+}
