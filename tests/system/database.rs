@@ -78,6 +78,7 @@ pub(crate) fn bare_op(
         unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag::default(),
         writer_log: None,
+        refusing: Vec::new(),
         owed: None,
         promoted: None,
     }

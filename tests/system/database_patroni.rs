@@ -64,6 +64,7 @@ impl Regions {
             unreachable_writer: UnreachableWriter::Ask,
             maximum_lag: MaximumLag::default(),
             writer_log: None,
+            refusing: Vec::new(),
             owed: None,
             promoted: None,
         }

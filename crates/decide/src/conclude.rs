@@ -224,6 +224,7 @@ impl Daemon {
                         match call.op.inner_mut() {
                             Op::Database(op) => {
                                 self.positions.inform(op);
+                                op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 self.add_last_promotion(op);
                             }
                             Op::Rejoin(op) => self.add_last_promotion(&mut op.database),

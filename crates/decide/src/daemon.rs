@@ -68,6 +68,7 @@ use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::recording::Recorder;
+use super::refusals::Refusals;
 use super::seen::Nodes;
 use super::sense::Change;
 use super::sites::{SharedWork, Sites, Ticket};
@@ -154,6 +155,7 @@ pub struct Daemon {
     pub(super) readings: Readings,
     pub(super) drains: Drains,
     pub(super) positions: Positions,
+    pub(super) refusals: Refusals,
     pub(super) nodes: Nodes,
     pub(super) oversight: Oversight,
     pub(super) notices: Notices,
@@ -257,6 +259,7 @@ impl Daemon {
         let mut daemon = Self {
             triggers: Triggers::new(&setup),
             positions,
+            refusals: Refusals::default(),
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
             kept_places: kept_places(&senses),
@@ -335,6 +338,7 @@ impl Daemon {
         let config = Arc::clone(&self.setup.config);
         let (group, began) = (round.group, now.mono - round.took);
         self.positions.round(&config, &round, now);
+        self.refusals.round(&config, &round, now.mono);
         // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, now)

@@ -51,6 +51,7 @@ pub mod problems;
 mod publisher;
 mod ready;
 pub mod recording;
+mod refusals;
 mod report;
 mod request;
 mod schedule;

@@ -50,6 +50,7 @@ fn op(regions: &str) -> DatabaseOp {
         unreachable_writer: UnreachableWriter::Promote,
         maximum_lag: MaximumLag::default(),
         writer_log: None,
+        refusing: Vec::new(),
         promoted: None,
         owed: None,
     }

@@ -262,7 +262,8 @@ impl DatabaseOp {
     /// server in the new writer's region is given a region of its own, named after the server.
     pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
         let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
-        let mut op = Self { role: DatabaseRole::Reader, writer_log: None, ..self.clone() };
+        let mut op =
+            Self { role: DatabaseRole::Reader, writer_log: None, refusing: Vec::new(), ..self.clone() };
         fence.server = self.patroni.is_none().then(|| node.target.address.clone());
         fence.within = (node.region == self.region).then(|| node.region.clone());
         op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };

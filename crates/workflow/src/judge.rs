@@ -239,6 +239,7 @@ mod tests {
             sentinels: None,
             maximum_lag: Default::default(),
             writer_log: None,
+            refusing: Vec::new(),
             owed: None,
             promoted: None,
         })

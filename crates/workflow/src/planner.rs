@@ -392,6 +392,7 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         unreachable_writer: failover.unreachable_writer,
         maximum_lag: failover.maximum_lag,
         writer_log: None,
+        refusing: Vec::new(),
         owed: None,
         promoted: None,
     };

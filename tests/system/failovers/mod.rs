@@ -8,6 +8,7 @@ mod afterwards;
 mod losses;
 mod notes;
 mod obstacles;
+mod refusals;
 mod rejoin;
 mod rejoin_mysql;
 mod rejoin_patroni;

@@ -185,12 +185,21 @@ impl<S: Server> Slot<S> {
         let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
         let (until, budget) =
             (task.deadline.within(patience), if patient { patience / TRIES } else { QUICK_TRY });
+        // The daemon's checks stand in for the earlier tries. The call cannot succeed without its own region, so more
+        // tries there delay no client.
+        let node = &task.op.nodes[id];
+        let has_refused = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
         for tries in 1.. {
-            let NoAnswer { failure, soon } = match S::open(task, &task.op.nodes[id], budget).await {
+            let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
                 Ok(session) => return self.session = Some(session),
                 Err(error) => error,
             };
-            let again = soon || (tries < TRIES && !matches!(failure.class, Class::Denied | Class::Rubbish));
+            let is_certain = match failure.class {
+                Class::Denied | Class::Rubbish => true,
+                Class::Refused => has_refused && tries == 1,
+                Class::Silent | Class::Unmeasured => false,
+            };
+            let again = soon || (tries < TRIES && !is_certain);
             if !patient || !again || until.sleep(TRY_AGAIN_AFTER).await.is_err() {
                 return self.seen = Err(failure);
             }

@@ -104,6 +104,7 @@ impl Daemon {
                 ..MaximumLag::default()
             },
             writer_log: None,
+            refusing: Vec::new(),
             promoted: None,
             owed: None,
         };

@@ -1,0 +1,118 @@
+//! Tracks for how long each database server has refused the connections of the checks. A promotion need not try such a
+//! server several times while clients wait.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::Mono;
+use pointsman_cluster::{NodeView, Round};
+use pointsman_config::{Config, Endpoint, HostPort};
+
+/// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that it replaces.
+const LASTING_MIN: Duration = Duration::from_secs(2);
+/// A series ends after this many intervals without a round, because the server may have worked meanwhile.
+const INTERVALS_MAX: u32 = 2;
+
+/// The current series of each server, by the name of its cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
+
+/// Consecutive rounds in which a server refused the connection.
+#[derive(Clone, Copy, Debug)]
+struct Series {
+    began: Mono,
+    /// When it ends unless another round continues it.
+    expires: Mono,
+    /// Whether its rounds span more time than a restart may take.
+    is_lasting: bool,
+}
+
+impl Refusals {
+    /// Processes one round of a group.
+    pub fn round(&mut self, config: &Config, round: &Round, now: Mono) {
+        let group = &config.groups[round.group];
+        let cluster = &config.clusters[group.cluster];
+        // Only the writer of one group across regions can be moved.
+        if group.inside.is_some() || cluster.kind.failover().is_none() {
+            return;
+        }
+        let servers = self.0.entry(config.clusters.name(group.cluster).to_string()).or_default();
+        let earlier = std::mem::take(servers);
+        for (member, view) in group.members.iter().zip(&round.views) {
+            let address = match (&member.endpoint, view) {
+                (Endpoint::Postgres(target), NodeView::Refused(_)) => &target.address,
+                (Endpoint::Port(address), NodeView::Refused(_)) => address,
+                _ => continue,
+            };
+            let continued = earlier.get(address).filter(|series| now <= series.expires);
+            let began = continued.map_or(now, |series| series.began);
+            let is_lasting = now.since(began) >= cluster.time_to_truth.max(LASTING_MIN);
+            let expires = now + cluster.schedule.interval * INTERVALS_MAX;
+            servers.insert(address.clone(), Series { began, expires, is_lasting });
+        }
+    }
+
+    /// The servers of a cluster that have refused every check for its `time_to_truth`, up to now.
+    pub fn lasting(&self, cluster: &str, now: Mono) -> Vec<HostPort> {
+        let servers = self.0.get(cluster).into_iter().flatten();
+        let lasting = servers.filter(|(_, series)| series.is_lasting && now <= series.expires);
+        lasting.map(|(address, _)| address.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_base::{GroupId, SourceText};
+    use pointsman_config::{Environment, parse};
+
+    use super::*;
+
+    /// Takes one letter per second for the first server: `r`efused, `s`ilent, `-` no round. The interval is 2 s. Returns
+    /// `!` for each second in which the server's refusals count.
+    fn run(time_to_truth: &str, views: &str) -> String {
+        let text = format!(
+            "version: 1\nmode: act\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:53']}}\nclusters:\n  \
+             db: {{postgres: {{across: {{eu: ['host=a user=p'], us: ['host=b user=p']}}, interval: 2s, \
+             time_to_truth: {time_to_truth}}}}}\n\
+             regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}\n"
+        );
+        let around =
+            Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
+        let config = parse(&SourceText::new("c.yaml", text), &around).expect("it is valid").0;
+        let mut refusals = Refusals::default();
+        let silent = || NodeView::Silent(String::new());
+        let marks = views.chars().zip(100..).map(|(letter, second)| {
+            let now = Mono(Duration::from_secs(second));
+            if letter != '-' {
+                let view = if letter == 'r' { NodeView::Refused(String::new()) } else { silent() };
+                let views = vec![view, silent()];
+                let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+                refusals.round(&config, &round, now);
+            }
+            assert_eq!(refusals.lasting("other", now), []);
+            match refusals.lasting("db", now).as_slice() {
+                [] => '.',
+                [server] if server.host == "a" => '!',
+                servers => panic!("{servers:?}"),
+            }
+        });
+        marks.collect()
+    }
+
+    #[test]
+    fn refusals_count_once_rounds_have_shown_them_for_the_time_to_truth() {
+        assert_eq!(run("3s", "rrrrr"), "...!!");
+        assert_eq!(run("3s", "r-r-r"), "....!");
+        assert_eq!(run("1s", "rrr"), "..!");
+    }
+
+    #[test]
+    fn any_other_result_ends_a_series() {
+        assert_eq!(run("3s", "rrrrsrrrr"), "...!....!");
+    }
+
+    #[test]
+    fn a_time_without_rounds_ends_a_series() {
+        assert_eq!(run("3s", "rrrr-----rrrr"), "...!!!!!....!");
+    }
+}
