@@ -33,8 +33,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
 /// Pointsman's default `interval`.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Unbound counts in whole seconds, and keeps an answer with the default `ttl.min` for up to this long.
-const CACHED_MAX: Duration = Duration::from_secs(6);
+/// How long Unbound keeps the answer while all is well: the TTL is `fall` × `interval`, and Unbound serves the answer
+/// until the second after that has ended.
+const CACHED_MAX: Duration = Duration::from_secs(11);
 /// The host of the client, after those of the two servers. Pointsman and Unbound run there too.
 const CLIENT: usize = 2;
 
@@ -151,7 +152,7 @@ fn with_pointsman(round: usize, rounds: usize) -> Option<Phases> {
                 sleep(CACHED_MAX.mul_f64(fastrand::f64()));
                 write_until_moved(unbound.address, &servers)
             });
-            sleep(2 * INTERVAL + random_point(INTERVAL, round, rounds));
+            sleep(CACHED_MAX + Duration::from_secs(1) + random_point(INTERVAL, round, rounds));
             assert_ne!(west.sql("SELECT count(*) FROM orders"), "0", "the client has not written");
             let observer = scope.spawn(|| {
                 let has_moved = || client::addresses(authority, NAME) == [east.host.address.as_str()];
