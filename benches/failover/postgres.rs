@@ -105,6 +105,7 @@ clusters:
         us-east: [\"{} user=pointsman\"]
       password: {{file: shop-db.password}}
       application: {{roles: [app]}}
+      hold_connection: true
       unreachable_writer: promote
 regions:
   eu-west: {{layers: {{quorum: [shop-db]}}}}

@@ -311,6 +311,7 @@ fn a_key_that_is_not_shown_is_reported() {
         "rise",
         "fall",
         "retry_interval",
+        "hold_connection",
         "jitter",
         "source",
     ];

@@ -86,7 +86,7 @@ mod tests {
             if letter != '-' {
                 let view = if letter == 'r' { NodeView::Refused(String::new()) } else { silent() };
                 let views = vec![view, silent()];
-                let round = Round { group: GroupId(0), views, linearizable: None, took: Duration::ZERO };
+                let round = Round::of(GroupId(0), views);
                 refusals.round(&config, &round, now);
             }
             assert_eq!(refusals.lasting("other", now), []);
