@@ -81,10 +81,13 @@ pub fn run(args: &[String]) {
         let mut took = vec![Vec::new(); servers.len()];
         for round in 0..rounds {
             let back = until_all(&servers, FIRST, BACK_MAX);
-            assert!(
-                back.iter().all(|times| times.iter().all(Option::is_some)),
-                "not all is well at the start"
-            );
+            for (server, times) in servers.iter().zip(back) {
+                assert!(
+                    times.iter().all(Option::is_some),
+                    "{} does not answer with the first servers",
+                    server.name
+                );
+            }
             let interval = Duration::from_secs(INTERVAL.into());
             std::thread::sleep(2 * interval + random_point(interval, round, rounds));
             match death {
@@ -276,7 +279,8 @@ impl Server {
 
     /// The kind of web server that a name is answered with; `None` without an answer.
     fn answer(&self, n: u8) -> Option<u8> {
-        let mut query = vec![0, n, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+        let id = fastrand::u16(..).to_be_bytes();
+        let mut query = vec![id[0], id[1], 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         for label in [format!("www{n}").as_str(), "example", "com", ""] {
             query.push(label.len() as u8);
             query.extend(label.as_bytes());
@@ -284,10 +288,14 @@ impl Server {
         query.extend([0, 1, 0, 1]);
         self.socket.send_to(&query, self.address).ok()?;
         let mut answer = [0; 512];
-        let octets = self.socket.recv(&mut answer).ok()?;
+        let mut octets = self.socket.recv(&mut answer).ok()?;
+        // Skip late answers to earlier queries.
+        while answer[..2] != id {
+            octets = self.socket.recv(&mut answer).ok()?;
+        }
         let has = |kind: &u8| {
             let record = [0, 4, 10, *kind, 0, n + 1];
-            answer[1] == n && answer[..octets].windows(record.len()).any(|part| part == record)
+            answer[..octets].windows(record.len()).any(|part| part == record)
         };
         [FIRST, OTHER].into_iter().find(has)
     }
