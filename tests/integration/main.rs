@@ -23,6 +23,7 @@ mod oversight;
 mod policy;
 mod promotions;
 mod readme;
+mod redeclare;
 mod reference;
 mod returns;
 mod simulate;

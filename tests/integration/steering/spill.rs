@@ -1,5 +1,7 @@
 //! Spill moves clients away from a region that is above its target, within the limits of the policy.
 
+use std::sync::Arc;
+
 use pointsman_decide::{EvenIf, Event, OrderKind};
 use pointsman_region::OverrideKind;
 
@@ -170,6 +172,21 @@ fn a_flip_applies_the_forecast_in_the_same_table() {
     assert!(site.daemon.generation().0 <= generation.0 + 1);
     assert_near(site.percent(10, 'b'), 100.0 * 80.0 / 105.0);
     assert_eq!(site.percent(10, 'a'), 0.0);
+}
+
+#[test]
+fn losses_are_anticipated_while_kubernetes_objects_change() {
+    let policy =
+        "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: {failover: [b, c, d]}}}";
+    let setup = setup("abcd", policy, SPILL);
+    let mut site = Site::new(&setup);
+    site.report(&[30.0, 30.0, 40.0, 0.0]);
+    for region in ['a', 'a', 'b', 'b'] {
+        site.states.insert(region, State::Dead);
+        site.daemon.redeclare(setup.redeclared(Arc::default()), &setup.image);
+        site.tick();
+    }
+    assert_near(site.percent(10, 'c'), 80.0);
 }
 
 #[test]

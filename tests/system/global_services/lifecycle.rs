@@ -88,7 +88,7 @@ fn a_site_without_state_answers_only_after_it_has_listed_all_clusters() {
 }
 
 /// Kills the successor of an upgrade, which is no child of the test.
-struct Successor(Pid);
+pub struct Successor(pub Pid);
 
 impl Drop for Successor {
     fn drop(&mut self) {

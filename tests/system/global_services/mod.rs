@@ -4,6 +4,7 @@
 
 mod lifecycle;
 mod mock;
+mod pauses;
 mod real;
 mod served;
 
