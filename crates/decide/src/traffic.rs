@@ -633,7 +633,12 @@ impl Traffic {
         let tree = audience.trees().get(usize::from(class))?;
         let spec = &config.services[service];
         let scene = self.scene(config, service, now);
-        let mut reasons = reasons(spec, tree, &scene, outcome);
+        // A region without endpoints only counts as unreachable. The text gives the health that was measured.
+        let mut eligibility = scene.eligibility.clone();
+        for &region in spec.regions.iter().filter(|region| self.unready(service, **region).is_some()) {
+            eligibility[region] = self.eligibility[region];
+        }
+        let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
             if let Some(why) = self.unready(service, *region) {
                 reason.words.push_str(&format!("; in Kubernetes: {why}"));

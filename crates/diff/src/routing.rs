@@ -8,7 +8,7 @@ use pointsman_base::{Health, Index as _, Mono, Named, RegionId, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_decide::{Conditions, Setup};
 use pointsman_region::{
-    Audience, Choice, Dial, Eligibility, Fault, Membership, Scene, Serving, Steer, choose,
+    Audience, Choice, Dial, Eligibility, Fault, Membership, Scene, Serving, Steer, choose, has_records,
 };
 use pointsman_wire::Name;
 
@@ -121,6 +121,10 @@ impl<'a> Situation<'a> {
                 let known = &mut own.get_or_insert_with(|| self.eligibility.clone())[region].known;
                 *known = (*known).max(Some(*health));
             }
+        }
+        // As in the daemon, a region where an object has no address counts as unreachable for it.
+        for &region in service.regions.iter().filter(|region| !has_records(service, **region)) {
+            own.get_or_insert_with(|| self.eligibility.clone())[region].known = Some(Health::Unreachable);
         }
         let eligibility = own.as_ref().unwrap_or(&self.eligibility);
         let out = service.regions.iter().filter(|id| !eligibility[**id].fit() || waiting.contains(id));

@@ -316,9 +316,20 @@ pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eli
     regions
 }
 
-/// The answer when no region is fit.
+/// Whether a region has records or an alias target for a service. Only a Kubernetes object can lack both.
+pub fn has_records(service: &Service, region: RegionId) -> bool {
+    service.aliases.contains_key(&region) || service.answers.get(&region).is_some_and(|it| !it.is_empty())
+}
+
+/// The answer when no region is fit. If none of the client's `regions` has records, the service's other regions are
+/// offered, because the table would answer with those.
 fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pick {
-    let among = last_resort(regions, scene.eligibility);
+    let with_records = |regions: &[RegionId]| {
+        let left: Vec<_> = regions.iter().copied().filter(|region| has_records(service, *region)).collect();
+        (!left.is_empty()).then_some(left)
+    };
+    let offered = with_records(&regions).or_else(|| with_records(&service.regions)).unwrap_or(regions);
+    let among = last_resort(offered, scene.eligibility);
     match service.all_down {
         AllDown::ServeAll => Pick::All(among),
         AllDown::ServeFirst => Pick::One(among.first().map(|region| (*region, 1)).into_iter().collect()),

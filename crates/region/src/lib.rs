@@ -33,7 +33,7 @@ pub use assess::{Assessment, CheckState, Why, assess};
 pub use audience::{Audience, UNKNOWN};
 pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max};
 pub use choice::{Among, Choice, Outcome, Pick, Rule, Sticky};
-pub use choose::{Dial, Scene, Serving, choose, initial, last_resort};
+pub use choose::{Dial, Scene, Serving, choose, has_records, initial, last_resort};
 pub use duty::{Duty, Override, OverrideKind};
 pub use explain::{Reason, branch, describe_rule, reasons, share};
 pub use fastest::{explain_fastest, idle_fastest};

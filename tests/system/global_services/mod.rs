@@ -6,6 +6,7 @@ mod lifecycle;
 mod mock;
 mod pauses;
 mod real;
+mod reports;
 mod served;
 
 use std::net::TcpListener;

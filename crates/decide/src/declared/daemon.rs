@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::{RegionId, ServiceId};
 use pointsman_declared::{DeclaredView, Ledger, Pointing};
-use pointsman_region::Choice;
+use pointsman_region::{Choice, has_records};
 
 use crate::{Daemon, Setup};
 
@@ -57,11 +57,8 @@ impl Daemon {
         });
         let mut unready: BTreeMap<_, _> = unready.collect();
         for (id, service) in config.services.iter().skip(of_files) {
-            let empty = service
-                .answers
-                .iter()
-                .filter(|(region, it)| it.is_empty() && !service.aliases.contains_key(region));
-            unready.extend(empty.map(|(region, _)| ((id, *region), "no object or no address")));
+            let empty = service.answers.keys().filter(|region| !has_records(service, **region));
+            unready.extend(empty.map(|region| ((id, *region), "no object or no address")));
         }
         self.traffic.set_unready(unready);
     }
