@@ -4,7 +4,9 @@
 
 mod lifecycle;
 mod mock;
+mod pauses;
 mod real;
+mod reports;
 mod served;
 
 use std::net::TcpListener;
