@@ -308,7 +308,7 @@ impl HealthTracker {
         check.sample(sample, at);
         self.news |= check.bearing() != before;
         if let Some(gap) = check.again_in() {
-            self.again.want(Target::Check(sample.check), at + gap);
+            self.again.want(Target::Check(sample.check), self.hints.retry(sample.check, at + gap));
         } else if check.verdict() == Verdict::Fail
             && let Some(next) = self.hints.recovery_probe(sample.check, at)
         {

@@ -27,6 +27,8 @@ pub struct EarlyProbe {
 pub enum Cause {
     /// A verdict waits for the result.
     Retry,
+    /// The target has failed, and the hint for another one suggests that it is back.
+    Recovery,
     /// Only a [`Hint`] suggests a change.
     Hint,
 }

@@ -115,6 +115,11 @@ impl Target {
         extra.into_iter().chain(turn).min()
     }
 
+    /// Whether the last probe was answered so soon that a late answer is worth a second probe.
+    fn is_responsive(&self) -> bool {
+        self.answers_in.is_some_and(|took| took * 2 < self.pace.unanswered)
+    }
+
     fn is_in_turn(&self, now: Mono) -> bool {
         self.under_way == 0 && self.due <= now + self.pace.early()
     }
@@ -220,7 +225,7 @@ impl Timetable {
             if let Some(extra) = target.extra.as_mut().filter(|extra| !in_turn && !extra.placed) {
                 let extras = match extra.cause {
                     Cause::Retry => &mut self.retries,
-                    Cause::Hint => &mut self.hinted,
+                    Cause::Recovery | Cause::Hint => &mut self.hinted,
                 };
                 (extra.at, extra.placed) = (extras.place(now), true);
                 if extra.at > now {
@@ -236,9 +241,13 @@ impl Timetable {
             target.under_way += 1;
             target.started = Some(now);
             // If the answer is late, a packet may have been lost: plan a second probe.
-            let usual = target.answers_in.is_some_and(|took| took * 2 < target.pace.unanswered);
             let at = now + (target.slowest * 2).max(target.pace.retry).min(target.pace.unanswered);
-            target.extra = usual.then_some(Extra { at, cause: Cause::Retry, asked: false, placed: false });
+            target.extra = target.is_responsive().then_some(Extra {
+                at,
+                cause: Cause::Retry,
+                asked: false,
+                placed: false,
+            });
             self.plan(slot);
             return Some(slot);
         }
@@ -250,6 +259,8 @@ impl Timetable {
         let target = &mut self.targets[slot];
         let at = match (cause, target.started) {
             (Cause::Hint, Some(started)) => at.max(started + target.pace.retry),
+            // Its last result was a failure, so no gap between passes is shortened, unless one is on its way.
+            (Cause::Recovery, _) if target.under_way > 0 => return,
             _ => at,
         };
         let planned = target.extra.filter(|extra| extra.asked);
@@ -272,8 +283,10 @@ impl Timetable {
     ) {
         let target = &mut self.targets[slot];
         target.under_way = target.under_way.saturating_sub(1);
+        // A timeout, and the late answer that ends an outage, say nothing about the target's usual speed.
+        let usual = answered.filter(|took| target.is_responsive() && *took < target.pace.unanswered * 2);
+        target.slowest = (target.slowest - target.slowest / SLOWEST_FADES).max(usual.unwrap_or_default());
         target.answers_in = answered;
-        target.slowest = (target.slowest - target.slowest / SLOWEST_FADES).max(answered.unwrap_or_default());
         target.extra = target.extra.filter(|extra| extra.asked);
         if target.under_way == 0 {
             let Pace { interval, jitter, .. } = target.pace;
@@ -469,7 +482,10 @@ mod tests {
             table.done(0, Some(took), now + took, &mut rng);
             second
         };
-        probe(SECOND / 100);
+        // An outage does not make the target slow.
+        for took in [SECOND / 100, SECOND * 2, SECOND, SECOND / 100] {
+            probe(took);
+        }
         assert_eq!(probe(SECOND * 4 / 10), Some(SECOND * 3 / 10));
         assert_eq!(probe(SECOND / 100), Some(SECOND * 8 / 10));
         let mut random = fastrand::Rng::with_seed(1);

@@ -13,6 +13,8 @@ pub(super) struct Hints {
     pub(super) alternatives: BTreeMap<CheckId, Arc<[CheckId]>>,
     /// Checks that were probed for a hint: until when their recovery is looked for, and at which gap.
     pub(super) followed: BTreeMap<CheckId, (Mono, Duration)>,
+    /// Checks that wait for their alternatives to pass: until when, and the time to spare in their detection bound.
+    pub(super) waiting: BTreeMap<CheckId, (Mono, Duration)>,
     /// Members of each group that have closed their connections since its last round.
     pub(super) closed: BTreeMap<GroupId, i64>,
 }
@@ -27,12 +29,18 @@ impl Hints {
             let checks: Arc<[CheckId]> = layer.deciding().collect();
             alternatives.extend(layer.deciding().map(|check| (check, Arc::clone(&checks))));
         }
-        Self { alternatives, followed: BTreeMap::new(), closed: BTreeMap::new() }
+        Self { alternatives, followed: BTreeMap::new(), waiting: BTreeMap::new(), closed: BTreeMap::new() }
     }
 
     /// Records that a group has had a round.
     pub(super) fn round(&mut self, group: GroupId) {
         self.closed.remove(&group);
+    }
+
+    /// When to make a retry that is due at `at`. If a regular probe has failed while the check waits for its
+    /// alternatives, the retry waits too, but no longer than the promised detection time allows.
+    pub(super) fn retry(&mut self, check: CheckId, at: Mono) -> Mono {
+        self.waiting.remove(&check).map_or(at, |(until, spare)| until.clamp(at, at + spare))
     }
 
     /// When to probe a failed check again. A hint exposes restarts that regular probes would miss, so their end is

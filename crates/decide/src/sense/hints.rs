@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 use pointsman_config::{CheckKind, Config, Layer};
-use pointsman_health::{Hint, Target, Verdict};
+use pointsman_health::{Cause, Hint, Target, Verdict};
+use pointsman_region::JITTER;
 
 use super::HealthTracker;
 
@@ -62,14 +63,17 @@ impl HealthTracker {
         if suspects.is_empty() {
             return;
         }
-        for (checks, at) in [(&failed, now), (&suspects, now + delay)] {
-            checks
-                .iter()
-                .flat_map(|check| targets(config, *check))
-                .for_each(|target| self.again.hint(target, at));
+        for check in failed.into_iter().filter(|check| !self.checks[*check].window().may_change_soon()) {
+            targets(config, check)
+                .into_iter()
+                .for_each(|target| self.again.add(target, now, Cause::Recovery));
         }
         for check in suspects {
             let schedule = schedule(&check);
+            targets(config, check).into_iter().for_each(|target| self.again.hint(target, now + delay));
+            if !delay.is_zero() {
+                self.hints.waiting.insert(check, (now + delay, schedule.interval.mul_f64(JITTER)));
+            }
             if schedule.rising() < schedule.interval {
                 self.hints.followed.insert(check, (now + delay + RECOVERY_WATCH, schedule.rising()));
             }

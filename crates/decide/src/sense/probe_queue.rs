@@ -21,7 +21,7 @@ impl EarlyProbes {
         self.add(target, at, Cause::Hint);
     }
 
-    fn add(&mut self, target: Target, at: Mono, cause: Cause) {
+    pub(super) fn add(&mut self, target: Target, at: Mono, cause: Cause) {
         let known = self.0.entry(target).or_insert((at, cause));
         *known = (at.min(known.0), cause.min(known.1));
     }

@@ -390,3 +390,30 @@ fn rounds_are_frequent_only_while_the_survivor_may_still_report_the_loss() {
         assert_eq!(is_frequent, pair[0] < Duration::from_secs(10), "{starts:?}");
     }
 }
+
+#[test]
+fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
+    use pointsman_config::{Environment, parse};
+    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\nregions:\n  \
+        eu: {layers: {service: {any: [{http: {url: 'http://a/'}}, {http: {url: 'http://b/'}}]}}}\n";
+    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
+    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("valid").0;
+    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let at = |millis| Mono(Duration::from_millis(millis));
+    let see = |senses: &mut HealthTracker, check, finding: fn(String) -> Finding, millis| {
+        let (check, finding) = (CheckId(check), finding(String::new()));
+        let sample =
+            Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
+        senses.sample(&sample, Now { mono: at(millis), wall: pointsman_base::Timestamp::UNIX_EPOCH });
+    };
+    let asked = |senses: &mut HealthTracker| -> Vec<Mono> {
+        senses.take_early_probes(&config).iter().map(|probe| probe.at).collect()
+    };
+    see(&mut senses, 0, Finding::Fail, 0);
+    see(&mut senses, 1, Finding::Pass, 0);
+    senses.hint(&config, pointsman_health::Hint::Check(CheckId(1)), at(4_000));
+    assert_eq!(asked(&mut senses), [at(4_000), at(4_900)]);
+    // The regular probe comes first. Its retry is late by a twentieth of the interval at most.
+    see(&mut senses, 1, Finding::Fail, 4_100);
+    assert_eq!(asked(&mut senses), [at(4_650)]);
+}
