@@ -46,7 +46,9 @@ struct Member {
 /// The recent timeouts of a member.
 #[derive(Default, Debug)]
 struct Silence {
+    /// Timeouts in a row that did not overlap, and the end of the last of those.
     timeouts: u32,
+    counted_at: Mono,
     /// End and description of the last timeout.
     last: Option<(Mono, String)>,
     /// The last probe was answered.
@@ -58,14 +60,15 @@ struct Silence {
 impl Silence {
     fn record(&mut self, view: &NodeView, started: Mono, now: Mono) {
         // Probes that overlap may have met the same stall.
-        let is_new = self.last.as_ref().is_none_or(|(ended, _)| started >= *ended);
+        match view {
+            NodeView::Silent(_) if started < self.counted_at => {}
+            NodeView::Silent(_) => (self.timeouts, self.counted_at) = (self.timeouts.saturating_add(1), now),
+            _ => self.timeouts = 0,
+        }
+        if let NodeView::Silent(words) = view {
+            self.last = Some((now, words.clone()));
+        }
         self.has_answered = view.passed();
-        (self.timeouts, self.last) = match view {
-            NodeView::Silent(words) => {
-                (self.timeouts.saturating_add(is_new.into()), Some((now, words.clone())))
-            }
-            _ => (0, None),
-        };
     }
 
     /// The view of a member that has timed out repeatedly, most recently within the last `timeout`.
@@ -316,7 +319,7 @@ mod tests {
         silence.record(&silent, at(0), at(2));
         silence.record(&silent, at(1), at(3));
         assert_eq!(silence.known(at(3), timeout), None, "these two overlap");
-        silence.record(&silent, at(3), at(5));
+        silence.record(&silent, at(2), at(5));
         assert_eq!(silence.known(at(6), timeout), Some(silent));
         assert_eq!(silence.known(at(8), timeout), None);
         silence.record(&NodeView::Refused("refused".to_owned()), at(6), at(6));
