@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Expiry, Mono, Now, Timestamp, no_such};
-use serde::Deserialize;
-use serde_json::Value;
+use pointsman_base::{Expiry, Now, Timestamp, no_such};
 
 use super::advice::{Advice, Announcement, Cause, Facts, ProcessState, unobstructed};
 use super::drain::{SiteDrain, SiteOrder, describe_order};
+use super::state::{ANNOUNCED, Calm};
 use crate::history::Remark;
 use crate::keys::StateKey;
 use crate::objection::{Objection, Obstacle};
@@ -15,45 +14,6 @@ use crate::sites::Sites;
 use crate::text::moment;
 use crate::vet::expiry;
 use crate::{Daemon, Event, Guard, Order, SitesEvent};
-
-/// Local state key: whether the previous process was announced normally when it closed the store.
-const ANNOUNCED: &str = "anycast/announced";
-
-/// For how long nothing has prevented a normal announcement.
-#[derive(Clone, Copy, Debug, Default)]
-enum Calm {
-    #[default]
-    No,
-    Since(Mono),
-    LongEnough,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Anycast {
-    pub current: Announcement,
-    pub process: ProcessState,
-    pub is_serving: bool,
-    /// Queries were answered on this site's sockets before this state machine began.
-    continues: bool,
-    was_announced: bool,
-    calm: Calm,
-    /// The orders in the embedded store. They count only if the sites share no store.
-    embedded: BTreeMap<String, SiteOrder>,
-    /// The newest order for each site, with the end of its drain while that is in force. `None` before the first
-    /// conclusion.
-    known: Option<BTreeMap<String, (SiteOrder, Option<Expiry>)>>,
-}
-
-impl Anycast {
-    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let embedded = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
-            StateKey::SiteDrain(site) => Some((site.to_owned(), SiteOrder::deserialize(value).ok()?)),
-            _ => None,
-        });
-        let was_announced = state.get(ANNOUNCED).and_then(Value::as_bool).unwrap_or(true);
-        Self { embedded: embedded.collect(), was_announced, ..Self::default() }
-    }
-}
 
 impl Daemon {
     /// The advice for a BGP speaker, as of the last conclusion.

@@ -8,8 +8,9 @@
 mod advice;
 mod daemon;
 mod drain;
+mod state;
 
 pub use advice::{Advice, Announcement, Cause, ProcessState};
-pub(crate) use daemon::Anycast;
 pub use drain::SiteDrain;
 pub(crate) use drain::{SiteOrder, describe_order};
+pub(crate) use state::Anycast;
