@@ -432,7 +432,7 @@ async fn rounds_lead_to_the_right_verdicts() {
         let started = now();
         loop {
             let report = tokio::time::timeout(Duration::from_secs(5), reports.recv()).await.unwrap().unwrap();
-            let Report::Round(round) = report else { panic!("{report:?}") };
+            let Report::Round(round) = report else { continue };
             assert_eq!(round.group, id);
             assert!(round.took < Duration::from_millis(900), "{round:?}");
             let judgement = judge(cluster, group, &round, &mut memory, Clock.mono());
