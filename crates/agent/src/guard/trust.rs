@@ -93,12 +93,20 @@ pub(super) struct Trust {
     clean_since: Option<Duration>,
     /// The execution and stage whose bar ends the current permission.
     obeyed: Option<String>,
+    /// The bars that were seen before the current permission, and so have been lifted. There is one per move.
+    lifted: Vec<Bar>,
 }
 
 impl Trust {
     pub(super) fn new(lease_of_sites: Duration) -> Self {
         let confirmation = lease_of_sites + REPORT_TIME;
-        Self { confirmation, position: Position::default(), clean_since: None, obeyed: None }
+        Self {
+            confirmation,
+            position: Position::default(),
+            clean_since: None,
+            obeyed: None,
+            lifted: Vec::new(),
+        }
     }
 
     /// A read has failed. The store may be another one when it answers again.
@@ -116,7 +124,9 @@ impl Trust {
         if permitted {
             // The previous read found no valid bar, so one that is not newer than that read comes from another history.
             // Ignoring it is safe: a promotion sets its own bar, and waits for the lease that this guard keeps.
-            let is_valid = |bar: &&Bar| !went_back && bar.revision > before.revision;
+            // So does a bar that was lifted, although it looks new if a snapshot replaces a store that was wiped.
+            let is_valid =
+                |bar: &&Bar| !went_back && bar.revision > before.revision && !self.lifted.contains(bar);
             // A renewal can fail after this verdict, and leave the permission in force. So the bar is remembered.
             self.obeyed = self
                 .obeyed
@@ -125,6 +135,9 @@ impl Trust {
             return self.obeyed.clone().map_or(Permission::Granted, Permission::Barred);
         }
         self.obeyed = None;
+        if let Some(bar) = reading.bar.as_ref().filter(|bar| !self.lifted.contains(bar)) {
+            self.lifted.push(bar.clone());
+        }
         let doubt = reading.doubt.or_else(|| {
             let confirmed = *self.clean_since.get_or_insert(now) + self.confirmation;
             (now < confirmed).then(|| Doubt::Unconfirmed(confirmed - now))
@@ -205,6 +218,13 @@ mod tests {
             "g",
             "the store has caught up between two reads"
         );
+    }
+
+    #[test]
+    fn a_lifted_bar_stays_lifted_if_a_snapshot_replaces_a_wiped_store() {
+        let (old, wiped) = (|| Some(barred(at(50, 40), 45)), Some(doubted(at(1, 0))));
+        let new = Some(barred(at(52, 40), 52));
+        assert_eq!(verdicts(false, [old(), old(), Some(at(51, 40)), wiped, old(), new]), "bbgggb");
     }
 
     #[test]
