@@ -134,6 +134,11 @@ impl Habits {
         self.next_pause = (self.next_pause * 2).min(*PAUSE.end());
     }
 
+    /// Records that the server did not agree to keep a connection open. Asking makes a probe more expensive.
+    pub(super) fn declined(&mut self) {
+        self.pause = self.pause.max(*PAUSE.start());
+    }
+
     /// Records that the server closed a connection of this age.
     pub(super) fn closed(&mut self, age: Duration) -> Closure {
         let usual = self.closes.iter().min().filter(|_| self.closes.len() >= 2);

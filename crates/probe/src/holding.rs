@@ -183,12 +183,14 @@ impl Server {
         let started = Clock.mono();
         let mut probing = pin!(probe(if holds { net.holding(&holder) } else { net.clone() }));
         let Some((_turn, patience)) = turn else { return probing.await };
-        let (outcome, was_delayed) = match timeout(patience, &mut probing).await {
-            Ok(outcome) => (outcome, false),
-            Err(_) => {
-                let was_held = lock(&self.state).held.take().is_some();
-                (probing.await, was_held)
-            }
+        let prompt = match patience {
+            Some(patience) => timeout(patience, &mut probing).await.ok(),
+            None => Some((&mut probing).await),
+        };
+        let was_delayed = prompt.is_none() && lock(&self.state).held.take().is_some();
+        let outcome = match prompt {
+            Some(outcome) => outcome,
+            None => probing.await,
         };
         let (passed, took) = (outcome.passed(), Clock.mono().since(started));
 
@@ -204,7 +206,11 @@ impl Server {
         }
         // A probe that the held connection delays must still have time to finish after the release.
         state.patience = took * 2 + self.timeout / 8;
-        let held = holder.take().filter(|_| passed && !was_delayed && took < self.timeout / 4);
+        let offered = holder.take();
+        if holds && passed && offered.is_none() {
+            state.habits.declined();
+        }
+        let held = offered.filter(|_| passed && !was_delayed && took < self.timeout / 4);
         state.owner = held.is_some().then_some(target);
         state.held = held.and_then(|held| {
             // Boxed, so that a held connection does not reserve the memory of a probe.
@@ -217,14 +223,15 @@ impl Server {
         outcome
     }
 
-    /// Starts the turn of a target, unless the connection is another one's or a probe is in flight.
-    fn begin(&self, target: Hint) -> Option<(Turn<'_>, Duration)> {
+    /// Starts the turn of a target, unless the connection is another one's or a probe is in flight. Also returns the
+    /// patience, if a connection is held.
+    fn begin(&self, target: Hint) -> Option<(Turn<'_>, Option<Duration>)> {
         let mut state = lock(&self.state);
         if state.is_probed || (state.held.is_some() && state.owner != Some(target)) {
             return None;
         }
         state.is_probed = true;
-        Some((Turn(self), state.patience))
+        Some((Turn(self), state.held.as_ref().map(|_| state.patience)))
     }
 
     fn may_hold(&self) -> bool {
