@@ -90,7 +90,7 @@ fn main() {
     println!("\n{REGIONS} regions per scenario (etcd: one), {seconds} s.");
 }
 
-/// Acts at random times, on average every so many seconds.
+/// Acts at random times, with a mean gap of `every` seconds.
 fn repeat(end: Instant, every: f64, mut act: impl FnMut()) {
     while now() < end {
         let next = now() + Duration::from_secs_f64(every * (0.5 + fastrand::f64()));

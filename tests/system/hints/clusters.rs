@@ -69,7 +69,7 @@ fn elections_flip_nothing() {
     assert_eq!(flips(&daemon, "eu", "no_quorum"), 0.0);
 }
 
-/// Only the daemon that is told to hold a session notices the death.
+/// Only the daemon with `hold_connection: true` notices that the server has died.
 fn holds_a_session_only_if_asked(system: &str, member: String, keys: &str, kill: impl FnOnce()) {
     let (members, keys) = ([member], format!("{keys}, time_to_truth: 1s"));
     let asked = watching(system, &members, &format!("{keys}, hold_connection: true"));

@@ -1,8 +1,8 @@
 //! A minimal HTTP/1.1 client that reads only the head of the answer.
 //!
-//! Most checks look only at the status. The body is left unread, so there is no body to parse and no
-//! connection to reuse: a request is written, and the answer's head is read. A full HTTP client costs half as
-//! much again as the connection itself (`cargo bench --bench checks -- http`).
+//! Most checks look only at the status, so a request is written and the answer's head is read. Only `idle` reads the
+//! body, if the connection is held. A full HTTP client costs half as much again as the connection itself
+//! (`cargo bench --bench checks -- http`).
 
 use std::io::{self, ErrorKind, Write as _};
 use std::pin::pin;

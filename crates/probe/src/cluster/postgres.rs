@@ -1,4 +1,4 @@
-//! PostgreSQL: one short session per member and round, with a single query.
+//! PostgreSQL: one new session per member and round, with a single query.
 //!
 //! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the state of
 //! replication connections; without it, only that they exist.

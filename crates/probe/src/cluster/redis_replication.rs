@@ -1,4 +1,4 @@
-//! Redis and Valkey with one primary and its replicas: one short session per member and round.
+//! Redis and Valkey with one primary and its replicas: one new session per member and round.
 //!
 //! A primary is named by its replication ID, which its replicas share. That shows whom a replica follows, whatever
 //! address it uses, and tells a restarted primary from the one before it.
