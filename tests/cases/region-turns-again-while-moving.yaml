@@ -5,7 +5,7 @@ script:
   - {at: 100s, voters: {sessions/eu-west: "Lff"}}
   - {at: 3m, voters: {sessions/eu-west: "n--"}}
   - {at: 4m, agents: {promote-database: [applied]}}
-  - {at: 4m46s, voters: {petstore-db: "sw"}}
+  - {at: 5m16s, voters: {petstore-db: "sw"}}
 until: 14m
 expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
@@ -28,23 +28,23 @@ expect: |
   2m45s      answers  table 10: storefront = us-east for 5s (policy failover)
   2m50s      answers  table 11: storefront = eu-west for 10s (policy failover)
   3m         world    sessions/eu-west is n--
-  3m5s20ms   look     promote-database (database), attempt 1
-  3m6s20ms   outcome  promote-database: not applied, it was not done
-  3m6s811ms  call     promote-database (database), attempt 2
   3m10s      answers  table 13: storefront = eu-west for 5s (policy failover)
   3m15s      flip     eu-west healthy -> no_quorum (generation 3): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
   3m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   3m15s      answers  table 14: storefront = us-east for 10s (policy failover)
   3m15s      duty     eu-west held -> active
+  3m20s20ms  look     promote-database (database), attempt 1
+  3m21s20ms  outcome  promote-database: not applied, it was not done
+  3m21s811ms call     promote-database (database), attempt 2
   3m25s      trigger  petstore-failover blocked: workflow `petstore-failover` is in use by `petstore-failover-20-xth3`, which is not over
-  4m41s821ms look     promote-database (database), attempt 2
-  4m42s821ms outcome  promote-database: not applied, it was not done
-  4m44s527ms call     promote-database (database), attempt 3
-  4m45s527ms outcome  promote-database: applied, done
-  4m45s537ms call     demote-database (database), attempt 1
-  4m45s537ms answers  table 15: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
-  4m46s      world    petstore-db is sw
-  4m46s537ms outcome  demote-database: applied, done
-  4m46s547ms over     petstore-failover succeeded
-  4m46s547ms trigger  petstore-failover idle: nothing to move out of eu-west
-  4m46s547ms answers  table 16: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  5m11s821ms look     promote-database (database), attempt 2
+  5m12s821ms outcome  promote-database: not applied, it was not done
+  5m14s527ms call     promote-database (database), attempt 3
+  5m15s527ms outcome  promote-database: applied, done
+  5m15s537ms call     demote-database (database), attempt 1
+  5m15s537ms answers  table 15: petstore = us-east for 5s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)
+  5m16s      world    petstore-db is sw
+  5m16s537ms outcome  demote-database: applied, done
+  5m16s547ms over     petstore-failover succeeded
+  5m16s547ms trigger  petstore-failover idle: nothing to move out of eu-west
+  5m16s547ms answers  table 16: petstore = us-east for 10s (dialled by petstore-failover-20-xth3/dial: a workflow's stage)

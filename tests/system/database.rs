@@ -147,7 +147,7 @@ pub(crate) fn call(stage: &str, op: DatabaseOp) -> Call {
 pub(crate) async fn perform(call: Call) -> Outcome {
     let started = now();
     let outcome = Agents::new(Net::new()).perform(&call).await;
-    assert!(now() - started < call.timeout + Duration::from_secs(1), "it ends in time: {outcome:?}");
+    assert!(now() - started < call.aborted_after(), "it ends in time: {outcome:?}");
     outcome
 }
 

@@ -83,6 +83,20 @@ async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn logins_are_restored_although_a_statement_has_used_up_the_attempts_time() {
+    let Some((pair, _link)) = pair_that_parts().await else { return };
+    let timeout = Duration::from_secs(9);
+    let attempt = tokio::spawn(perform(Call { timeout, ..call(PROMOTE, pair.writer("west")) }));
+    let deadline = now() + timeout;
+    until("the fence", timeout, || logins(&pair.east) == "pointsman");
+    pair.west.pause();
+    std::thread::sleep(deadline - now() + Duration::from_secs(1));
+    pair.west.resume();
+    let why = not_applied(attempt.await.unwrap(), Retry::Backoff, "can log in at east again");
+    assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
     let Some((pair, _link)) = pair_that_parts().await else { return };
     // A member that does not answer could be the writer.

@@ -91,8 +91,8 @@ impl Agents {
         &self.guards
     }
 
-    /// Performs a call. Ends by the call's timeout, plus a short time for cleanup. Dropping the
-    /// future aborts the call, and the outcome is unknown.
+    /// Performs a call. Ends by the call's timeout, plus its [`Call::undo_time`] and a short time for cleanup. Dropping
+    /// the future aborts the call, and the outcome is unknown.
     pub fn perform<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Outcome> {
         Box::pin(self.perform_unboxed(call))
     }

@@ -87,6 +87,11 @@ impl Deadline {
         Deadline { at: self.at - span }
     }
 
+    /// A deadline that lies `span` after this one.
+    pub fn plus(self, span: Duration) -> Deadline {
+        Deadline { at: self.at + span }
+    }
+
     /// Waits for `work`, but not past the deadline.
     ///
     /// # Errors

@@ -169,6 +169,7 @@ impl Contact {
     pub fn silence(&self) -> Failure {
         let budget = show_span(self.budget);
         Failure::silent(match self.phases {
+            _ if self.budget.is_zero() => "no time was left to ask".to_owned(),
             Phases { heard: Some(after), .. } => {
                 format!("no complete answer within {budget} (first byte after {})", show(after))
             }

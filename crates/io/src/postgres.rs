@@ -340,6 +340,10 @@ impl Session {
         let given = deadline.left();
         match deadline.bound(work).await {
             Ok(done) => done.map_err(|error| SqlFailure::of_query(&error, &self.address)),
+            Err(_) if given.is_zero() => {
+                Err(Failure::silent(format!("no time was left to send a statement to {}", self.address))
+                    .into())
+            }
             Err(_) => {
                 let words = format!("no answer to a statement from {} within {}", self.address, show(given));
                 Err(Failure::silent(words).into())

@@ -77,12 +77,25 @@ impl Call {
         format!("{}/{}", self.execution, self.stage)
     }
 
+    /// Time beyond the timeout in which a promotion that has failed may undo its fence. The timeout may be the very cause
+    /// of the failure, and applications have no writer until the fence is undone.
+    pub fn undo_time(&self) -> Duration {
+        let promotes = |op: &DatabaseOp| op.role == DatabaseRole::Writer && op.spanning_patroni().is_none();
+        match self.op.database() {
+            Some(op) if self.act == Act::Apply && promotes(op) => UNDO_TIME,
+            _ => Duration::ZERO,
+        }
+    }
+
     /// Time after which an agent that has not ended is aborted, so that it cannot act after a check
     /// has found nothing done.
     pub fn aborted_after(&self) -> Duration {
-        self.timeout + CLOSE_MAX
+        self.timeout + self.undo_time() + CLOSE_MAX
     }
 }
+
+/// Enough to log in at all servers again, lock them, and wait until an earlier promotion would show.
+const UNDO_TIME: Duration = Duration::from_secs(15);
 
 /// The time that an agent has, after its timeout, to close what it has opened.
 pub(super) const CLOSE_MAX: Duration = Duration::from_secs(3);

@@ -442,7 +442,7 @@ fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
     let mut run = begun(EVENTFUL);
     let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
     let call = run.calls.remove(at);
-    run.sleep(call.timeout + 4 * SECOND);
+    run.sleep(call.aborted_after() + SECOND);
     settle(&mut run);
     assert_eq!(state(&run, "promote"), "running");
     run.sleep(2 * SECOND);
@@ -469,7 +469,7 @@ fn a_late_answer_adds_its_obligation_although_the_stage_is_settled() {
     let mut run = begun(EVENTFUL);
     let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
     let call = run.calls.remove(at);
-    run.sleep(call.timeout + 6 * SECOND);
+    run.sleep(call.aborted_after() + 3 * SECOND);
     settle(&mut run);
     // The observation finds the stage done, but cannot know what it left undone.
     let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();

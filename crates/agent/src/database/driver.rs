@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_io::{Clock, Deadline};
+use pointsman_io::{Clock, Deadline, Late};
 use pointsman_promotion::{
     self as promotion, Admission, Awaited, Notes, Plan, Request, ServerId, State, Step, Verdict,
 };
-use pointsman_workflow::{Act, DatabaseRole, Outcome, Retry, TookOver, with_phrases};
+use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, Retry, TookOver, with_phrases};
 
 use super::patroni;
 use super::report::Report;
 use super::server::{Depth, Entry, Fencing, Server};
 use super::survey::Survey;
-use super::task::Task;
+use super::task::{Task, pause};
 use crate::{not_applied, unknown};
 
 /// How long after its deadline an attempt is aborted if a step overruns.
@@ -25,19 +25,30 @@ const OBSERVE_EVERY: Duration = Duration::from_millis(150);
 const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 /// Part of the time limit that a wait leaves for the outcome.
 const RESERVE: Duration = Duration::from_secs(2);
+/// How long a server may take to notice that a session was closed, and to release the session's lock.
+const UNLOCKS_WITHIN: Duration = Duration::from_secs(5);
+
+const UNDO_TIMED_OUT: &str = "the time to undo the fence has run out";
 
 pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
-    let mut report = Report::new(task, S::unfence);
-    let attempt = async { Attempt::<S>::open(task, &mut report).await.run().await };
-    match tokio::time::timeout(task.deadline.left() + GRACE, attempt).await {
-        Ok(Ok(done)) => done,
-        Ok(Err(outcome)) => report.unfinished(outcome),
-        Err(_) if report.requested && !report.promoted => {
-            report.unfinished(unknown("the attempt timed out in the middle of the promotion"))
+    let undo_time = task.call.undo_time();
+    let undo_call = Call { timeout: task.call.timeout + undo_time, ..task.call.clone() };
+    let mut attempt = Attempt::<S>::open(task).await;
+    let outcome = match task.deadline.plus(GRACE).bound(attempt.run()).await {
+        Ok(Ok(done)) => return done,
+        Ok(Err(outcome)) => outcome,
+        Err(Late) if attempt.report.requested && !attempt.report.promoted => {
+            unknown("the attempt timed out in the middle of the promotion")
         }
-        Err(_) if task.call.act == Act::Observe => unknown("the attempt timed out"),
-        Err(_) => report.unfinished(not_applied("the attempt timed out", Retry::Backoff)),
+        Err(Late) if task.call.act == Act::Observe => return unknown("the attempt timed out"),
+        Err(Late) => not_applied("the attempt timed out", Retry::Backoff),
+    };
+    if attempt.leaves_no_writer(&outcome) {
+        let undo = Task { call: &undo_call, deadline: task.deadline.plus(undo_time), ..task };
+        let given_back = undo.deadline.plus(GRACE).bound(attempt.give_back(undo)).await;
+        attempt.report.gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
     }
+    attempt.report.unfinished(outcome)
 }
 
 /// The outcome of an attempt that does not continue after this verdict.
@@ -56,10 +67,10 @@ pub(super) fn ended_by(verdict: Verdict) -> Outcome {
     }
 }
 
-struct Attempt<'a, 'r, S> {
+struct Attempt<'a, S> {
     task: Task<'a>,
     survey: Survey<'a, S>,
-    report: &'r mut Report<'a>,
+    report: Report<'a>,
     key: String,
     began: Timestamp,
     done: Vec<Step>,
@@ -69,8 +80,8 @@ struct Attempt<'a, 'r, S> {
     took_over: Option<TookOver>,
 }
 
-impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
-    async fn open(task: Task<'a>, report: &'r mut Report<'a>) -> Self {
+impl<'a, S: Server> Attempt<'a, S> {
+    async fn open(task: Task<'a>) -> Self {
         let began = Clock.now().wall;
         // Clients wait meanwhile, so servers that cannot change the outcome get one short try.
         let all_matter = task.call.act == Act::Apply && task.op.spanning_patroni().is_none();
@@ -79,7 +90,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         Self {
             task,
             survey,
-            report,
+            report: Report::new(task, S::unfence),
             key,
             began,
             done: Vec::new(),
@@ -109,7 +120,7 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
         call.act == Act::Apply && op.role == DatabaseRole::Writer && op.spanning_patroni().is_none()
     }
 
-    async fn run(mut self) -> crate::CallResult<Outcome> {
+    async fn run(&mut self) -> crate::CallResult<Outcome> {
         if self.promotes() {
             let snapshot = self.survey.snapshot();
             for id in promotion::shut_out(snapshot, &self.request()) {
@@ -117,15 +128,15 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
             }
             self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
         }
-        let outcome = match self.converge().await {
-            Err(outcome @ (Outcome::NotApplied { .. } | Outcome::Ask { .. })) => outcome,
-            other => return other,
-        };
-        if self.promotes() && !self.report.requested && !self.report.shut.is_empty() {
-            let given_back = self.give_back().await;
-            self.report.gave_back(given_back);
-        }
-        Err(outcome)
+        self.converge().await
+    }
+
+    /// Whether the attempt ends with a fence of this execution, and without a promotion that could take effect.
+    fn leaves_no_writer(&self, outcome: &Outcome) -> bool {
+        matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. })
+            && self.promotes()
+            && !self.report.requested
+            && !self.report.shut.is_empty()
     }
 
     async fn converge(&mut self) -> crate::CallResult<Outcome> {
@@ -350,16 +361,28 @@ impl<'a, 'r, S: Server> Attempt<'a, 'r, S> {
     }
 
     /// Lets applications write at the old writer again. Returns it with its roles, or why the fence stays.
-    async fn give_back(&mut self) -> Result<(ServerId, Vec<String>), String> {
-        let (task, reason) = (self.task, |outcome: Outcome| outcome.kind_and_text().1.to_owned());
-        self.survey.refresh(Depth::State).await;
+    async fn give_back(&mut self, task: Task<'a>) -> Result<(ServerId, Vec<String>), String> {
+        let reason = |outcome: Outcome| outcome.kind_and_text().1.to_owned();
+        // The deadline may have interrupted a statement or a transaction, so the sessions cannot be used any more.
+        let was_interrupted = self.task.deadline.over();
+        match was_interrupted {
+            true => self.survey.reopen(task).await,
+            false => self.survey.continue_as(task).await,
+        }
         promotion::give_back(self.survey.snapshot(), &self.request())?;
         let servers: Vec<ServerId> = self.survey.snapshot().reachable().map(|(id, _)| id).collect();
+        let has_held_all_locks = servers.iter().all(|id| self.survey.is_locked(*id));
+        let unlocked = task.deadline.within(UNLOCKS_WITHIN);
         for id in &servers {
-            self.survey.locked(*id).await.map_err(reason)?;
+            while let Err(outcome) = self.survey.locked(*id).await {
+                let may_be_own_lock = was_interrupted && matches!(outcome, Outcome::NotApplied { .. });
+                if !may_be_own_lock || !pause(unlocked).await {
+                    return Err(reason(outcome));
+                }
+            }
         }
-        if task.call.attempt > 1 || servers.len() > 2 {
-            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|_| "the attempt timed out")?;
+        if task.call.attempt > 1 || servers.len() > 2 || !has_held_all_locks {
+            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|Late| UNDO_TIMED_OUT)?;
         }
         self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
         let id = promotion::give_back(self.survey.snapshot(), &self.request())?;

@@ -57,6 +57,18 @@ impl<'a, S: Server> Survey<'a, S> {
         survey
     }
 
+    /// Keeps the sessions and their locks, and observes the servers within the time limits of another task.
+    pub async fn continue_as(&mut self, task: Task<'a>) {
+        self.task = task;
+        self.refresh(Depth::State).await;
+    }
+
+    /// Ends all sessions, which releases their locks, and opens new ones within the time limits of another task.
+    pub async fn reopen(&mut self, task: Task<'a>) {
+        self.slots.clear();
+        *self = Self::open(task, |_| true).await;
+    }
+
     pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
     }

@@ -48,7 +48,8 @@ const TIMEOUT: &str = "repl-timeout";
 
 pub(super) async fn perform(task: Task<'_>) -> Outcome {
     let outcome = driver::perform::<Node>(Task { deadline: sentinels::steps_deadline(task), ..task }).await;
-    sentinels::settle(task, outcome).await
+    // After a failed move, starting the writer's Sentinels again is part of undoing the fence.
+    sentinels::settle(Task { deadline: task.deadline.plus(task.call.undo_time()), ..task }, outcome).await
 }
 
 fn no_answer(failure: Failure) -> NoAnswer {
