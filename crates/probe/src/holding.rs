@@ -26,9 +26,6 @@ use super::lock::lock;
 const PER_PEER_MAX: usize = 8;
 /// Some servers close a connection right after an answer that did not say so. That is no hint, and needs no test.
 const TEST_AFTER: Duration = Duration::from_millis(50);
-/// A member that stops gracefully also ends its streams. Its held connection closes within this time, which cancels
-/// the stream's hint.
-const STOPPING_WAIT: Duration = Duration::from_millis(250);
 
 /// The result of a probe.
 pub(super) trait Outcome: Send + 'static {
@@ -39,9 +36,9 @@ pub(super) trait Outcome: Send + 'static {
 /// Why a stream of a cluster's member has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StreamEnd {
-    /// The member ended it, as it does after losing its leader.
+    /// The member ended it because it has lost its leader.
     LeaderLost,
-    /// The connection broke, or was due for renewal.
+    /// The connection broke or was due for renewal, or the member is stopping.
     Broken,
     /// The member does not offer the stream to us.
     Refused,
@@ -253,9 +250,6 @@ impl Server {
         let server = Arc::downgrade(self);
         state.stream = self.pool.open(peer, async move {
             let end = stream.await;
-            if end == StreamEnd::LeaderLost {
-                sleep(STOPPING_WAIT).await;
-            }
             let Some(server) = server.upgrade() else { return };
             let mut state = lock(&server.state);
             if state.stream.take_if(|stream| stream.is_of_this_task()).is_none() {

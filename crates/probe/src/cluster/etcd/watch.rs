@@ -21,6 +21,8 @@ const LIFETIME: Duration = Duration::from_secs(300);
 const LIFETIME_MIN: Duration = Duration::from_secs(1);
 /// The key is "health" in base64. The filters suppress all events.
 const BODY: &str = r#"{"create_request":{"key":"aGVhbHRo","filters":["NOPUT","NODELETE"]}}"#;
+/// The error that ends the watch. Its gRPC code is ambiguous, so etcd's own client also recognises it by this text.
+const NO_LEADER: &str = "etcdserver: no leader";
 const REQUIRE_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
 
 pub(in crate::cluster) async fn until_leader_lost(net: Net, access: Access, base: Url) -> StreamEnd {
@@ -33,10 +35,12 @@ pub(in crate::cluster) async fn until_leader_lost(net: Net, access: Access, base
         ..Request::new(Method::POST, &url, &trust)
     };
     let mut contact = Contact::new(LIFETIME);
-    match exchange(&mut contact, &net, request).await.map(|answer| answer.status) {
-        Ok(StatusCode::OK) if contact.took() >= LIFETIME_MIN => StreamEnd::LeaderLost,
-        // 503: the member has no leader right now.
-        Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => StreamEnd::Broken,
-        Ok(_) => StreamEnd::Refused,
+    let Ok(answer) = exchange(&mut contact, &net, request).await else { return StreamEnd::Broken };
+    match answer.status {
+        StatusCode::OK if contact.took() < LIFETIME_MIN => StreamEnd::Refused,
+        StatusCode::OK if String::from_utf8_lossy(&answer.body).contains(NO_LEADER) => StreamEnd::LeaderLost,
+        // 200: a member that stops gracefully also ends its watches. 503: the member has no leader right now.
+        StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE => StreamEnd::Broken,
+        _ => StreamEnd::Refused,
     }
 }
