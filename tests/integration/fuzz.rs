@@ -10,7 +10,7 @@ use fastrand::Rng;
 mod tables;
 #[path = "../fuzz/targets.rs"]
 mod targets;
-use pointsman_test_support::times;
+use pointsman_test_support::{seed, times};
 
 /// Number of mutated inputs for each target.
 const PACKETS: u32 = 40_000;
@@ -66,12 +66,6 @@ fn mutate(rng: &mut Rng, seeds: &[Vec<u8>]) -> Vec<u8> {
     }
     input.truncate(INPUT_OCTETS_MAX);
     input
-}
-
-/// Seed of the random numbers: `PROPTEST_RNG_SEED` if set, as for proptest, else a new one for each run.
-fn seed() -> u64 {
-    let fixed = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok());
-    fixed.unwrap_or_else(|| fastrand::u64(..))
 }
 
 /// Runs a target on its inputs; an input that makes it fail is printed in full.

@@ -3,7 +3,7 @@
 //!
 //! Where hickory deviates from the RFCs, [`Difference`] names the deviation and the RFC section that decides,
 //! and [`Oracle`] corrects hickory's answer, each in one place. No other difference is tolerated, and a
-//! deviation that no case shows any more fails the test. `ORACLE_CASES` sets how many zones are tried.
+//! deviation that none of a fixed series of cases shows any more fails a test.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -26,7 +26,9 @@ use pointsman_table::{Image, Table};
 use pointsman_test_support::times;
 use pointsman_wire::{Message, Name, Rcode, Record, RecordType, ask};
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
+use tokio::runtime::Runtime;
 
 /// A deviation of hickory, and the RFC section that makes it wrong or allows it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -403,41 +405,59 @@ pub fn rtype() -> impl Strategy<Value = RecordType> {
     prop::sample::select(vec![1u16, 28, 2, 5, 6, 15, 16, 33, 43]).prop_map(RecordType)
 }
 
+/// The text of a zone, and questions about it.
+type Case = (String, Vec<(String, RecordType)>);
+
+fn case() -> impl Strategy<Value = Case> {
+    let question = (prop_oneof![12 => name(), 1 => Just("out.side.".to_owned())], rtype());
+    (prop::collection::vec(line(), 0..14).prop_map(zone_text), prop::collection::vec(question, 16))
+}
+
+/// Compares the answers, and returns the deviations that had to be corrected.
+fn compare((text, questions): Case, runtime: &Runtime) -> Result<BTreeSet<Difference>, TestCaseError> {
+    let zone = zoo::zone("z", &text);
+    let entries: Vec<Entry> = zone
+        .owners()
+        .flat_map(|owner| owner.sets().map(move |set| (owner, set)))
+        .flat_map(|(owner, set)| {
+            set.rdatas().map(move |rdata| (owner.name().to_vec(), set.rtype(), rdata.to_vec()))
+        })
+        .collect();
+    let (image, _) = Image::with_services(&[zone], &Named::default()).unwrap();
+    let table = Table::new(Generation(1), image, Vec::new());
+    let mut met = BTreeSet::new();
+    for (name, rtype) in questions {
+        let name = Name::parse(&name).unwrap();
+        let ours = our_reply(&table, name.as_wire(), rtype);
+        let mut oracle = Oracle { entries: &entries, runtime, met: &mut met };
+        let theirs = if name.to_string().ends_with(".z.") || name.to_string() == APEX {
+            oracle.reply(name.as_wire(), rtype)
+        } else {
+            oracle.ask_hickory(&entries, name.as_wire(), rtype)
+        };
+        prop_assert_eq!(&ours, &theirs, "{} {}\n{}", name, rtype, text);
+    }
+    Ok(met)
+}
+
 #[test]
 fn agrees_with_hickory() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let met = std::cell::RefCell::new(BTreeSet::new());
-    let cases = times(600);
-    let mut runner = TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
-    let zones = prop::collection::vec(line(), 0..14).prop_map(zone_text);
-    let questions =
-        prop::collection::vec((prop_oneof![12 => name(), 1 => Just("out.side.".to_owned())], rtype()), 16);
-    runner
-        .run(&(zones, questions), |(text, questions)| {
-            let zone = zoo::zone("z", &text);
-            let entries: Vec<Entry> = zone
-                .owners()
-                .flat_map(|owner| owner.sets().map(move |set| (owner, set)))
-                .flat_map(|(owner, set)| {
-                    set.rdatas().map(move |rdata| (owner.name().to_vec(), set.rtype(), rdata.to_vec()))
-                })
-                .collect();
-            let (image, _) = Image::with_services(&[zone], &Named::default()).unwrap();
-            let table = Table::new(Generation(1), image, Vec::new());
-            for (name, rtype) in questions {
-                let name = Name::parse(&name).unwrap();
-                let ours = our_reply(&table, name.as_wire(), rtype);
-                let mut oracle = Oracle { entries: &entries, runtime: &runtime, met: &mut met.borrow_mut() };
-                let theirs = if name.to_string().ends_with(".z.") || name.to_string() == APEX {
-                    oracle.reply(name.as_wire(), rtype)
-                } else {
-                    oracle.ask_hickory(&entries, name.as_wire(), rtype)
-                };
-                prop_assert_eq!(&ours, &theirs, "{} {}\n{}", name, rtype, text);
-            }
-            Ok(())
-        })
-        .unwrap_or_else(|why| panic!("{why}"));
-    let unmet: Vec<_> = ALL.iter().filter(|difference| !met.borrow().contains(difference)).collect();
-    assert!(unmet.is_empty(), "no case needs these any more: {unmet:?}");
+    let mut runner =
+        TestRunner::new(Config { cases: times(600), failure_persistence: None, ..Config::default() });
+    runner.run(&case(), |case| compare(case, &runtime).map(drop)).unwrap_or_else(|why| panic!("{why}"));
+}
+
+#[test]
+fn hickory_still_has_every_deviation() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let (cases, mut runner, mut unmet) = (case(), TestRunner::deterministic(), BTreeSet::from(ALL));
+    for _ in 0..10_000 {
+        let met = compare(cases.new_tree(&mut runner).unwrap().current(), &runtime).unwrap();
+        unmet.retain(|difference| !met.contains(difference));
+        if unmet.is_empty() {
+            return;
+        }
+    }
+    panic!("no case needs these any more: {unmet:?}");
 }

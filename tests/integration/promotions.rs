@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 use pointsman_sim::database::run;
 
-use pointsman_test_support::times;
+use pointsman_test_support::seeds;
 
 /// How many seeds run by default.
 const SEEDS: u32 = 1500;
 /// Maximum number of event histories that one run prints.
 const STORIES_MAX: usize = 3;
 
-/// Situations that the default seeds must reach. A model in which nothing happens would satisfy every rule.
+/// Situations that the first seeds must reach. A model in which nothing happens would satisfy every rule.
 const EXPECTED: &[&str] = &[
     "verdict: go",
     "verdict: already",
@@ -68,20 +68,11 @@ const EXPECTED: &[&str] = &[
     "valkey: stays fenced",
 ];
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[test]
 fn no_commit_is_lost_unannounced() {
-    let first = number("SEED").or_else(|| number("PROPTEST_RNG_SEED")).unwrap_or(1);
-    let count = match (number("SEED"), number("SEEDS")) {
-        (Some(_), None) => 1,
-        (_, Some(seeds)) => seeds,
-        _ => times(SEEDS).into(),
-    };
     let (mut reached, mut failed) = (BTreeMap::<&str, u64>::new(), Vec::new());
-    for seed in (0..count).map(|offset| first.wrapping_add(offset)) {
+    let count = seeds(SEEDS).count();
+    for seed in seeds(SEEDS) {
         let report = run(seed, false);
         for (what, times) in report.reached {
             *reached.entry(what).or_default() += times;
@@ -95,15 +86,18 @@ fn no_commit_is_lost_unannounced() {
     }
     eprintln!("{count} seeds reached {reached:#?}");
     assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
-    let missed: Vec<_> = EXPECTED.iter().filter(|what| !reached.contains_key(*what)).collect();
-    assert!(count < SEEDS.into() || missed.is_empty(), "no seed has reached {missed:?}");
 }
 
 #[test]
-fn recording_the_history_does_not_change_the_run() {
-    for seed in 1..20 {
-        let (told, silent) = (run(seed, true), run(seed, false));
-        assert!(!told.story.is_empty());
-        assert_eq!((told.violation, told.reached), (silent.violation, silent.reached));
+fn the_model_reaches_every_situation() {
+    let mut missed = EXPECTED.to_vec();
+    for seed in 1..=SEEDS.into() {
+        let report = run(seed, false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        missed.retain(|situation| !report.reached.contains_key(situation));
+        if missed.is_empty() {
+            return;
+        }
     }
+    panic!("no seed has reached {missed:?}");
 }

@@ -605,7 +605,7 @@ async fn a_killed_daemon_resumes_its_execution() {
         let executions = world.daemon.executions();
         executions[0].stages.iter().any(|stage| stage.name == "promote" && stage.began.is_some())
     });
-    let instant = Duration::from_millis(fastrand::u64(..1500));
+    let instant = Duration::from_millis(pointsman_test_support::seed() % 1500);
     sleep(instant).await;
     world.daemon.kill();
     let promotions = database.east.times_promoted();

@@ -1,6 +1,7 @@
-//! What the tests of several crates share: the number of cases that randomised tests try, and the repository's files.
+//! What the tests of several crates share: the number and the seeds of random cases, and the repository's files.
 //! Only tests depend on this crate.
 
+use std::ops::Range;
 use std::path::Path;
 
 /// The root of the repository.
@@ -18,13 +19,26 @@ fn factor() -> u32 {
     factor.unwrap_or(1)
 }
 
+/// The seed of this run's random cases: `PROPTEST_RNG_SEED`, which `tests/run.sh` sets and prints, or else 1.
+///
+/// A test must pass with every seed. One that demands certain situations of its cases uses fixed seeds instead.
+pub fn seed() -> u64 {
+    std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1)
+}
+
+/// The seeds of a simulation: `SEEDS` of them from `SEED` on, as `make simulate` sets them. By default, `count` of them
+/// from this run's [`seed`] on.
+pub fn seeds(count: u32) -> Range<u64> {
+    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
+    let count = number("SEEDS").or(number("SEED").map(|_| 1)).unwrap_or_else(|| times(count).into());
+    let first = number("SEED").unwrap_or_else(seed);
+    first..first.saturating_add(count)
+}
+
 /// Picks every `nth` of many numbered cases, or more of them by the factor `POINTSMAN_TEST_TIMES`, up to all.
-/// The first case differs between tests (`whose` is the test's name) and between runs, unless
-/// `PROPTEST_RNG_SEED` fixes it.
+/// The first case depends on the test's name, `whose`, and on the [`seed`].
 pub fn every(nth: u32, whose: &str) -> impl Fn(usize) -> bool {
     let step = nth.div_ceil(factor().max(1)) as usize;
-    let seed = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok());
-    let start =
-        seed.unwrap_or_else(|| fastrand::usize(..step)) + whose.bytes().map(usize::from).sum::<usize>();
+    let start = seed() as usize % step + whose.bytes().map(usize::from).sum::<usize>();
     move |number| (number + start).is_multiple_of(step)
 }

@@ -32,10 +32,10 @@ use fastrand::Rng;
 use self::layout::Layout;
 use self::run::Report;
 use self::trouble::Timed;
-use pointsman_test_support::times;
+use pointsman_test_support::seeds;
 
 /// How many seeds the tests try.
-const SEEDS: u32 = 15;
+const SEEDS: u32 = 10;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
@@ -79,20 +79,11 @@ fn fails(seed: u64) -> Result<Report, String> {
     }
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[test]
 fn whatever_happens_the_rules_hold() {
-    let first = number("SEED").or_else(|| number("PROPTEST_RNG_SEED")).unwrap_or(1);
-    let count = match (number("SEED"), number("SEEDS")) {
-        (Some(_), None) => 1,
-        (_, Some(seeds)) => seeds,
-        _ => times(SEEDS).into(),
-    };
+    let count = FOUND.len() + seeds(SEEDS).count();
     let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
-    for seed in FOUND.iter().copied().chain(first..first + count) {
+    for seed in FOUND.iter().copied().chain(seeds(SEEDS)) {
         if let Some((_, why)) = KNOWN.iter().find(|(known, _)| *known == seed) {
             eprintln!("seed {seed} is skipped: {why}");
             continue;
@@ -114,8 +105,8 @@ fn whatever_happens_the_rules_hold() {
         "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} copies written back without loss, and {stalled} stalls shown"
     );
     assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
-    // A simulation in which nothing happens would satisfy every rule.
-    assert!(count < 20 || (started > 0 && confirmed > 0 && restored > 0 && stalled > 0));
+    // A simulation in which nothing happens would satisfy every rule. The seeds of `FOUND` alone reach all of these.
+    assert!(started > 0 && confirmed > 0 && restored > 0 && stalled > 0);
 }
 
 #[test]

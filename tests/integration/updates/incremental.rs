@@ -14,8 +14,9 @@ use pointsman_update::{Rrset, UpdatedSet, Updates};
 use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
 use pointsman_zone::{self as zone, Zone, ZoneView, parse_rdata};
 
-use super::{config, seeds};
+use super::config;
 use crate::zoo;
+use pointsman_test_support::seeds;
 
 const CONFIG: &str = "\
 zones: [{name: x.test, file: x}, {name: low.x.test, file: low}]

@@ -12,9 +12,10 @@ use pointsman_transfer::{Records, Serial};
 use pointsman_workflow::Engine;
 use serde_json::{Value, json};
 
+use super::config;
 use super::message::Update;
-use super::{config, seeds};
 use crate::zoo;
+use pointsman_test_support::seeds;
 
 const NAMES: [&str; 4] = ["a", "b", "a.b", "svc"];
 const TYPES: [&str; 3] = ["A", "TXT", "CNAME"];

@@ -57,7 +57,7 @@ async fn sites_survive_a_sample_of_link_cuts() {
     // A site that can reach only its own etcd member.
     survives(&world, &[Cut::Both(0, 1), Cut::Both(0, 2)], FEW).unwrap();
     let cases = cases();
-    let start = fastrand::usize(..cases.len());
+    let start = pointsman_test_support::seed() as usize % cases.len();
     for nth in 0..FEW {
         let case = &cases[(start + nth * cases.len() / FEW) % cases.len()];
         survives(&world, case, nth).unwrap();
