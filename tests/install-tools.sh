@@ -1,7 +1,9 @@
 #!/bin/sh
-# Installs the programs that the tests use from Debian 12's packages, and moto (a mock of AWS) and an OpenAPI client
-# generator from PyPI. The tests fetch Kafka and other Java programs with Maven. Prints what it installs, uses sudo if it
-# is not run as root, and starts none of the packages' services.
+# Installs the programs that the tests use from Debian 12's packages, moto (a mock of AWS) and other Python programs from
+# PyPI, and the test runner, cargo-nextest. The tests fetch Kafka and other Java programs with Maven. Prints what it
+# installs, uses sudo if it is not run as root, and starts none of the packages' services.
+#
+# Name every package that a test needs, even if another package usually brings it. `make test-clean` proves the list.
 #
 #   --long                      also installs what only the long tests need (`make test-long`)
 #   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool say so and are skipped
@@ -14,10 +16,13 @@ rabbitmq-server:/usr/lib/rabbitmq/bin/rabbitmq-server
 postgresql-15:/usr/lib/postgresql/15/bin/postgres
 pgbouncer:pgbouncer
 mariadb-server:mariadbd
+mariadb-client:mariadb
 mariadb-backup:mariadb-backup
+galera-4:/usr/lib/galera/libgalera_smm.so
 galera-arbitrator-4:garbd
 rsync:rsync
 patroni:patroni
+python3-etcd:/usr/lib/python3/dist-packages/etcd/__init__.py
 redis-server:redis-server
 redis-sentinel:redis-sentinel
 zookeeper:/usr/share/zookeeper/bin/zkServer.sh
@@ -48,6 +53,9 @@ python3-jsonschema:/usr/lib/python3/dist-packages/jsonschema/__init__.py
 python3-venv:/usr/lib/python3.11/ensurepip/__init__.py
 util-linux:setpriv
 procps:sysctl
+e2fsprogs:mkfs.ext4
+mount:mount
+git:git
 knot:knotd
 nsd:nsd
 gdnsd:gdnsd
@@ -106,8 +114,24 @@ fetch_from_pypi() {
 # Debian has no Helm. Without micromamba the tests of the chart are skipped.
 fetch_helm() {
     prefix=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/conda-helm
-    [ -x "$prefix/bin/helm" ] || micromamba create -y -q -p "$prefix" --override-channels -c conda-forge kubernetes-helm=4 ||
+    [ -x "$prefix/bin/helm" ] || { command -v micromamba >/dev/null 2>&1 &&
+        micromamba create -y -q -p "$prefix" --override-channels -c conda-forge kubernetes-helm=4; } ||
         echo "tests: Helm could not be fetched with micromamba; the tests of the chart are skipped"
+}
+
+# Debian 12 has no cargo-nextest either. Its version must be at least the one in .config/nextest.toml.
+fetch_nextest() {
+    prefix=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/nextest
+    if [ -x "$prefix/bin/cargo-nextest" ]; then
+        return
+    fi
+    if command -v micromamba >/dev/null 2>&1 &&
+        micromamba create -y -q -p "$prefix" --override-channels -c conda-forge 'cargo-nextest>=0.9.128'; then
+        return
+    fi
+    echo "tests: building cargo-nextest; this takes some minutes"
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$prefix" \
+        --no-default-features cargo-nextest@0.9.128
 }
 
 missing=""
@@ -119,6 +143,7 @@ if [ "${POINTSMAN_TEST_INSTALL:-yes}" = no ]; then
     echo "tests: not installing (POINTSMAN_TEST_INSTALL=no); missing:${missing:- nothing}"
     exit 0
 fi
+fetch_nextest
 fetch_helm
 if [ -z "$missing" ]; then
     fetch_from_pypi

@@ -1,0 +1,55 @@
+#!/bin/sh
+# Runs `make test` on the last commit, in a new Debian 12 root that has only what the README requires: a C compiler,
+# make and Rust. A machine that has been in use hides packages that tests/install-tools.sh forgets.
+#
+#   tests/clean-root.sh             makes a root, and removes it if the tests pass
+#   tests/clean-root.sh DIRECTORY   makes the root there unless it exists, and keeps it
+#
+# It needs root, debootstrap and 15 GB. The root uses this machine's Rust toolchain, mirror, resolvers and proxy settings.
+set -eu
+cd "$(dirname "$0")/.."
+if [ "$(id -u)" != 0 ] || ! command -v debootstrap >/dev/null 2>&1; then
+    echo "tests: run this as root, after \`apt-get install debootstrap\`" >&2
+    exit 2
+fi
+root=$(realpath "${1:-$(mktemp -d /var/tmp/pointsman-root.XXXXXX)}")
+
+if [ ! -e "$root/complete" ]; then
+    echo "tests: making a Debian 12 root in $root"
+    mkdir -p "$root"
+    chmod 755 "$root"
+    # shellcheck disable=SC2016 # apt expands it
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+    debootstrap --variant=minbase --include=ca-certificates,gcc,libc6-dev,make bookworm "$root" "${mirror%/}" >/dev/null
+    # Downloads may pass a proxy whose certificate authority this machine trusts.
+    cp -RL /usr/local/share/ca-certificates/. "$root/usr/local/share/ca-certificates"
+    chroot "$root" update-ca-certificates >/dev/null
+    printf '127.0.0.1 localhost %s\n::1 localhost\n' "$(hostname)" >"$root/etc/hosts"
+    mkdir -p "$root/opt/rust" "$root/pointsman" "$root/host"
+    touch "$root/complete"
+fi
+find "$root/pointsman" -mindepth 1 -maxdepth 1 ! -name target -exec rm -rf {} +
+git archive HEAD | tar -x -C "$root/pointsman"
+
+# A process in a chroot may not create user namespaces, so this uses pivot_root. The mounts end with the namespace.
+# shellcheck disable=SC2016 # expanded by the inner shell
+enter='
+root=$1 rust=$2
+mount --bind "$root" "$root"
+mount --bind -o ro "$rust" "$root/opt/rust"
+mount --rbind /dev "$root/dev"
+mount --rbind /sys "$root/sys"
+mount -t proc proc "$root/proc"
+cd "$root"
+pivot_root . host
+umount -l /host
+cd /pointsman
+make test'
+env -i HOME=/root LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin POINTSMAN_TEST_REQUIRE=1 \
+    ${PROPTEST_RNG_SEED:+"PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"} \
+    ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"} \
+    unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$(rustc --print sysroot)" || {
+    echo "tests: failed; to try again in the same root: tests/clean-root.sh $root" >&2
+    exit 1
+}
+[ $# -gt 0 ] || rm -rf "$root"
