@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions failovers test test-long lint lint-page lint-python doc deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions failovers test test-clean test-long lint lint-page lint-python doc deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -13,21 +13,27 @@ test:
 	$(if $(ONLY),,./tests/build.sh --workspace --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
 	./tests/run.sh $(ONLY)
 
-# The same with TIMES as many tries of every randomised test, and all cases where `make test` takes a sample. Then the
+# Runs `make test` on the last commit in a new Debian 12 root, which has only what the README requires. Needs root and
+# debootstrap.
+test-clean:
+	./tests/clean-root.sh
+
+# `make test` with TIMES as many tries of every randomised test, and all cases where `make test` takes a sample. Then the
 # long tests with real clusters, and the tests of databases with other versions. A failure does not stop later parts.
 # A system that is not installed fails its tests; with POINTSMAN_TEST_REQUIRE=no they are skipped with a message.
 TIMES ?= 20
-LONG = cargo test --release --locked --no-fail-fast
+LONG = ./tests/run.sh -- --profile=long
 POSTGRESQL_18 = /var/cache/pointsman-tests/postgresql-18/bin
 test-long:
 	./tests/install-tools.sh --long
 	./tests/install-tools-long.sh
-	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1} CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
-	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) --workspace -- --test-threads 6 || failed=1; \
-	$(LONG) --test clusters --test system --test promotions -- --ignored --test-threads 4 --skip schedule:: || failed=1; \
-	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --test clusters --test system -- --ignored --test-threads 2 database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
+	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1}; \
+	export POINTSMAN_TEST_PROFILE=release CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
+	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) || failed=1; \
+	$(LONG) --run-ignored=only -E '(binary(clusters) | binary(system) | binary(promotions)) - test(schedule::)' || failed=1; \
+	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --run-ignored=only database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
-	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) --test clusters --test system -- --test-threads 6 postgres:: database:: rejoin:: || failed=1; \
+	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: || failed=1; \
 	else echo "ignored: needs PostgreSQL 18 (install micromamba)"; fi; \
 	test -z "$$failed"
 

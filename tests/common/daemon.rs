@@ -14,6 +14,7 @@ use pointsman_workflow::ExecutionView;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use super::program::print_log;
 use super::{Program, Scratch, client, find, http, until};
 
 /// The binary under test.
@@ -126,8 +127,7 @@ impl Daemon {
     pub fn start_by(&mut self, command: Command) {
         self.launch(command);
         until("the daemon to serve DNS", START, || {
-            let ended = self.program.as_mut().is_none_or(Program::has_ended);
-            assert!(!ended, "the daemon has ended: {}", self.log());
+            assert!(!self.program().has_ended(), "the daemon has ended: {}", self.log());
             let ready = || self.try_get("/readyz").is_some_and(|(code, _)| code == 200);
             !self.event("daemon.serving").is_null() && (self.http.is_none() || ready())
         });
@@ -147,7 +147,8 @@ impl Daemon {
         self.log_from = std::fs::metadata(&log).map_or(0, |metadata| metadata.len() as usize);
         command.env_remove("POINTSMAN_LOG").current_dir("/");
         command.args(["serve", "--log", "json", "--config"]).arg(self.config());
-        self.program = Some(Program::start(&mut command, "pointsman", &log));
+        // After an upgrade, the process exits and its successor serves.
+        self.program = Some(Program::start(&mut command, "pointsman", &log).may_stop());
     }
 
     fn program(&self) -> &Program {
@@ -322,14 +323,10 @@ impl Daemon {
 }
 
 impl Drop for Daemon {
-    /// A test that fails once in a hundred runs can only be diagnosed from its output.
-    #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     fn drop(&mut self) {
-        if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<&str> = log.lines().collect();
-            let last = lines[lines.len().saturating_sub(15)..].join("\n");
-            eprintln!("end of the log in {}:\n{last}", self.directory().display());
+        // A running program prints its log itself.
+        if std::thread::panicking() && self.program.is_none() {
+            print_log(&self.log_file());
         }
     }
 }

@@ -5,12 +5,13 @@ use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::daemon::tested;
 use super::postgres::{Postgres, command, give_away};
-use super::{ports, until};
+use super::program::print_log;
+use super::{Program, ports, until};
 
 /// The privileges that the manual asks for.
 pub const GRANTS: &str = "
@@ -34,12 +35,19 @@ done
 exit $status
 "#;
 
+/// Starts an agent and waits until it listens on a port of loopback. From then on the test's scripts may kill it.
+pub fn start_agent(command: &mut Command, port: u16, log: &Path) -> Program {
+    let agent = Program::start_with_input(command, "the agent", log);
+    until("the agent to listen", Duration::from_secs(30), || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    agent.may_exit()
+}
+
 pub struct DatabaseHost {
     directory: PathBuf,
     data: PathBuf,
     programs: PathBuf,
     port: u16,
-    agent: Option<Child>,
+    agent: Option<Program>,
 }
 
 impl DatabaseHost {
@@ -80,7 +88,7 @@ impl DatabaseHost {
         // The server's user may not be allowed into the directory of the build.
         let binary = File::open(tested()).unwrap();
         let mut agent = command(Path::new(&format!("/proc/self/fd/{}", binary.as_raw_fd())));
-        agent.current_dir(&self.directory).args([
+        agent.stdin(Stdio::null()).current_dir(&self.directory).args([
             "agent",
             "run",
             "--listen",
@@ -89,22 +97,15 @@ impl DatabaseHost {
         agent
             .args(["--token", "token", "--state", "state", "--database"])
             .arg(self.directory.join("database.yaml"));
-        let log = File::options().append(true).create(true).open(self.directory.join("agent.log")).unwrap();
-        self.agent = Some(agent.stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        until("the agent to listen", Duration::from_secs(30), || {
-            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
-        });
+        self.agent = Some(start_agent(&mut agent, self.port, &self.directory.join("agent.log")));
     }
 
     pub fn stop_agent(&mut self) {
-        if let Some(mut agent) = self.agent.take() {
-            let _ = agent.kill();
-            let _ = agent.wait();
-        }
+        self.agent = None;
     }
 
-    pub fn agent_has_ended(&mut self) -> bool {
-        self.agent.as_mut().is_none_or(|agent| agent.try_wait().unwrap().is_some())
+    pub fn agent_has_ended(&self) -> bool {
+        self.agent.as_ref().is_none_or(Program::has_ended)
     }
 
     /// Has the agent killed after each of these commands, in this order. Each is a part of a command line.
@@ -153,20 +154,13 @@ impl DatabaseHost {
 }
 
 impl Drop for DatabaseHost {
-    #[allow(clippy::print_stderr, reason = "explains a failed test")]
     fn drop(&mut self) {
         self.stop_agent();
         for data in self.kept().iter().chain([&self.data]) {
             self.control(data, &["stop", "-m", "immediate"]);
         }
-        for name in ["agent.log", "server.log"].into_iter().filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.directory.join(name)).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            eprintln!(
-                "{}/{name}:\n{}",
-                self.directory.display(),
-                lines[lines.len().saturating_sub(25)..].join("\n")
-            );
+        if std::thread::panicking() {
+            print_log(&self.directory.join("server.log"));
         }
     }
 }

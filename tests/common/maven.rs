@@ -3,16 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{cache, find, lacks};
+use super::{cache, find, lacks, shared};
 
 /// The libraries that `tests/POM` asks for, in the cache's directory `name`. `None`: they could not be
 /// downloaded; the reason was printed.
 pub fn jars(pom: &str, name: &str) -> Option<PathBuf> {
     let jars = cache().join(name);
-    if !jars.join("complete").exists() {
-        fetch(pom, &jars)?;
-        std::fs::write(jars.join("complete"), "").unwrap();
-    }
+    shared::fill_once(&jars, || fetch(pom, &jars))?;
     Some(jars)
 }
 

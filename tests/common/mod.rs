@@ -27,6 +27,7 @@ pub mod patroni;
 pub mod patroni_host;
 pub mod ports;
 pub mod postgres;
+pub mod program;
 pub mod rabbitmq;
 pub mod redis;
 pub mod redis_sentinels;
@@ -35,6 +36,7 @@ pub mod scene;
 pub mod search;
 pub mod served;
 pub mod servers;
+pub mod shared;
 pub mod shop;
 pub mod systemd;
 pub mod unbound;
@@ -42,15 +44,16 @@ pub mod update;
 pub mod watch;
 pub mod web_server;
 
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pointsman_base::SourceText;
 use pointsman_config::{Config, Environment};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+
+pub use program::{Program, assert_servers_run};
 
 /// Parses a configuration; if it has errors the test fails and shows them.
 pub fn config(text: &str) -> Arc<Config> {
@@ -74,7 +77,8 @@ impl Scratch {
     pub fn new(name: &str) -> Self {
         static NEXT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
         let n = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("pointsman-test-{}-{n}-{name}", std::process::id()));
+        // Short, because the path of a Unix socket in it has at most 107 bytes.
+        let path = std::env::temp_dir().join(format!("pm-test-{}-{n}-{name}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
         Self(path)
     }
@@ -94,6 +98,12 @@ impl Drop for Scratch {
     }
 }
 
+/// Copies a directory with its owners and permissions.
+pub fn copy_directory(from: &Path, to: &Path) {
+    let output = std::process::Command::new("cp").arg("-a").arg(from).arg(to).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// Finds a program in `PATH` or in further directories. If it is missing, the test that needs it passes with
 /// a remark, or fails if `POINTSMAN_TEST_REQUIRE=1`.
 pub fn find(program: &str, package: &str, further: &[&str]) -> Option<PathBuf> {
@@ -108,12 +118,23 @@ pub fn find(program: &str, package: &str, further: &[&str]) -> Option<PathBuf> {
     found
 }
 
-/// Reports that a test is skipped, or fails it if `POINTSMAN_TEST_REQUIRE=1`. Writes past the test harness,
-/// which hides the output of tests that pass.
+/// Reports that a test is skipped, or fails it if `POINTSMAN_TEST_REQUIRE=1`.
 pub fn lacks(what: &str) {
     let required = std::env::var_os("POINTSMAN_TEST_REQUIRE").is_some_and(|value| value == "1");
     assert!(!required, "this test needs {what}");
-    let _ = writeln!(std::io::stderr(), "ignored: needs {what}");
+    report_skipped(what);
+}
+
+/// Test runners hide the output of tests that pass, so this writes to the list that `tests/run.sh` prints, or else
+/// directly to standard error.
+pub fn report_skipped(needs: &str) {
+    let line = format!("{} needs {needs}\n", program::current_test());
+    let _ = match std::env::var_os("POINTSMAN_TEST_SKIPPED") {
+        Some(list) => {
+            File::options().create(true).append(true).open(list).unwrap().write_all(line.as_bytes())
+        }
+        None => std::io::stderr().write_all(line.as_bytes()),
+    };
 }
 
 /// Finds a program that Debian 12 does not have, where `tests/install-tools-long.sh` installs it.
@@ -130,10 +151,7 @@ pub fn find_conda(program: &str) -> Option<PathBuf> {
         .map(|prefix| cache().join(prefix).join("bin").join(program));
     let path = places.into_iter().find(|path| path.exists());
     if path.is_none() {
-        let _ = writeln!(
-            std::io::stderr(),
-            "ignored: needs {program} (install micromamba, then run make test-long)"
-        );
+        report_skipped(&format!("{program} (install micromamba, then run make test-long)"));
     }
     path
 }
@@ -146,72 +164,13 @@ pub fn cache() -> PathBuf {
     cache.join("pointsman-tests")
 }
 
-/// A child process that is killed on drop, even if it is frozen.
-pub struct Program {
-    child: Child,
-    name: String,
-}
-
-impl Program {
-    /// Starts a program in a process group of its own, with its output in the file `log`.
-    pub fn start(command: &mut Command, name: &str, log: &Path) -> Self {
-        use std::os::unix::process::CommandExt;
-        let file = std::fs::OpenOptions::new().create(true).append(true).open(log).unwrap();
-        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
-        let child = command.spawn().unwrap_or_else(|why| panic!("cannot start {name}: {why}"));
-        Self { child, name: name.to_owned() }
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        let pid = Pid::from_child(&self.child);
-        kill_process(pid, signal).unwrap_or_else(|why| panic!("{}: {why}", self.name));
-        if signal == Signal::STOP {
-            // One thread receives the signal and stops the others, which keep serving until that thread is scheduled.
-            let options = WaitIdOptions::STOPPED
-                | WaitIdOptions::EXITED
-                | WaitIdOptions::NOHANG
-                | WaitIdOptions::NOWAIT;
-            until("the program to stop", Duration::from_secs(30), || {
-                waitid(WaitId::Pid(pid), options).unwrap().is_some()
-            });
-        }
-    }
-
-    /// Kills the program, like `kill -9`, and waits until it is gone.
-    pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-
-    pub fn has_ended(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_some()
-    }
-
-    pub fn succeeded(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_some_and(|status| status.success())
-    }
-
-    /// Waits until the program exits.
-    pub fn wait(&mut self) {
-        until("the program to end", Duration::from_secs(30), || self.has_ended());
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// Waits until a condition holds, and fails the test if that takes longer than `within`. It checks every 20
-/// ms at first and then less often, because a check may be expensive.
+/// Waits until a condition holds, and fails the test if that takes longer than `within` or if a server exits. It
+/// checks every 20 ms at first and then less often, because a check may be expensive.
+#[track_caller]
 pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
     let start = now();
     while !so() {
+        assert_servers_run();
         let waited = now() - start;
         assert!(waited < within, "waited {within:?} for {what}");
         std::thread::sleep((waited / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
@@ -222,6 +181,7 @@ pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
 pub async fn until_async(what: &str, within: Duration, mut so: impl AsyncFnMut() -> bool) {
     let start = now();
     while !so().await {
+        assert_servers_run();
         assert!(now() - start < within, "waited {within:?} for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -127,7 +127,7 @@ impl System for Mysql {
         server.arg(format!("--loose-group_replication_group_name={GROUP}"));
         server.arg(format!("--loose-group_replication_local_address={address}:33061"));
         server.arg(format!("--loose-group_replication_group_seeds={}", seeds.join(",")));
-        vec![Program::start(&mut server, "mysqld", &directory.join(format!("n{host}.log")))]
+        vec![Program::start(&mut server, "mysqld", &directory.join(format!("n{host}.log"))).may_stop()]
     }
 
     fn options(&self, directory: &Path) -> String {

@@ -1,14 +1,15 @@
 //! An agent on the host of a MariaDB or MySQL server, which stops and starts the server with a script.
 
-use std::fs::{self, File};
-use std::net::TcpStream;
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::daemon::tested;
+use super::database_host::start_agent;
 use super::mysql_pair::{Kind, Server};
+use super::program::print_log;
 use super::{Program, find, ports, until};
 
 /// The service manager, and the command that reaches the writer's host. If the first line of the file `kills` is the
@@ -37,7 +38,7 @@ pub struct MysqlHost {
     directory: PathBuf,
     kind: Kind,
     port: u16,
-    agent: Option<Child>,
+    agent: Option<Program>,
 }
 
 impl MysqlHost {
@@ -131,29 +132,22 @@ impl MysqlHost {
     pub fn start_agent(&mut self) {
         self.stop_agent();
         let mut agent = Command::new(tested());
-        agent.current_dir(&self.directory).args([
+        agent.stdin(Stdio::null()).current_dir(&self.directory).args([
             "agent",
             "run",
             "--listen",
             &format!("127.0.0.1:{}", self.port),
         ]);
         agent.args(["--token", "token", "--state", "state", "--database"]).arg(self.path("database.yaml"));
-        let log = File::options().append(true).create(true).open(self.path("agent.log")).unwrap();
-        self.agent = Some(agent.stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        until("the agent to listen", Duration::from_secs(30), || {
-            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
-        });
+        self.agent = Some(start_agent(&mut agent, self.port, &self.path("agent.log")));
     }
 
     pub fn stop_agent(&mut self) {
-        if let Some(mut agent) = self.agent.take() {
-            let _ = agent.kill();
-            let _ = agent.wait();
-        }
+        self.agent = None;
     }
 
-    pub fn agent_has_ended(&mut self) -> bool {
-        self.agent.as_mut().is_none_or(|agent| agent.try_wait().unwrap().is_some())
+    pub fn agent_has_ended(&self) -> bool {
+        self.agent.as_ref().is_none_or(Program::has_ended)
     }
 
     /// Keeps the copies of this host's server from ending soon, or lets them end.
@@ -198,19 +192,12 @@ impl MysqlHost {
 }
 
 impl Drop for MysqlHost {
-    #[allow(clippy::print_stderr, reason = "explains a failed test")]
     fn drop(&mut self) {
         self.stop_agent();
         let _ = fs::remove_file(self.path("hold"));
         self.run("crash");
-        for name in ["agent.log", "server.log"].into_iter().filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.path(name)).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            eprintln!(
-                "{}:\n{}",
-                self.path(name).display(),
-                lines[lines.len().saturating_sub(15)..].join("\n")
-            );
+        if std::thread::panicking() {
+            print_log(&self.path("server.log"));
         }
     }
 }

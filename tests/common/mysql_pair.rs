@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use pointsman_base::SecretRef;
@@ -18,7 +18,7 @@ use rustix::process::Signal;
 
 use super::net::Host;
 use super::postgres::Write;
-use super::{Program, Scratch, find, now, ports, servers, until, until_async};
+use super::{Program, Scratch, copy_directory, find, now, ports, servers, shared, until, until_async};
 
 /// Statements for the first start, one on each line.
 const USERS: &str = "CREATE USER replica@'%' IDENTIFIED BY 'copy';
@@ -63,21 +63,14 @@ impl Kind {
         }
     }
 
-    /// A data directory that every server gets a copy of. It is removed with the last server.
-    fn model(&self) -> Arc<Scratch> {
-        static MODELS: Mutex<[Weak<Scratch>; 2]> = Mutex::new([Weak::new(), Weak::new()]);
-        let mut models = MODELS.lock().unwrap_or_else(PoisonError::into_inner);
-        let model = &mut models[usize::from(matches!(self, Self::Mysql))];
-        model.upgrade().unwrap_or_else(|| {
-            let made = self.make();
-            *model = Arc::downgrade(&made);
-            made
-        })
+    /// A directory with certificates, and with a data directory that every server gets a copy of.
+    fn model(&self) -> PathBuf {
+        let server = self.program("mariadbd", "mysqld");
+        let recipe = [include_str!("mysql_pair.rs"), include_str!("servers.rs")].concat();
+        shared::directory("mysql", Path::new(server.get_program()), &recipe, |place| self.make(place))
     }
 
-    fn make(&self) -> Arc<Scratch> {
-        let scratch = Arc::new(Scratch::new("mysql-model"));
-        let place = scratch.path();
+    fn make(&self, place: &Path) {
         servers::certificates(place);
         let users = if matches!(self, Self::Mariadb) { OF_MARIADB } else { OF_MYSQL };
         let first = if matches!(self, Self::Mariadb) { "FLUSH PRIVILEGES;\n" } else { "" };
@@ -102,7 +95,6 @@ impl Kind {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         // Without this file every server generates a UUID of its own.
         let _ = std::fs::remove_file(place.join("data/auto.cnf"));
-        scratch
     }
 }
 
@@ -117,7 +109,7 @@ pub struct Server {
     starts_read_only: bool,
     program: Option<Program>,
     scratch: Scratch,
-    _model: Arc<Scratch>,
+    model: PathBuf,
 }
 
 impl Server {
@@ -126,8 +118,7 @@ impl Server {
         let model = kind.model();
         let scratch = Scratch::new("mysql");
         let data = scratch.path().join("data");
-        let copied = Command::new("cp").arg("-a").arg(model.path().join("data")).arg(&data).status().unwrap();
-        assert!(copied.success());
+        copy_directory(&model.join("data"), &data);
         Self {
             port: ports::free(),
             kind: kind.clone(),
@@ -137,7 +128,7 @@ impl Server {
             starts_read_only: true,
             program: None,
             scratch,
-            _model: model,
+            model,
         }
     }
 
@@ -170,13 +161,14 @@ impl Server {
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
         let (mut server, log) = (self.command(), self.log());
-        self.program = Some(self.host.run(|| Program::start(&mut server, "a database server", &log)));
+        self.program =
+            Some(self.host.run(|| Program::start(&mut server, "a database server", &log).may_stop()));
     }
 
     /// The command that runs the server.
     pub fn command(&self) -> Command {
         let data = &self.data;
-        let certificates = self._model.path();
+        let certificates = &self.model;
         let mut server = self.kind.program("mariadbd", "mysqld");
         server.args(["--no-defaults", "--user=root", "--skip-name-resolve"]);
         server.arg(format!("--bind-address={}", self.host.address));
@@ -261,7 +253,7 @@ impl Server {
 
     /// Runs SQL as root, without waiting for it to end.
     pub fn sql_aside(&self, sql: &str) -> Program {
-        Program::start(&mut self.client(sql), "a client", &self.scratch.path().join("client.log"))
+        Program::start(&mut self.client(sql), "a client", &self.scratch.path().join("client.log")).may_exit()
     }
 
     fn client(&self, sql: &str) -> Command {
@@ -338,7 +330,7 @@ impl Server {
 
     /// The CA that has signed the certificates of all servers.
     pub fn ca(&self) -> PathBuf {
-        self._model.path().join("ca.pem")
+        self.model.join("ca.pem")
     }
 
     /// Writes a password file.

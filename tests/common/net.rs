@@ -8,9 +8,10 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::program::{current_test, send};
 use super::{find, lacks};
 
 /// Where servers of a test run: a host of a network, or this machine's loopback.
@@ -36,11 +37,11 @@ impl Host {
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let Some(namespace) = &self.namespace else { return work() };
         std::thread::scope(|scope| {
-            let there = scope.spawn(|| {
+            let there = std::thread::Builder::new().name(current_test()).spawn_scoped(scope, || {
                 enter(namespace);
                 work()
             });
-            there.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            there.unwrap().join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 }
@@ -206,7 +207,7 @@ impl Net {
         let pids = ip(&["netns", "pids", &self.names[host + 1]]);
         for pid in String::from_utf8_lossy(&pids.stdout).lines() {
             // An error means that the process has ended meanwhile.
-            let _ = kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), signal);
+            let _ = send(Pid::from_raw(pid.parse().unwrap()).unwrap(), signal);
         }
     }
 

@@ -3,14 +3,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use pointsman_config::{DatabaseTarget, HostPort, PostgresTls};
 
 use super::net::Net;
 use super::scene::System;
-use super::{Program, Scratch, find, http, until};
+use super::{Program, Scratch, find, http, ports, until};
 
 const USER: &str = "postgres";
 pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
@@ -136,10 +135,10 @@ impl Region {
     /// Starts the region's cluster, which follows another server if one is given, and waits for its leader. `None`:
     /// a program is not installed.
     pub fn start(name: &str, follows: Option<&str>) -> Option<Self> {
-        static NEXT: AtomicU8 = AtomicU8::new(70);
         let Patroni { etcd, patroni, timing, .. } = Patroni::find(2)?;
-        let part = NEXT.fetch_add(1, Ordering::Relaxed);
-        let addresses = [1, 2].map(|host| format!("127.{part}.0.{host}"));
+        // The number of a reserved port is unique among the running tests.
+        let [high, low] = ports::free().to_be_bytes();
+        let addresses = [1, 2].map(|host| format!("127.{high}.{low}.{host}"));
         let scratch = Scratch::new(&format!("patroni-{name}"));
         let mut region =
             Self { addresses, programs: [None, None], etcd: None, binaries: (etcd, patroni), scratch };

@@ -1,23 +1,22 @@
 //! An agent on the host of a Patroni member. It runs in the member's PID namespace, and dies with it.
 
 use std::fs::{self, File};
-use std::net::TcpStream;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::daemon::tested;
-use super::database_host::WRAPPER;
+use super::database_host::{WRAPPER, start_agent};
 use super::patroni::{BINARIES, Region};
 use super::postgres::{command, give_away, query};
-use super::{ports, until};
+use super::{Program, ports, until};
 
 pub struct PatroniHost {
     directory: PathBuf,
     member: usize,
     port: u16,
-    agent: Option<Child>,
+    agent: Option<Program>,
 }
 
 impl PatroniHost {
@@ -60,7 +59,7 @@ impl PatroniHost {
 
     /// Starts the agent unless it runs.
     pub fn keep_running(&mut self, region: &Region) {
-        if self.agent.as_mut().is_some_and(|agent| agent.try_wait().unwrap().is_none()) {
+        if self.agent.as_ref().is_some_and(|agent| !agent.has_ended()) {
             return;
         }
         let owner = fs::metadata(&self.directory).unwrap();
@@ -85,11 +84,8 @@ impl PatroniHost {
         for (flag, name) in [("--token", "token"), ("--state", "state"), ("--database", "database.yaml")] {
             agent.arg(flag).arg(self.directory.join(name));
         }
-        let log = File::options().append(true).create(true).open(self.directory.join("agent.log")).unwrap();
-        self.agent = Some(agent.env("LC_ALL", "C").stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        until("the agent to listen", Duration::from_secs(30), || {
-            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
-        });
+        self.agent =
+            Some(start_agent(agent.env("LC_ALL", "C"), self.port, &self.directory.join("agent.log")));
     }
 
     /// The agent's entry in the daemon's configuration.
@@ -126,25 +122,5 @@ impl PatroniHost {
         let rows = ask(sql);
         assert!(control(&["stop"]));
         rows.unwrap()
-    }
-}
-
-impl Drop for PatroniHost {
-    #[allow(clippy::print_stderr, reason = "explains a failed test")]
-    fn drop(&mut self) {
-        if let Some(mut agent) = self.agent.take() {
-            let _ = agent.kill();
-            let _ = agent.wait();
-        }
-        let logs = ["agent.log", "../../patroni-0.log", "../../patroni-1.log"];
-        for name in logs.into_iter().filter(|_| std::thread::panicking()) {
-            let log = self.read(name).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().filter(|line| !line.contains("no action")).collect();
-            eprintln!(
-                "{}/{name}:\n{}",
-                self.directory.display(),
-                lines[lines.len().saturating_sub(25)..].join("\n")
-            );
-        }
     }
 }

@@ -8,8 +8,8 @@ use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use pointsman_base::{Secret, SecretRef};
@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::net::Host;
-use super::{Program, Scratch, find, now, ports, until, until_async};
+use super::{Program, Scratch, copy_directory, find, now, ports, shared, until, until_async};
 
 const DEBIAN: &[&str] =
     &["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
@@ -45,24 +45,20 @@ pub struct Postgres {
     scratch: Arc<Scratch>,
     program: Option<Program>,
     binaries: PathBuf,
-    /// The data directory that this server's files were copied from.
-    _model: Arc<Scratch>,
 }
 
-/// A data directory that every primary gets a copy of, because `initdb` takes longer than most tests. It is
-/// removed when the last server with a copy is dropped.
-fn model(binaries: &Path) -> Arc<Scratch> {
-    static MODEL: Mutex<Weak<Scratch>> = Mutex::new(Weak::new());
-    let mut model = MODEL.lock().unwrap_or_else(PoisonError::into_inner);
-    model.upgrade().unwrap_or_else(|| {
-        let made = make(binaries);
-        *model = Arc::downgrade(&made);
-        made
-    })
+/// Makes `data` a copy of a directory that all tests share, because `initdb` takes longer than most tests.
+fn copy_shared(binaries: &Path, data: &Path) {
+    let recipe = include_str!("postgres.rs");
+    let model = shared::directory("postgres", &binaries.join("initdb"), recipe, |model| {
+        initialize(binaries, &model.join("data"));
+    });
+    copy_directory(&model.join("data"), data);
 }
 
-/// Makes a new data directory with all roles, and stops the server that made it.
-fn make(binaries: &Path) -> Arc<Scratch> {
+/// Makes a new data directory with all roles at `destination`.
+fn initialize(binaries: &Path, destination: &Path) {
+    // The server's user may not be allowed into the destination.
     let scratch = Arc::new(Scratch::new("postgres-model"));
     give_away(scratch.path());
     let data = scratch.path().join("data");
@@ -87,7 +83,6 @@ fn make(binaries: &Path) -> Arc<Scratch> {
         scratch: Arc::clone(&scratch),
         program: None,
         binaries: binaries.to_owned(),
-        _model: Arc::clone(&scratch),
     };
     primary.configure(&["wal_keep_size = 0", "min_wal_size = 2MB"]);
     primary.start();
@@ -99,7 +94,7 @@ fn make(binaries: &Path) -> Arc<Scratch> {
     primary.sql("ALTER DATABASE template0 IS_TEMPLATE false");
     primary.sql("DROP DATABASE template0");
     primary.shut_down();
-    scratch
+    copy_directory(&primary.data, destination);
 }
 
 impl Postgres {
@@ -110,30 +105,28 @@ impl Postgres {
 
     /// The same, with additional lines for postgresql.conf.
     pub fn primary_with(name: &str, settings: &[&str]) -> Option<Self> {
-        Self::copy_of(model, name, settings, Host::here())
+        Self::create(copy_shared, name, settings, Host::here())
     }
 
     /// The same on a host of a network.
     pub fn primary_on(name: &str, host: &Host) -> Option<Self> {
-        Self::copy_of(model, name, &[], host.clone())
+        Self::create(copy_shared, name, &[], host.clone())
     }
 
     /// A primary with a system identifier of its own; all others share one.
     pub fn stranger(name: &str) -> Option<Self> {
-        Self::copy_of(make, name, &[], Host::here())
+        Self::create(initialize, name, &[], Host::here())
     }
 
-    fn copy_of(model: fn(&Path) -> Arc<Scratch>, name: &str, settings: &[&str], host: Host) -> Option<Self> {
+    fn create(fill: fn(&Path, &Path), name: &str, settings: &[&str], host: Host) -> Option<Self> {
         let binaries = find("initdb", "postgresql-15", DEBIAN)?;
         let binaries = binaries.canonicalize().unwrap().parent().unwrap().to_owned();
-        let model = model(&binaries);
         let scratch = Arc::new(Scratch::new("postgres"));
         give_away(scratch.path());
         let data = scratch.path().join(name);
-        let copied = Command::new("cp").arg("-a").arg(model.path().join("data")).arg(&data).status().unwrap();
-        assert!(copied.success());
+        fill(&binaries, &data);
         let (port, name) = (ports::free(), name.to_owned());
-        let mut primary = Self { port, host, name, data, scratch, program: None, binaries, _model: model };
+        let mut primary = Self { port, host, name, data, scratch, program: None, binaries };
         primary.configure(settings);
         primary.start();
         Some(primary)
@@ -169,7 +162,6 @@ impl Postgres {
             scratch: Arc::clone(&self.scratch),
             program: None,
             binaries: self.binaries.clone(),
-            _model: Arc::clone(&self._model),
         };
         standby.copy_from(self);
         standby.start();
@@ -251,7 +243,7 @@ impl Postgres {
         let mut server = command(&self.binaries.join("postgres"));
         server.arg("-D").arg(&self.data);
         let log = self.scratch.path().join(format!("{}.log", self.name));
-        self.program = Some(self.host.run(|| Program::start(&mut server, &self.name, &log)));
+        self.program = Some(self.host.run(|| Program::start(&mut server, &self.name, &log).may_stop()));
     }
 
     /// The part of a connection string that says where the server is.
@@ -277,7 +269,7 @@ impl Postgres {
     pub fn psql(&self, sql: &str) -> Program {
         let mut psql = Command::new(self.binaries.join("psql"));
         psql.args(["-X", "-q", &self.superuser(), "-c", sql]);
-        self.host.run(|| Program::start(&mut psql, "psql", &self.scratch.path().join("psql.log")))
+        self.host.run(|| Program::start(&mut psql, "psql", &self.scratch.path().join("psql.log")).may_exit())
     }
 
     /// Freezes every process of the server; the kernel still accepts connections for it.

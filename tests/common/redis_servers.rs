@@ -85,7 +85,7 @@ impl Server {
     }
 
     fn start_by(&mut self, command: &mut Command) {
-        self.process = Some(Program::start(command, "redis", &self.file("log")));
+        self.process = Some(Program::start(command, "redis", &self.file("log")).may_stop());
         until("Redis to start", PATIENCE, || {
             Client::open(self.port)
                 .and_then(|mut client| client.ask("INFO"))

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::fleet::Launch;
 use super::net::Net;
-use super::{Scratch, cache, find, maven};
+use super::{Scratch, cache, find, maven, shared};
 
 pub const PORT: u16 = 9200;
 const NODES: u16 = 9300;
@@ -79,9 +79,11 @@ cluster.fault_detection.leader_check.retry_count: 2
     /// The same with the security plugin, which requires TLS and logins.
     pub fn secured_home(self) -> Option<PathBuf> {
         let (plain, home) = (self.home()?, cache().join(format!("{}-{}-secured", self.name, self.version)));
-        if home.join("complete").exists() {
-            return Some(home);
-        }
+        shared::fill_once(&home, || self.install_security(&plain, &home))?;
+        Some(home)
+    }
+
+    fn install_security(self, plain: &Path, home: &Path) -> Option<()> {
         let jar = find("jar", "default-jdk-headless", &[])?;
         let plugin = home.join("plugins").join(format!("{}-security", self.name));
         std::fs::create_dir_all(&plugin).unwrap();
@@ -94,17 +96,18 @@ cluster.fault_detection.leader_check.retry_count: 2
         for part in ["lib", "modules", "start"] {
             let _ = std::os::unix::fs::symlink(plain.join(part), home.join(part));
         }
-        std::fs::write(home.join("complete"), "").unwrap();
+        Some(())
+    }
+
+    fn home(self) -> Option<PathBuf> {
+        let home = cache().join(format!("{}-{}", self.name, self.version));
+        shared::fill_once(&home, || self.install(&home))?;
         Some(home)
     }
 
     /// Installs the libraries, and the class that starts a node, in the layout of a distribution.
-    fn home(self) -> Option<PathBuf> {
+    fn install(self, home: &Path) -> Option<()> {
         let Self { name, version, .. } = self;
-        let home = cache().join(format!("{name}-{version}"));
-        if home.join("complete").exists() {
-            return Some(home);
-        }
         let javac = find("javac", "default-jdk-headless", &[])?;
         let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/search");
         let (lib, module) = (home.join("lib"), home.join("modules/transport-netty4"));
@@ -134,7 +137,6 @@ cluster.fault_detection.leader_check.retry_count: 2
         assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
         std::fs::create_dir_all(home.join("start")).unwrap();
         std::fs::copy(scratch.path().join("Launcher.class"), home.join("start/Launcher.class")).unwrap();
-        std::fs::write(home.join("complete"), "").unwrap();
-        Some(home)
+        Some(())
     }
 }

@@ -1,12 +1,12 @@
 //! A real systemd, as the manager of a user's services, on a host of a network.
 
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::net::Host;
-use super::{Program, Scratch, find, until};
+use super::{Program, Scratch, find, shared, until};
 
 pub struct Systemd {
     program: Program,
@@ -16,9 +16,8 @@ pub struct Systemd {
 impl Systemd {
     /// Waits until no other test uses systemd. Two managers would share their control groups, and kill each other's
     /// services.
-    pub fn turn() -> MutexGuard<'static, ()> {
-        static TURN: Mutex<()> = Mutex::new(());
-        TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn turn() -> File {
+        shared::lock("systemd")
     }
 
     /// Starts it with these units: their names and texts. `None`: not installed.
@@ -36,11 +35,8 @@ impl Systemd {
         command.args(["--mount", "/bin/sh", "-c", script]).arg(systemd);
         let (command, log) = (environment(&mut command, scratch.path()), scratch.path().join("log"));
         let program = host.run(|| Program::start(command, "systemd", &log));
-        let mut started = Self { program, scratch };
-        until("systemd to start", Duration::from_secs(20), || {
-            assert!(!started.program.has_ended(), "{}", std::fs::read_to_string(&log).unwrap());
-            started.ctl(&["show", "--property=Version"]).0
-        });
+        let started = Self { program, scratch };
+        until("systemd to start", Duration::from_secs(20), || started.ctl(&["show", "--property=Version"]).0);
         Some(started)
     }
 
@@ -63,6 +59,7 @@ impl Drop for Systemd {
     fn drop(&mut self) {
         // Ends all services before the manager is killed, also one that is slow to stop.
         let _ = self.ctl(&["kill", "--signal=KILL", "pointsman-*"]);
+        self.program.expect_exit();
         let _ = self.ctl(&["exit"]);
         std::thread::sleep(Duration::from_millis(500));
     }

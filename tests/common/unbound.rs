@@ -103,13 +103,9 @@ remote-control:
         let mut command = Command::new(binary);
         command.arg("-d").arg("-c").arg(&file);
         let log = scratch.path().join("unbound.log");
-        let mut program = Program::start(&mut command, "unbound", &log);
+        let program = Program::start(&mut command, "unbound", &log);
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        until("unbound to answer", Duration::from_secs(30), || {
-            let said = || std::fs::read_to_string(&log).unwrap_or_default();
-            assert!(!program.has_ended(), "unbound has ended: {}", said());
-            answers(address)
-        });
+        until("unbound to answer", Duration::from_secs(30), || answers(address));
         Some(Self { address, program, _scratch: scratch })
     }
 }

@@ -11,7 +11,7 @@ use pointsman_io::{Clock, Net as Out};
 use pointsman_probe::{Probes, Report};
 
 use super::net::Net;
-use super::now;
+use super::{assert_servers_run, now};
 
 /// Probes the group in the background and delivers each round with its judgement.
 pub struct Watch {
@@ -59,6 +59,7 @@ impl Watch {
     ) -> (Round, Judgement) {
         let started = now();
         loop {
+            assert_servers_run();
             let next = self.rounds.recv_timeout(Duration::from_secs(15)).expect("rounds go on");
             self.seen.push(next.clone());
             let verdict = next.1.verdict;
@@ -75,6 +76,7 @@ impl Watch {
     pub fn only(&mut self, allowed: &[Standing], span: Duration) {
         let started = now();
         while now() - started < span {
+            assert_servers_run();
             let next = self.rounds.recv_timeout(Duration::from_secs(15)).expect("rounds go on");
             self.seen.push(next.clone());
             assert!(allowed.contains(&next.1.verdict), "only {allowed:?}: {}", self.story());

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 
 use super::net::Host;
 use super::{Program, Scratch, find, until};
@@ -70,7 +70,7 @@ impl WebServer {
     /// Kills the master and its worker.
     pub fn kill(&mut self) {
         if let Some(program) = self.program.take() {
-            let _ = kill_process_group(Pid::from_raw(program.pid().cast_signed()).unwrap(), Signal::KILL);
+            program.signal_group(Signal::KILL);
         }
     }
 

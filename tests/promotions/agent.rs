@@ -150,7 +150,8 @@ impl Agent {
             &format!("--listen={}:{PORT}", host.address),
         ]);
         agent.arg("--database").arg(here.join("database.yaml"));
-        *self.program.lock().unwrap() = Some(host.run(|| Program::start(&mut agent, "an agent", &self.log)));
+        *self.program.lock().unwrap() =
+            Some(host.run(|| Program::start(&mut agent, "an agent", &self.log).may_exit()));
         let listens = || TcpStream::connect((host.address.as_str(), PORT)).is_ok();
         assert!(within(PATIENCE, listens), "{}", fs::read_to_string(&self.log).unwrap());
     }

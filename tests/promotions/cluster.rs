@@ -105,10 +105,11 @@ impl<'a> Cluster<'a> {
             cluster.rebuild(region, 0).unwrap();
             cluster.start_guard(region);
         }
-        assert!(
-            within(PATIENCE, || (1..layout.regions).all(|region| cluster.follows(region, 0))),
-            "no standbys"
-        );
+        let all_follow = within(PATIENCE, || {
+            cluster.servers.iter().for_each(|server| server.assert_has_not_failed());
+            (1..layout.regions).all(|region| cluster.follows(region, 0))
+        });
+        assert!(all_follow, "no standbys");
         cluster.agents.iter().for_each(Agent::start);
         cluster.sites.start();
         cluster
@@ -128,6 +129,7 @@ impl<'a> Cluster<'a> {
         self.start_guard(0);
         writer.start();
         let writes = within(PATIENCE, || {
+            writer.assert_has_not_failed();
             let has_writer = self.applications.writers() == [0];
             if !has_writer && product == Product::Mariadb && self.may_write() {
                 let _ = writer.sql(&["SET GLOBAL read_only = OFF"]);

@@ -39,7 +39,7 @@ impl Guard {
         let stops = Arc::new(AtomicUsize::new(0));
         let (server, counter) = (Arc::clone(server), Arc::clone(&stops));
         let supervisor = Background::repeat(move |is_over| {
-            let mut guard = server.host.run(|| Program::start(&mut command, "a guard", &log));
+            let guard = server.host.run(|| Program::start(&mut command, "a guard", &log).may_exit());
             let (mut message, mut ready, mut heard) = ([0; 1024], false, now());
             while !is_over() && !guard.has_ended() {
                 match socket.recv(&mut message) {

@@ -87,6 +87,11 @@ impl Server {
         self.state().program.as_mut().is_some_and(|program| !program.has_ended())
     }
 
+    /// Fails the test, with the end of the log, if the server has exited with an error.
+    pub fn assert_has_not_failed(&self) {
+        self.state().program.iter().for_each(Program::assert_has_not_failed);
+    }
+
     fn launch_if_due(&self, state: &mut State) {
         if !state.wanted || !state.allowed || state.program.as_mut().is_some_and(|old| !old.has_ended()) {
             return;
@@ -109,7 +114,8 @@ impl Server {
             Product::Valkey => valkey::command_line(self),
             Product::RegionalPatroni | Product::SpanningPatroni => patroni::command_line(self),
         });
-        state.program = Some(self.host.run(|| Program::start(&mut command, "a database server", &self.log)));
+        state.program =
+            Some(self.host.run(|| Program::start(&mut command, "a database server", &self.log).may_exit()));
     }
 
     pub fn kill(&self) {

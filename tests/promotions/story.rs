@@ -61,6 +61,7 @@ pub fn sleep(seconds: f64) {
 pub fn within(seconds: f64, mut condition: impl FnMut() -> bool) -> bool {
     let began = now();
     while !condition() {
+        crate::common::assert_servers_run();
         let waited = now() - began;
         if waited > seconds {
             return false;

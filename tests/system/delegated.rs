@@ -246,10 +246,9 @@ impl Internet {
         let mut command = net.on(WORLD, named.to_str().unwrap());
         command.args(["-g", "-n", "1", "-c", "named.conf"]).current_dir(&directory);
         let log = directory.join("named.log");
-        let mut named = Program::start(&mut command, "named", &log);
+        let named = Program::start(&mut command, "named", &log);
         until("the world to be served", PATIENCE, || {
             let said = std::fs::read_to_string(&log).unwrap_or_default();
-            assert!(!named.has_ended(), "named has ended: {said}");
             said.lines().any(|line| line.ends_with(" running"))
         });
         until("both regions to be healthy", PATIENCE, || {

@@ -4,7 +4,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -13,16 +12,11 @@ use crate::common::{Program, Scratch, find, until};
 
 /// The demo takes some 15 s, and twice that with real programs; the rest is for a busy machine.
 const STORY_MAX: Duration = Duration::from_secs(180);
-/// After Ctrl-C the demo may wait for a call in flight.
-const END_MAX: Duration = Duration::from_secs(10);
+/// After Ctrl-C the demo waits up to 5 s for a call in flight, and then ends ten programs in turn. The limit is below
+/// the 30 s after which the demo gives up on a daemon that does not stop.
+const END_MAX: Duration = Duration::from_secs(25);
 const COLUMNS: usize = 100;
 const KILLED: &str = "two of three store members in eu-west are killed";
-
-/// Makes demos run one at a time, because they load the machine.
-fn alone() -> MutexGuard<'static, ()> {
-    static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A running demo, in a temporary directory of its own or in one that it shares.
 struct Demo<'a> {
@@ -39,7 +33,7 @@ impl<'a> Demo<'a> {
         command.arg("demo").args(arguments).env("TMPDIR", scratch.path().join("tmp"));
         // Variables that a user may have set must not reach the programs that the demo starts.
         command.env("PGPORT", "1").env("PGDATA", "/nowhere").env("ETCD_NAME", "nobody");
-        let program = Program::start(&mut command, "the demo", &log);
+        let program = Program::start(&mut command, "the demo", &log).may_exit();
         Self { program, scratch, log }
     }
 
@@ -177,34 +171,39 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     assert_eq!(long, None, "too long to read");
 }
 
-#[test]
-fn two_concurrent_demos_show_the_whole_failover() {
-    let _alone = alone();
+/// Runs demos of these names at once, in one temporary directory.
+fn show_the_whole_failover(names: &[&str], real: bool) {
     let scratch = Scratch::new("demo");
-    let mut demos = ["one", "two"].map(|name| Demo::start(&scratch, name, &[]));
+    let arguments: &[&str] = if real { &["--real"] } else { &[] };
+    let mut demos: Vec<_> = names.iter().map(|name| Demo::start(&scratch, name, arguments)).collect();
     for demo in &mut demos {
-        tells_the_story(demo, false);
+        tells_the_story(demo, real);
     }
     demos[0].left_nothing();
 }
 
 #[test]
+fn two_concurrent_demos_show_the_whole_failover() {
+    show_the_whole_failover(&["one", "two"], false);
+}
+
+#[test]
+fn a_demo_shows_the_whole_failover_with_real_programs() {
+    if tools() {
+        show_the_whole_failover(&["one"], true);
+    }
+}
+
+#[test]
+#[ignore = "long: part of `make test-long`"]
 fn two_concurrent_demos_show_the_whole_failover_with_real_programs() {
-    if !tools() {
-        return;
+    if tools() {
+        show_the_whole_failover(&["one", "two"], true);
     }
-    let _alone = alone();
-    let scratch = Scratch::new("demo-real");
-    let mut demos = ["one", "two"].map(|name| Demo::start(&scratch, name, &["--real"]));
-    for demo in &mut demos {
-        tells_the_story(demo, true);
-    }
-    demos[0].left_nothing();
 }
 
 /// Presses Ctrl-C once the output contains `after`.
 fn interrupted(arguments: &[&str], after: &str) {
-    let _alone = alone();
     let scratch = Scratch::new("demo-interrupted");
     let mut demo = Demo::start(&scratch, "demo", arguments);
     demo.until_it_says(after);
@@ -235,7 +234,6 @@ fn a_killed_demo_with_real_programs_leaves_nothing_behind() {
     if !tools() {
         return;
     }
-    let _alone = alone();
     let scratch = Scratch::new("demo-killed");
     let mut demo = Demo::start(&scratch, "demo", &["--real"]);
     demo.until_it_says(KILLED);
@@ -249,7 +247,6 @@ fn a_killed_demo_with_real_programs_leaves_nothing_behind() {
 
 #[test]
 fn files_are_kept_on_request() {
-    let _alone = alone();
     let scratch = Scratch::new("demo-kept");
     let mut demo = Demo::start(&scratch, "demo", &["--keep"]);
     demo.until_it_says("serves gtm.example.com");

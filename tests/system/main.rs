@@ -43,6 +43,7 @@ mod geo;
 mod global_services;
 mod guard;
 mod guard_rollback;
+mod harness;
 mod helm;
 mod included;
 mod hints;

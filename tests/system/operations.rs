@@ -458,7 +458,7 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
         let _ = std::fs::remove_file(&log);
         let mut command = binary();
         command.args(["serve", "--log", "json", "--config"]).arg(daemon.directory().join("second.yaml"));
-        (Program::start(&mut command, "the second daemon", &log), log)
+        (Program::start(&mut command, "the second daemon", &log).may_exit(), log)
     };
     let ended = |(mut program, log): (Program, PathBuf)| {
         program.wait();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::common::daemon::{Said, ZONE, tested};
@@ -24,7 +24,7 @@ struct Container(Program);
 
 impl Drop for Container {
     fn drop(&mut self) {
-        let _ = kill_process_group(Pid::from_raw(self.0.pid().try_into().unwrap()).unwrap(), Signal::KILL);
+        self.0.signal_group(Signal::KILL);
     }
 }
 
@@ -82,9 +82,8 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     command.args(["--pid", "--fork", "--mount-proc", "--setuid=65532", "--setgid=65532"]);
     command.arg("--root").arg(&root).args(strings("args"));
     let log = here.join("log");
-    let mut container = Container(Program::start(&mut command, "pointsman", &log));
+    let _container = Container(Program::start(&mut command, "pointsman", &log));
     until("an answer", Duration::from_secs(30), || {
-        assert!(!container.0.has_ended(), "{}", std::fs::read_to_string(&log).unwrap());
         client::addresses(dns, "ns1.gtm.example.com") == ["192.0.2.53"]
     });
     assert!(root.join("var/lib/pointsman").read_dir().unwrap().count() > 0);

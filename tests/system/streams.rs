@@ -879,10 +879,7 @@ backend tls
     let mut program = Program::start(&mut command, "haproxy", &scratch.path().join("haproxy.log"));
     let plain = SocketAddr::from(([127, 0, 0, 1], plain));
     let secure = SocketAddr::from(([127, 0, 0, 1], secure));
-    until("haproxy to balance", PATIENCE, || {
-        assert!(!program.has_ended(), "{:?}", std::fs::read_to_string(scratch.path().join("haproxy.log")));
-        TcpStream::connect(plain).is_ok()
-    });
+    until("haproxy to balance", PATIENCE, || TcpStream::connect(plain).is_ok());
     // Connections from two loopback addresses: haproxy passes the addresses on, so that each has its own
     // connection slot.
     let from = |last: u8, to: SocketAddr| {
@@ -922,7 +919,6 @@ fn works_behind_dnsdist_for_udp_queries() {
     let name = Name::parse("host.example.com").unwrap();
     let mut answer = [0; 512];
     until("an answer through dnsdist", PATIENCE, || {
-        assert!(!program.has_ended(), "{:?}", std::fs::read_to_string(&log));
         client.send_to(&ask(7, &name, RecordType::A, None), front).unwrap();
         let Ok(len) = client.recv(&mut answer) else { return false };
         let message = Message::read(&answer[..len]).unwrap();

@@ -98,8 +98,8 @@ workflows:
     fn waiting_upgrade(&self) -> Program {
         let mut command = binary();
         command.arg("--config").arg(self.daemon.config()).arg("upgrade");
-        let mut upgrade =
-            Program::start(&mut command, "upgrade", &self.daemon.directory().join("upgrade.log"));
+        let upgrade =
+            Program::start(&mut command, "upgrade", &self.daemon.directory().join("upgrade.log")).may_stop();
         until("the upgrade to report what it waits for", PATIENCE, || {
             assert!(!upgrade.has_ended(), "{}", self.read("upgrade.log"));
             self.read("upgrade.log").contains("/first (")

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use pointsman_cluster::{NodeView, Standing};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 
 use crate::common::{Program, find, ports, until};
 use crate::logins::{House, RIGHT, START, WRONG};
@@ -20,8 +20,7 @@ struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let group = Pid::from_raw(i32::try_from(self.program.pid()).unwrap()).unwrap();
-        let _ = kill_process_group(group, Signal::KILL);
+        self.program.signal_group(Signal::KILL);
     }
 }
 

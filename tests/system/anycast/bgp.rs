@@ -17,7 +17,6 @@ use crate::common::etcd::Etcd;
 use crate::common::net::{Host, Net};
 use crate::common::shop::Shop;
 use crate::common::{Program, Scratch, find, until};
-use crate::sites::room;
 
 const ANYCAST: &str = "192.0.2.53";
 const ROUTER: usize = 2;
@@ -125,7 +124,6 @@ impl Drop for Client {
 }
 
 fn no_query_is_lost(speaker: Speaker) {
-    let _room = room();
     let Some(net) = find("bird", "bird2", SBIN).and_then(|_| Net::start(ROUTER + 1)) else { return };
     let Some(etcd) = Etcd::start_on(&[net.host(ROUTER)]) else { return };
     let (shop, router) = (Shop::start_on(&net.host(ROUTER)), Scratch::new("router"));

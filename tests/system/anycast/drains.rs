@@ -9,7 +9,7 @@ use super::site::{
 use crate::common::daemon::{Daemon, command_of};
 use crate::common::etcd::Etcd;
 use crate::common::until;
-use crate::sites::{first_release, room};
+use crate::sites::first_release;
 
 const DNS: &str = "dns: {announce_after: 0s, shutdown_delay: 5m}\n";
 
@@ -26,7 +26,6 @@ fn leader(site: &Daemon) -> Option<usize> {
 
 #[test]
 fn of_two_drains_at_once_one_is_refused() {
-    let _room = room();
     let Some(etcd) = Etcd::start(1) else { return };
     let sites = pair("drain-race", &etcd);
     for round in 0..6 {
@@ -55,7 +54,6 @@ fn of_two_drains_at_once_one_is_refused() {
 
 #[test]
 fn a_drain_survives_restarts_and_yields_when_no_other_site_is_left() {
-    let _room = room();
     let Some(mut etcd) = Etcd::start(1) else { return };
     let [mut ams, mut fra] = pair("drain-last", &etcd);
     assert_says(&drain(&ams, "fra1", &[]), 0, "in force at ams1, fra1");
@@ -77,7 +75,6 @@ fn a_drain_survives_restarts_and_yields_when_no_other_site_is_left() {
 
 #[test]
 fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
-    let _room = room();
     let Some(etcd) = Etcd::start(1) else { return };
     let sites = pair("stop-leader", &etcd);
     let (old, new) = leader(&sites[0]).map(|old| (old, 1 - old)).unwrap();
@@ -89,7 +86,6 @@ fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn sites_of_the_first_release_are_not_drained_or_relied_on() {
-    let _room = room();
     let Some((first, etcd)) = first_release().zip(Etcd::start(1)) else { return };
     let (mut old, mut new) = (sharing("drain-old", 0, &etcd, ""), sharing("drain-old", 1, &etcd, ""));
     let until_leader = |site: &Daemon, expected| {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 
 /// Any number of listeners that count their requests together.
 #[derive(Clone)]
@@ -101,7 +101,7 @@ impl Proxy {
         let mut state = self.state.lock().unwrap();
         let nth = state.passed.len() + 1;
         if let Some((pid, point)) = state.armed.take_if(|(_, point)| *point <= nth) {
-            kill_process(pid, Signal::KILL).unwrap();
+            crate::common::program::send(pid, Signal::KILL).unwrap();
             state.killed = true;
             if point == 0 {
                 return false;

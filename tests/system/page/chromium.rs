@@ -2,15 +2,14 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::common::daemon::Daemon;
-use crate::common::{Scratch, find, now};
+use crate::common::{Program, Scratch, find, now};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 pub const DESKTOP: (u32, u32) = (1440, 900);
@@ -20,7 +19,7 @@ pub const NOT_LOOPBACK: &str = "console.test";
 
 /// A browser with one tab. An exception or a message in its console fails the test.
 pub struct Browser {
-    child: Child,
+    program: Program,
     pipe: BufReader<UnixStream>,
     session: Option<Value>,
     calls: u64,
@@ -35,8 +34,9 @@ impl Browser {
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
         // Chromium expects the pipe as its descriptors 3 and 4.
-        let child = Command::new("sh")
-            .args(["-c", "exec \"$@\" 3<&0 4<&0 </dev/null >/dev/null 2>&1", "sh"])
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", "exec \"$@\" 3<&0 4<&0 </dev/null", "sh"])
             .arg(program)
             .args([
                 "--headless",
@@ -51,12 +51,12 @@ impl Browser {
             ))
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .env("TMPDIR", profile.path())
-            .stdin(std::os::fd::OwnedFd::from(theirs))
-            .process_group(0)
-            .spawn()
-            .unwrap();
+            .stdin(std::os::fd::OwnedFd::from(theirs));
+        let program = Program::start_with_input(&mut command, "Chromium", &profile.path().join("log"));
+        // The command has the other end of the pipe, which must close when Chromium exits.
+        drop(command);
         let mut browser =
-            Self { child, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
+            Self { program, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
         let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}));
         let attached =
             browser.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
@@ -209,7 +209,6 @@ fn texts(selector: &str) -> String {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = self.child.wait();
+        self.program.signal_group(Signal::KILL);
     }
 }

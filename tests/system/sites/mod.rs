@@ -23,7 +23,6 @@ use std::time::Duration;
 use pointsman_workflow::State;
 
 pub(crate) use self::trio::first_release;
-pub(crate) use self::world::room;
 use self::world::{LEASE, MOVE, PATIENCE, SITES, World};
 use crate::common::daemon::Daemon;
 use crate::common::{now, until};

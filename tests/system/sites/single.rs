@@ -5,7 +5,7 @@ use super::trio::{
     ADDED, EU, REACTION, SITE_LIST, Trio, US, execution_states, first_release, is_store_healthy, serial,
     throughout,
 };
-use super::world::{PATIENCE, room};
+use super::world::PATIENCE;
 use crate::common::daemon::command_of;
 use crate::common::etcd::Etcd;
 use crate::common::until;
@@ -105,7 +105,6 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
 
 #[test]
 fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
-    let _room = room();
     let (Some(etcd), Some([mut fra, ams])) = (Etcd::start(1), postgres(&[])) else { return };
     let store = format!("store: {{embedded: {{path: state}}, etcd: {{endpoints: [{:?}]}}}}\n", etcd.url(0));
     let setup = Setup {

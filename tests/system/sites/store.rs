@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_workflow::State;
 
-use super::world::{LEASE, MEMBERS, MOVE, PATIENCE, SITES, World, room};
+use super::world::{LEASE, MEMBERS, MOVE, PATIENCE, SITES, World};
 use crate::common::etcd::Etcd;
 use crate::common::{find, find_foreign, now, until};
 
@@ -28,7 +28,6 @@ async fn with_later_versions_of_etcd() {
 
 /// Sites with an etcd that requires certificates and passwords keep working whatever happens to its members.
 fn endures(binary: PathBuf) {
-    let room = room();
     let Some(etcd) = Etcd::start_tls_of(3, binary) else { return };
     etcd.enable_auth(&["gtm:points"], "readwrite", "/none");
     root(&etcd, 0, &["role", "grant-permission", "pointsman", "readwrite", "/gtm/", "--prefix=true"]);
@@ -42,7 +41,7 @@ fn endures(binary: PathBuf) {
         tls.client.0.display(),
         tls.client.1.display()
     );
-    let mut world = World::with("sites-store", room, etcd, &login, MOVE);
+    let mut world = World::with("sites-store", etcd, &login, MOVE);
 
     goes_on(&mut world, "a compaction", |world, what| {
         // A site is frozen and its etcd member is down, while etcd compacts history that the site has not seen.
@@ -121,9 +120,8 @@ fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str)
 /// whose disk hangs still renews leases, so only write timeouts reveal the fault.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_disks_that_hang() {
-    let room = room();
     let Some(etcd) = Etcd::start_with_disks(MEMBERS) else { return };
-    let mut world = World::with("sites-disks", room, etcd, "", MOVE);
+    let mut world = World::with("sites-disks", etcd, "", MOVE);
     goes_on(&mut world, "slow disks", |world, what| {
         for nth in 0..MEMBERS {
             std::thread::scope(|scope| {

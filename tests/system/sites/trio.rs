@@ -5,14 +5,13 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use pointsman_wire::RecordType;
 use serde_json::Value;
 
 use super::link::Link;
-use super::world::{PATIENCE, room};
+use super::world::PATIENCE;
 use crate::common::daemon::{Daemon, Said, binary, complete};
 use crate::common::etcd::Etcd;
 use crate::common::shop::Shop;
@@ -41,8 +40,6 @@ pub struct Trio {
     pub eu: Shop,
     pub us: Shop,
     scratch: Scratch,
-    // The last field, because fields are dropped in order.
-    _room: MutexGuard<'static, ()>,
 }
 
 impl Trio {
@@ -60,7 +57,6 @@ impl Trio {
 
     pub fn prepare_with(start_etcd: fn(usize) -> Option<Etcd>) -> Option<Self> {
         tool("nsupdate", "bind9-dnsutils")?;
-        let room = room();
         let etcd = start_etcd(1)?;
         let here = crate::common::net::Host::here();
         let trio = Self {
@@ -70,7 +66,6 @@ impl Trio {
             eu: Shop::start_on(&here),
             us: Shop::start_on(&here),
             scratch: Scratch::new("trio"),
-            _room: room,
         };
         (0..3).for_each(|site| trio.write_files(site, &trio.sites[site]));
         Some(trio)

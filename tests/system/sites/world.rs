@@ -1,7 +1,6 @@
 //! Sites that share a real etcd and watch two regions: on this machine's loopback, or each on a host of its own.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use pointsman_base::{Health, SecretRef};
@@ -33,22 +32,12 @@ stages:
   dial: {agent: dial, spec: {service: store-front}}
 ";
 
-static ROOM: Mutex<()> = Mutex::new(());
-
-/// A lock that a test holds from before it starts etcd until everything has stopped. In parallel with five sites, their
-/// etcd and their databases, another test's leases would expire under load.
-pub fn room() -> MutexGuard<'static, ()> {
-    ROOM.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub struct World {
     pub eu: Shop,
     _us: Shop,
     pub etcd: Etcd,
     pub sites: Vec<Daemon>,
     ground: Ground,
-    // The last field, because fields are dropped in order.
-    _room: MutexGuard<'static, ()>,
 }
 
 /// Where everything runs.
@@ -73,19 +62,17 @@ pub struct Agreed {
 impl World {
     /// Three sites on loopback, with an etcd of three members.
     pub fn new(name: &str, workflow: &str) -> Option<Self> {
-        let room = room();
-        Some(Self::with(name, room, Etcd::start(MEMBERS)?, "", workflow))
+        Some(Self::with(name, Etcd::start(MEMBERS)?, "", workflow))
     }
 
     /// Three sites with this etcd. `login`: additional etcd options for the sites, each preceded by a comma.
-    pub fn with(name: &str, room: MutexGuard<'static, ()>, etcd: Etcd, login: &str, workflow: &str) -> Self {
+    pub fn with(name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {
         let ground = Ground { hosts: vec![Host::here(); US + 1], sites: 3, apart: None };
-        Self::build((ground, room), name, etcd, login, workflow)
+        Self::build(ground, name, etcd, login, workflow)
     }
 
     /// Five sites, each on a host of its own, and a PostgreSQL server in each region.
     pub fn apart(name: &str, workflow: &str) -> Option<Self> {
-        let room = room();
         let net = Net::start(US + 1)?;
         let hosts: Vec<Host> = (0..=US).map(|host| net.host(host)).collect();
         let eu = Postgres::primary_on("eu", &hosts[EU])?;
@@ -93,16 +80,10 @@ impl World {
         let etcd = Etcd::start_on(&hosts[..MEMBERS])?;
         eu.wait_for(&us);
         let ground = Ground { hosts, sites: SITES.len(), apart: Some(([eu, us], net)) };
-        Some(Self::build((ground, room), name, etcd, "", workflow))
+        Some(Self::build(ground, name, etcd, "", workflow))
     }
 
-    fn build(
-        (ground, room): (Ground, MutexGuard<'static, ()>),
-        name: &str,
-        etcd: Etcd,
-        login: &str,
-        workflow: &str,
-    ) -> Self {
+    fn build(ground: Ground, name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {
         let (eu, us) = (Shop::start_on(&ground.hosts[EU]), Shop::start_on(&ground.hosts[US]));
         let clusters = ground.apart.as_ref().map(|(databases, _)| clusters(databases)).unwrap_or_default();
         let urls: Vec<String> = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect();
@@ -119,7 +100,7 @@ impl World {
             daemon
         };
         let sites = (0..ground.sites).map(make).collect();
-        let mut world = Self { eu, _us: us, etcd, sites, ground, _room: room };
+        let mut world = Self { eu, _us: us, etcd, sites, ground };
         std::thread::scope(|scope| {
             for (site, host) in world.sites.iter_mut().zip(&world.ground.hosts) {
                 scope.spawn(|| host.run(|| site.start()));

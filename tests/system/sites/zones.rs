@@ -6,7 +6,6 @@ use std::time::Duration;
 use pointsman_wire::RecordType;
 
 use super::PATIENCE;
-use super::world::room;
 use crate::common::daemon::{Daemon, complete};
 use crate::common::etcd::Etcd;
 use crate::common::until;
@@ -62,7 +61,6 @@ fn keys(site: &Daemon) -> BTreeSet<Vec<u8>> {
 
 #[test]
 fn zones_have_the_same_keys_and_serials_at_all_sites() {
-    let _room = room();
     let Some(etcd) = Etcd::start(3) else { return };
     let endpoints = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect::<Vec<_>>().join(", ");
     let mut sites = SITES.map(|site| prepare(site, &endpoints));

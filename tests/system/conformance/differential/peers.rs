@@ -108,7 +108,7 @@ impl Peer {
         let config = home.join(format!("{kind:?}.conf"));
         std::fs::write(&config, kind.config(home, port, zones)).unwrap();
         let log = home.join(format!("{kind:?}.log"));
-        let mut program = Program::start(&mut kind.command(&program, &config), &format!("{kind:?}"), &log);
+        let program = Program::start(&mut kind.command(&program, &config), &format!("{kind:?}"), &log);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         udp.connect(address).unwrap();
@@ -117,7 +117,7 @@ impl Peer {
         let mut waiting = zones.iter().peekable();
         let deadline = now() + START;
         while let Some(made) = waiting.peek() {
-            assert!(!program.has_ended(), "{kind:?} has ended: {}", said());
+            crate::common::assert_servers_run();
             assert!(now() < deadline, "{kind:?} does not serve {}:\n{}\n{}", made.apex, made.text, said());
             let soa = ask(1, &Name::parse(&made.apex).unwrap(), RecordType::SOA, None);
             let mut buffer = [0; 4096];
