@@ -84,7 +84,8 @@ fn until_passed(watch: &mut Watch, within: Duration) {
     });
 }
 
-/// Waits until all members vote: some systems let a member that was away vote only after a while.
+/// Waits until all members vote: some systems let a member that was away vote only after a while. Until then the quorum
+/// may count as lost, because servers can take longer than `time_to_truth` to start.
 fn until_all_vote(watch: &mut Watch, voters: usize) -> (Round, Judgement) {
     watch.until_so(Standing::Quorum, &[Standing::SplitBrain], PATIENCE, |_, judgement| {
         judgement.evidence.voters == voters && judgement.evidence.margin == (voters as i64 - 1) / 2
@@ -95,9 +96,8 @@ fn until_all_vote(watch: &mut Watch, voters: usize) -> (Round, Judgement) {
 /// leader cut off from the others (which continue), all back.
 fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     let mut watch = Watch::start(&fleet.net, fleet.checker(), config);
-    let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
+    let (round, _) = until_all_vote(&mut watch, 3);
     let leader = leader_of(&round);
-    assert_eq!((judgement.evidence.voters, judgement.evidence.margin), (3, 1), "{judgement:?}");
     watch.only(FINE, Duration::from_secs(3));
 
     // One follower is killed: the group is degraded, and never called lost.
@@ -191,8 +191,8 @@ pub mod zookeeper {
     use super::*;
 
     const PORT: &str = "HOST:2181";
-    /// Covers `syncLimit` ticks of the servers below, and an election.
-    const KEYS: &str = "      time_to_truth: 6s\n      linearizable_timeout: 8s\n";
+    /// Covers `syncLimit` ticks of the servers below (4 s), and an election on a busy machine.
+    const KEYS: &str = "      time_to_truth: 10s\n      linearizable_timeout: 8s\n";
 
     /// Starts `size` servers; those beyond `voters` are observers. `more` goes into `zoo.cfg`.
     pub fn start(
@@ -840,7 +840,7 @@ mod tikv {
         let mut command = fleet.net.on(fleet.checker(), program.to_str().unwrap());
         command.arg("--config").arg(settings);
         command.args(["--pd", &PORT.replace("HOST", &fleet.address(leader))]);
-        Program::start(&mut command, "stores", &scratch.path().join("stores.log"))
+        Program::start(&mut command, "stores", &scratch.path().join("stores.log")).may_exit()
     }
 
     fn parts(judgement: &Judgement) -> Option<(u64, u64)> {

@@ -180,6 +180,8 @@ impl Etcd {
             .args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", &self.token()])
             .args(["--heartbeat-interval", "100", "--election-timeout", "1000"])
             .args(["--logger", "zap", "--log-level", "warn", "--unsafe-no-fsync"])
+            // The default cost takes 0.1 s of CPU time for each login.
+            .args(["--bcrypt-cost", "4"])
             .args(self.more);
         if let Some(tls) = &self.tls {
             command
@@ -251,7 +253,7 @@ impl Etcd {
     pub fn watch(&self, n: usize, prefix: &str, log: &Path) -> Program {
         let mut command = self.etcdctl(n);
         command.args(["watch", "--rev", "1", "--prefix", prefix]);
-        self.members[n].host.run(|| Program::start(&mut command, "etcdctl", log))
+        self.members[n].host.run(|| Program::start(&mut command, "etcdctl", log).may_exit())
     }
 
     fn etcdctl(&self, n: usize) -> Command {

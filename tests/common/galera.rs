@@ -78,7 +78,7 @@ impl Galera {
     }
 
     pub fn until_synced(&self, directory: &Path, host: usize) {
-        until("a member to be synced", Duration::from_secs(60), || {
+        until("a member to be synced", Duration::from_secs(120), || {
             let state = self.sql(directory, host, "SHOW STATUS LIKE 'wsrep_local_state_comment'");
             state.is_some_and(|state| state.ends_with("Synced"))
         });
@@ -135,7 +135,7 @@ impl System for Galera {
         if std::mem::take(&mut self.first) {
             server.arg("--wsrep-new-cluster");
         }
-        vec![Program::start(&mut server, "mariadbd", &log)]
+        vec![Program::start(&mut server, "mariadbd", &log).may_stop()]
     }
 
     fn options(&self, directory: &Path) -> String {

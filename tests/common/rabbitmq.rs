@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 
 use super::net::Net;
 use super::{Program, Scratch, find, http, now, until};
 
 pub const MANAGEMENT: u16 = 15672;
 const BIN: &str = "/usr/lib/rabbitmq/bin";
-const START: Duration = Duration::from_secs(120);
-/// Time after which a node that is starting counts as hung. A start takes 8 s, twice as long on a busy machine.
+const START: Duration = Duration::from_secs(240);
+/// Time after which a node that is starting counts as hung. A start takes 8 s on an idle machine. The time doubles with
+/// each try, or a node that is only slow would never get to the end of its start.
 const HANGS: Duration = Duration::from_secs(40);
 /// Time after which nodes notice that another one is gone, in seconds; RabbitMQ's default is 60.
 const NET_TICK_SECONDS: u32 = 8;
@@ -28,16 +29,9 @@ struct Node {
     program: Program,
 }
 
-impl Node {
-    fn signal(&self, signal: Signal) {
-        let group = Pid::from_raw(i32::try_from(self.program.pid()).unwrap()).unwrap();
-        let _ = kill_process_group(group, signal);
-    }
-}
-
 impl Drop for Node {
     fn drop(&mut self) {
-        self.signal(Signal::KILL);
+        self.program.signal_group(Signal::KILL);
     }
 }
 
@@ -130,7 +124,8 @@ disk_free_limit.absolute = 10MB
             .env("LANG", "C.UTF-8")
             .env(
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-                format!("+S 1:1 -kernel inet_dist_use_interface {interface}"),
+                // Without `+sbwt…`, idle schedulers spin.
+                format!("+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {interface}"),
             );
         let log = self.scratch.path().join(format!("n{n}.log"));
         self.nodes[n] = Some(Node { program: Program::start(&mut command, "rabbitmq-server", &log) });
@@ -140,15 +135,17 @@ disk_free_limit.absolute = 10MB
     /// noticed yet that it was gone; it is then started again, as a service manager would.
     pub fn bring_back(&mut self, net: &Net, which: &[usize]) {
         let mut tried = Vec::new();
-        until("the nodes to be back", START * 2, || {
+        until("the nodes to be back", START, || {
             let answers = |n: usize| self.api(net, n, "GET", "overview?columns=node", "").contains("rabbit@");
             let absent: Vec<usize> = which.iter().copied().filter(|n| !answers(*n)).collect();
             for n in &absent {
-                let ended = self.nodes[*n].as_mut().is_none_or(|node| node.program.has_ended());
-                let hangs = tried.iter().rev().find(|(other, _)| other == n);
-                if ended || hangs.is_some_and(|(_, since)| now() - *since > HANGS) {
+                let ended = self.nodes[*n].as_ref().is_none_or(|node| node.program.has_ended());
+                let tries: Vec<_> = tried.iter().filter(|(other, _)| other == n).collect();
+                let limit = HANGS * (1 << tries.len().saturating_sub(1).min(2));
+                if ended || tries.last().is_some_and(|(_, since)| now() - *since > limit) {
                     self.kill(*n);
                     self.start_node(net, *n);
+                    self.nodes[*n].iter().for_each(|node| node.program.expect_exit());
                     tried.push((*n, now()));
                 }
             }
@@ -163,11 +160,11 @@ disk_free_limit.absolute = 10MB
 
     /// Freezes a node.
     pub fn pause(&self, n: usize) {
-        self.nodes[n].as_ref().unwrap().signal(Signal::STOP);
+        self.nodes[n].as_ref().unwrap().program.signal_group(Signal::STOP);
     }
 
     pub fn resume(&self, n: usize) {
-        self.nodes[n].as_ref().unwrap().signal(Signal::CONT);
+        self.nodes[n].as_ref().unwrap().program.signal_group(Signal::CONT);
     }
 
     /// Sends a request to a node's management API, from the node's own host.

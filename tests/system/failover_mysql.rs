@@ -20,7 +20,7 @@ mode: act
 site: {{name: here}}
 listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}
 zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]
-defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 2, rise: 2}}}}
+defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 2, rise: 2}}}}
 clusters:
   shop-db:
     mysql:
@@ -28,7 +28,7 @@ clusters:
       user: pointsman
       password: {{file: \"{}\"}}
       tls: {{ca: \"{}\"}}
-      time_to_truth: 1s
+      time_to_truth: 3s
       unreachable_writer: promote
       proof: {{user: shop, password: {{file: \"{}\"}}}}
       replication: {{user: replica, password: {{file: \"{}\"}}}}

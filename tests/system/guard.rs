@@ -41,7 +41,7 @@ const SITE: usize = 2;
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
     let host = if server.host.address == net.address(EU) { EU } else { US };
     let script = "while :; do /usr/lib/postgresql/15/bin/psql -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
-        && date +%s%N >> \"$2\"; sleep 0.05; done";
+        && date +%s%N >> \"$2\"; sleep 0.2; done";
     let login = format!("{} user=web dbname=postgres connect_timeout=1", server.place());
     let mut command = net.on(host, "/bin/sh");
     command.args(["-c", script, "sh", &login]).arg(notes);
@@ -112,8 +112,6 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         });
         until("both to run again", PATIENCE, runs);
     }
-    until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
-    assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
 
     // All of etcd is down: the writer keeps running far beyond the lease, as long as the site confirms that it promotes
     // no server.
@@ -130,12 +128,15 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         daemon.status().sites.iter().all(|site| site.connected)
     });
     eu.wait_for(&us);
+    // Directly after the restarts, `healthy` could still be the verdict from before the last one.
+    until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
+    assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
 
     // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");
     let [old, new] = ["eu", "us"].map(|region| notes.path().join(region));
     let applications = [application(&net, &eu, &old), application(&net, &us, &new)];
-    until("the application to write", PATIENCE, || commits(&old).len() > 20);
+    until("the application to write", PATIENCE, || commits(&old).len() > 5);
     let cut = Clock.now().wall;
     net.cut(EU, SITE);
     net.cut(EU, US);

@@ -140,12 +140,12 @@ impl<S: System> Site<S> {
         self.moves += 1;
         let to = self.moves % 2;
         self.system.prepare(to);
-        // The requests of the first test of readiness must not count as points.
         until("the daemon to be ready", PATIENCE, || {
-            self.daemon.metrics().contains("pointsman_workflow_ready{")
-                && self.daemon.health(REGIONS[to]) == "healthy"
-                && self.daemon.status().disarmed.is_none()
+            self.daemon.health(REGIONS[to]) == "healthy" && self.daemon.status().disarmed.is_none()
         });
+        // A test of readiness follows each start and each execution. If its requests counted as points, the daemon could
+        // be killed before it has stored the next execution. This command waits for that test, whatever its result.
+        self.daemon.cli(&["workflow", "ready"]);
         let pid = match victim {
             Victim::Daemon => self.daemon.pid(),
             Victim::Agent => self.agents[way as usize].as_ref().unwrap().pid(),
