@@ -213,6 +213,9 @@ async fn serve(
     let succession = Some(Arc::new(succession));
     let succeeds = predecessor.is_some();
     let systemd = Systemd::new();
+    // The daemon may report that it is ready as soon as it has started, and then be asked to stop.
+    let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
     let (mut handle, mut daemon) =
         control::start(Options { setup, signed, sockets, listener: None, systemd, succession, succeeds });
     let mut opening = handle.clone();
@@ -226,9 +229,6 @@ async fn serve(
     if succeeds && serves_dns && handle.serving().await.is_err() {
         return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
     }
-    // The daemon may already have reported that it is ready, and be asked to stop.
-    let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
     // During a trial the daemon starts from its saved configuration, without loading the files.
     if matches!(origin, Origin::Files | Origin::Refused(_)) {
         reloader.started_with(stamps);
