@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use pointsman_agent::Agents;
 use pointsman_cluster::{GtidSet, LogMark, WriterLog};
-use pointsman_config::{MaximumLag, UnreachableWriter};
+use pointsman_config::{MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{
     Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, Op, Outcome, Retry,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::common::mysql_pair::{Kind, Server};
-use crate::common::{now, ports, until};
+use crate::common::{now, ports, servers, until};
 use crate::database::{
     DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, bare_op, call, has_all, never_two_writers,
     not_applied, observe, perform,
@@ -111,6 +113,45 @@ async fn the_role_moves_there_and_back_without_a_lost_write() {
 async fn the_role_moves_with_mysql_as_well() {
     let Some(kind) = Kind::mysql() else { return };
     moves_there_and_back(&kind).await;
+}
+
+/// A proxy before a server. Once a connection has sent `statement`, it gets no more answers.
+async fn hangs_after(statement: &'static str, server: u16) -> servers::Server {
+    servers::Server::start(move |mut client| async move {
+        let Ok(mut server) = TcpStream::connect(("127.0.0.1", server)).await else { return };
+        let (mut request, mut answer, mut hangs) = ([0; 4096], [0; 4096], false);
+        loop {
+            let passed = tokio::select! {
+                read = client.read(&mut request) => {
+                    let Ok(length @ 1..) = read else { return };
+                    hangs |= String::from_utf8_lossy(&request[..length]).contains(statement);
+                    server.write_all(&request[..length]).await
+                }
+                read = server.read(&mut answer), if !hangs => {
+                    let Ok(length @ 1..) = read else { return };
+                    client.write_all(&answer[..length]).await
+                }
+            };
+            if passed.is_err() {
+                return;
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_and_replication_resume_if_the_time_runs_out_while_the_replica_is_stopped() {
+    let Some(kind) = Kind::mariadb() else { return };
+    let servers = Server::pair(&kind);
+    let [east, west] = &servers;
+    let proxy = hangs_after("IO_THREAD", west.port).await;
+    let mut op = writer(&servers, "west");
+    (op.nodes[1].target.address.port, op.nodes[1].target.tls) = (proxy.port(), PostgresTls::Disable);
+    let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, op) };
+    not_applied(perform(short).await, Retry::Backoff, "east accepts writes again");
+    assert!(east.accepts_writes() && !west.accepts_writes());
+    east.wait_for(west);
 }
 
 async fn a_dead_writer_is_asked_about(kind: &Kind) {

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pointsman_workflow::{Call, DatabaseNode, DatabaseRole, Outcome, Retry};
+use pointsman_base::SecretRef;
+use pointsman_config::Reached;
+use pointsman_workflow::{Call, DatabaseNode, DatabaseRole, Op, Outcome, RemoteOp, Retry};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::common::postgres::Postgres;
 use crate::common::servers::Server;
-use crate::common::{now, ports, until, until_async};
+use crate::common::{Scratch, now, ports, until, until_async};
 use crate::database::{
-    DEMOTE, PROMOTE, Pair, WRITES, applied, apply, call, in_recovery, logins, not_applied, nothing_changed,
-    observe, op, perform,
+    DEMOTE, PROMOTE, Pair, WRITES, applied, apply, bare_op, call, in_recovery, logins, not_applied,
+    nothing_changed, observe, op, perform,
 };
 
 const ALL: &str = "app pointsman web";
@@ -94,6 +96,24 @@ async fn logins_are_restored_although_a_statement_has_used_up_the_attempts_time(
     pair.west.resume();
     let why = not_applied(attempt.await.unwrap(), Retry::Backoff, "can log in at east again");
     assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remote_agent_is_waited_for_while_it_undoes_a_fence() {
+    let timeout = Duration::from_secs(1);
+    let undone = Outcome::NotApplied { reason: "undone".to_owned(), retry: Retry::Backoff, shut: None };
+    let answer = async move || {
+        tokio::time::sleep(timeout * 2).await;
+        axum::Json(undone)
+    };
+    let agent = Server::http(axum::Router::new().route("/v1/calls", axum::routing::post(answer))).await;
+    let scratch = Scratch::new("remote-undo");
+    let token = scratch.path().join("token");
+    std::fs::write(&token, "secret").unwrap();
+    let local = Call { timeout, ..call(PROMOTE, bare_op("db", Vec::new(), DatabaseRole::Writer, "west")) };
+    let reached = Reached::Http { url: agent.url(""), token: SecretRef::File(token), ca: None };
+    let remote = RemoteOp { agent: "far".to_owned(), reached, op: Box::new(local.op.clone()) };
+    not_applied(perform(Call { op: Op::Remote(remote), ..local }).await, Retry::Backoff, "undone");
 }
 
 #[tokio::test(flavor = "multi_thread")]

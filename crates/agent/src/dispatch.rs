@@ -21,14 +21,16 @@ impl Agents {
             }
             Ok(own)
         };
+        // The agent gets the same time to undo a fence as the daemon would.
+        let answered_by = deadline.plus(call.undo_time());
         let outcome = match (guarded.await, &op.reached) {
             (Err(reason), _) => return Outcome::Unreachable { reason, shut: None },
             (Ok(Some(own)), _) => return database::perform(self, call, own, deadline).await,
             (Ok(None), Reached::Http { url, token, ca }) => {
-                remote::perform(net, call, op, remote::Place { url, token, ca: ca.as_deref() }, deadline)
+                remote::perform(net, call, op, remote::Place { url, token, ca: ca.as_deref() }, answered_by)
                     .await
             }
-            (Ok(None), Reached::Bus { bus }) => bus::perform(net, call, op, bus, deadline).await,
+            (Ok(None), Reached::Bus { bus }) => bus::perform(net, call, op, bus, answered_by).await,
         };
         owing_only_fences(outcome, &op.op)
     }

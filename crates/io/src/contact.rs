@@ -371,6 +371,7 @@ mod tests {
         let failure = contact.bound(std::future::pending::<()>()).await.unwrap_err();
         assert_eq!(failure.class, Class::Silent);
         assert!(failure.description.starts_with("no answer within 100ms (connected after "), "{failure}");
+        assert_eq!(Contact::new(Duration::ZERO).silence().description, "no time was left to ask");
         drop(stream);
 
         drop(listener);

@@ -391,6 +391,15 @@ impl<'a, S: Server> Attempt<'a, S> {
         }
         let entry = Entry { number: None, owed: None, notes: Notes::default() };
         let roles = self.survey.session(id).map_err(reason)?.admit(task, &entry).await.map_err(reason)?;
+        self.report.unreplicated = self.resume_replication(task).await.err().map(reason);
         Ok((id, roles))
+    }
+
+    /// The promotion may have stopped the candidate's replication, and had no time left to start it again.
+    async fn resume_replication(&mut self, task: Task<'a>) -> crate::CallResult<()> {
+        match promotion::candidate(self.survey.snapshot(), &self.request()) {
+            Some(id) => self.survey.session(id)?.reconnect(task).await,
+            None => Ok(()),
+        }
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Report<'a> {
     pub saw_all: bool,
     /// The result of the attempt to give the role back.
     given_back: Option<Result<String, String>>,
+    /// Why the candidate does not replicate after the role was given back.
+    pub unreplicated: Option<String>,
     proof: Option<String>,
     pub remarks: Vec<String>,
     outputs: BTreeMap<String, String>,
@@ -50,6 +52,7 @@ impl<'a> Report<'a> {
             barred: BTreeMap::new(),
             saw_all: false,
             given_back: None,
+            unreplicated: None,
             proof: None,
             remarks: Vec::new(),
             outputs: BTreeMap::new(),
@@ -263,7 +266,8 @@ impl<'a> Report<'a> {
             let cluster = &op.cluster;
             format!("The server in {region} may not be the writer any more; `pointsman guard {cluster} {region} --forget` allows it again")
         });
-        let more: Vec<String> = self.state(&outcome).into_iter().chain(barred).collect();
+        let more: Vec<String> =
+            self.state(&outcome).into_iter().chain(self.unreplicated.clone()).chain(barred).collect();
         let shut = self.still_shut().map(Box::new);
         let add = |reason: String| match more.as_slice() {
             [] => reason,
