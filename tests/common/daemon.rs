@@ -92,7 +92,12 @@ pub struct Said {
 impl Daemon {
     /// Makes the daemon's directory; the configuration is still to be written.
     pub fn prepare(name: &str) -> Self {
-        let daemon = Self { program: None, scratch: Scratch::new(name), log_from: 0, http: None };
+        Self::prepare_in(Scratch::new(name))
+    }
+
+    /// The same in a given directory.
+    pub fn prepare_in(scratch: Scratch) -> Self {
+        let daemon = Self { program: None, scratch, log_from: 0, http: None };
         daemon.write("gtm.example.com.zone", ZONE);
         daemon
     }

@@ -1,7 +1,7 @@
 //! An agent on the host of a PostgreSQL server, which stops and starts the server with `pg_ctl`.
 
 use std::fs::{self, File};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -28,17 +28,17 @@ cd "$(dirname "$0")" || exit
 status=$?
 next=$(head -n 1 kills)
 case "$(basename "$0") $*" in *"$next"*) [ -z "$next" ] || { sed -i 1d kills; kill -9 "$PPID"; } ;; esac
-for _ in $(seq 600); do
+for _ in $(seq 3000); do
     hold=$(cat hold 2>/dev/null) || break
     case "$*" in *"$hold"*) touch "held$hold"; sleep 0.1 ;; *) break ;; esac
 done
 exit $status
 "#;
 
-/// Starts an agent and waits until it listens on a port of loopback. From then on the test's scripts may kill it.
-pub fn start_agent(command: &mut Command, port: u16, log: &Path) -> Program {
+/// Starts an agent and waits until it listens. From then on the test's scripts may kill it.
+pub fn start_agent(command: &mut Command, address: SocketAddr, log: &Path) -> Program {
     let agent = Program::start_with_input(command, "the agent", log);
-    until("the agent to listen", Duration::from_secs(30), || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    until("the agent to listen", Duration::from_secs(30), || TcpStream::connect(address).is_ok());
     agent.may_exit()
 }
 
@@ -46,12 +46,17 @@ pub struct DatabaseHost {
     directory: PathBuf,
     data: PathBuf,
     programs: PathBuf,
-    port: u16,
+    listen: SocketAddr,
     agent: Option<Program>,
 }
 
 impl DatabaseHost {
     pub fn start(server: &Postgres) -> Self {
+        Self::start_at(server, ([127, 0, 0, 1], ports::free()).into())
+    }
+
+    /// The same with the address at which the agent listens.
+    pub fn start_at(server: &Postgres, listen: SocketAddr) -> Self {
         let (data, programs) = (server.data().to_owned(), server.binaries().to_owned());
         let directory = data.with_extension("host");
         for path in [&directory, &directory.join("work")] {
@@ -79,7 +84,7 @@ impl DatabaseHost {
             ("pgpass", "*:*:*:repl:copy\n"),
         ];
         files.into_iter().for_each(|(name, text)| write(name, text));
-        let mut host = Self { directory, data, programs, port: ports::free(), agent: None };
+        let mut host = Self { directory, data, programs, listen, agent: None };
         host.start_agent();
         host
     }
@@ -92,12 +97,12 @@ impl DatabaseHost {
             "agent",
             "run",
             "--listen",
-            &format!("127.0.0.1:{}", self.port),
+            &self.listen.to_string(),
         ]);
         agent
             .args(["--token", "token", "--state", "state", "--database"])
             .arg(self.directory.join("database.yaml"));
-        self.agent = Some(start_agent(&mut agent, self.port, &self.directory.join("agent.log")));
+        self.agent = Some(start_agent(&mut agent, self.listen, &self.directory.join("agent.log")));
     }
 
     pub fn stop_agent(&mut self) {
@@ -127,11 +132,7 @@ impl DatabaseHost {
 
     /// The agent's entry in the daemon's configuration.
     pub fn entry(&self) -> String {
-        format!(
-            "{{url: \"http://127.0.0.1:{}\", token: {{file: {:?}}}}}",
-            self.port,
-            self.directory.join("token")
-        )
+        format!("{{url: \"http://{}\", token: {{file: {:?}}}}}", self.listen, self.directory.join("token"))
     }
 
     /// The agent's own file.

@@ -100,6 +100,14 @@ impl Etcd {
         Some(etcd.start_all())
     }
 
+    /// Starts a single member at a fixed address of loopback, empty or from a snapshot.
+    pub fn start_at(address: &str, port: u16, snapshot: Option<&Path>) -> Option<Self> {
+        let mut etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
+        (etcd.members[0].host.address, etcd.members[0].client) = (address.to_owned(), port);
+        snapshot.into_iter().for_each(|snapshot| etcd.unpack(snapshot));
+        Some(etcd.start_all())
+    }
+
     /// Saves a snapshot of the first member, and returns its path.
     pub fn snapshot(&self) -> PathBuf {
         let path = self.scratch.path().join("snapshot");

@@ -83,6 +83,13 @@ impl Scratch {
         Self(path)
     }
 
+    /// A directory at a fixed path, which the caller must have reserved. Removes what an earlier test has left there.
+    pub fn at(path: PathBuf) -> Self {
+        let _ = std::fs::remove_dir_all(&path);
+        std::fs::create_dir(&path).unwrap();
+        Self(path)
+    }
+
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -173,7 +180,7 @@ pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
         assert_servers_run();
         let waited = now() - start;
         assert!(waited < within, "waited {within:?} for {what}");
-        std::thread::sleep((waited / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
+        std::thread::sleep((waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250)));
     }
 }
 

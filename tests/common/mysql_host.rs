@@ -139,7 +139,8 @@ impl MysqlHost {
             &format!("127.0.0.1:{}", self.port),
         ]);
         agent.args(["--token", "token", "--state", "state", "--database"]).arg(self.path("database.yaml"));
-        self.agent = Some(start_agent(&mut agent, self.port, &self.path("agent.log")));
+        self.agent =
+            Some(start_agent(&mut agent, ([127, 0, 0, 1], self.port).into(), &self.path("agent.log")));
     }
 
     pub fn stop_agent(&mut self) {

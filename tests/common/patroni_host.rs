@@ -84,8 +84,11 @@ impl PatroniHost {
         for (flag, name) in [("--token", "token"), ("--state", "state"), ("--database", "database.yaml")] {
             agent.arg(flag).arg(self.directory.join(name));
         }
-        self.agent =
-            Some(start_agent(agent.env("LC_ALL", "C"), self.port, &self.directory.join("agent.log")));
+        self.agent = Some(start_agent(
+            agent.env("LC_ALL", "C"),
+            ([127, 0, 0, 1], self.port).into(),
+            &self.directory.join("agent.log"),
+        ));
     }
 
     /// The agent's entry in the daemon's configuration.

@@ -155,6 +155,21 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
         let said = Said::from(command.output().unwrap());
         return (said.code.unwrap().into(), if said.out.is_empty() { said.err } else { said.out });
     }
+    if let Some(arguments) = step["curl"].as_array() {
+        let mut curl = Command::new("curl");
+        curl.current_dir(daemon.directory()).args([
+            "-s",
+            "-m",
+            "60",
+            "--cacert",
+            "ca.pem",
+            "-w",
+            "\n%{http_code}",
+        ]);
+        let said = Said::from(curl.args(arguments.iter().map(|it| it.as_str().unwrap())).output().unwrap());
+        let (body, code) = said.out.rsplit_once('\n').unwrap();
+        return (code.parse().unwrap(), body.to_owned());
+    }
     let answer = match step["order"].as_str() {
         // Orders are accepted only over the control socket.
         Some(path) if step["body"].is_null() => daemon.control_request("POST", path, ""),

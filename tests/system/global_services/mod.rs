@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod lifecycle;
-mod mock;
+pub mod mock;
 mod pauses;
 mod real;
 mod reports;

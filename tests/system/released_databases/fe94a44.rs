@@ -1,7 +1,6 @@
 //! The samples in `tests/released/fe94a44`, and the steps that made them.
 
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde_json::Value;
 
+use super::{Store, execution, pair, reserve, run};
 use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
@@ -23,11 +23,6 @@ use crate::updates::nsupdate;
 
 fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/fe94a44")
-}
-
-#[track_caller]
-fn run(command: &mut Command) {
-    assert!(command.status().unwrap().success(), "{command:?}");
 }
 
 #[test]
@@ -53,21 +48,9 @@ fn configurations_are_still_accepted() {
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Store {
-    Embedded,
-    Etcd,
-}
-
-impl Store {
-    fn archive(self) -> PathBuf {
-        samples().join(if self == Self::Etcd { "etcd.tar.gz" } else { "embedded.tar.gz" })
-    }
-
-    /// The address of the database servers. Stored plans contain it, so it cannot vary.
-    fn address(self) -> &'static str {
-        if self == Self::Etcd { "127.0.34.2" } else { "127.0.34.1" }
-    }
+/// The address of the database servers. Stored plans contain it, so it cannot vary.
+fn address(store: Store) -> &'static str {
+    if store == Store::Etcd { "127.0.34.2" } else { "127.0.34.1" }
 }
 
 /// A daemon, and two clusters of a primary and a standby each.
@@ -82,39 +65,13 @@ struct Site {
     _reservation: UnixListener,
 }
 
-/// A primary on this port and a standby on the next one. Stored positions name the system identifier.
-fn pair(address: &str, port: u16) -> Option<[Postgres; 2]> {
-    let relocate = |server: &mut Postgres, port| {
-        server.add_settings(&[&format!("listen_addresses = '{address}'"), &format!("port = {port}")]);
-        (server.host.address, server.port) = (address.to_owned(), port);
-        server.start();
-    };
-    let mut primary = Postgres::primary("primary")?;
-    primary.shut_down();
-    primary.set_system_identifier(port.into());
-    // A stored plan would contain the absolute path of a password file.
-    let access = "host all app samenet scram-sha-256\nhost all,replication all samenet trust\n";
-    std::fs::write(primary.data().join("pg_hba.conf"), access).unwrap();
-    relocate(&mut primary, port);
-    let mut standby = primary.standby("standby");
-    standby.shut_down();
-    relocate(&mut standby, port + 1);
-    primary.wait_for(&standby);
-    Some([primary, standby])
-}
-
 impl Site {
     /// Starts the database servers. `None`: a program is missing.
     fn prepare(store: Store) -> Option<Self> {
-        let name = SocketAddr::from_abstract_name(format!("pointsman-test-{}", store.address())).unwrap();
-        let mut reservation = None;
-        until("the address to be free", Duration::from_secs(300), || {
-            reservation = UnixListener::bind_addr(&name).ok();
-            reservation.is_some()
-        });
-        let (shop, ledger) = (pair(store.address(), 11_001)?, pair(store.address(), 11_003)?);
+        let reservation = reserve(address(store));
+        let (shop, ledger) = (pair(address(store), 11_001)?, pair(address(store), 11_003)?);
         let daemon = Daemon::prepare("released-databases");
-        Some(Self { daemon, etcd: None, shop, ledger, _reservation: reservation? })
+        Some(Self { daemon, etcd: None, shop, ledger, _reservation: reservation })
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -126,14 +83,12 @@ impl Site {
         write_key(&self.daemon);
         let text = std::fs::read_to_string(self.daemon.config()).unwrap();
         let etcd = self.etcd.as_ref().map(|etcd| format!("  etcd: {{endpoints: {:?}}}\n", etcd.urls()));
-        let text = text.replace(Store::Embedded.address(), store.address()) + &etcd.unwrap_or_default();
+        let text = text.replace(address(Store::Embedded), address(store)) + &etcd.unwrap_or_default();
         self.daemon.write("pointsman.yaml", &text);
     }
 
     fn execution(&self, workflow: &str) -> Value {
-        let executions = self.daemon.get("/v1/executions");
-        let mut executions = executions.as_array().unwrap().iter();
-        executions.find(|it| it["workflow"] == workflow).cloned().unwrap_or_default()
+        execution(&self.daemon, workflow)
     }
 
     #[track_caller]
@@ -179,13 +134,17 @@ impl Site {
             assert!(etcd.ctl(0, &["snapshot", "save", site.file("etcd.db").to_str().unwrap()]).0);
             files.push("etcd.db");
         }
-        run(Command::new("tar").arg("czf").arg(store.archive()).args(files).current_dir(site.file("")));
+        run(Command::new("tar")
+            .arg("czf")
+            .arg(store.archive(&samples()))
+            .args(files)
+            .current_dir(site.file("")));
     }
 
     /// Puts servers and store into the sample's state.
     fn restore(store: Store) -> Option<Self> {
         let mut site = Self::prepare(store)?;
-        run(Command::new("tar").arg("xzf").arg(store.archive()).current_dir(site.file("")));
+        run(Command::new("tar").arg("xzf").arg(store.archive(&samples())).current_dir(site.file("")));
         if store == Store::Etcd {
             site.etcd = Some(Etcd::restore(&site.file("etcd.db"))?);
         }
