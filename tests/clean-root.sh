@@ -12,6 +12,10 @@ if [ "$(id -u)" != 0 ] || ! command -v debootstrap >/dev/null 2>&1; then
     echo "tests: run this as root, after \`apt-get install debootstrap\`" >&2
     exit 2
 fi
+rust=$(rustc --print sysroot) || {
+    echo "tests: rustc is not in PATH; with sudo, run \`sudo env PATH=\"\$PATH\" HOME=\"\$HOME\" make test-clean\`" >&2
+    exit 2
+}
 root=$(realpath "${1:-$(mktemp -d /var/tmp/pointsman-root.XXXXXX)}")
 
 if [ ! -e "$root/complete" ]; then
@@ -48,7 +52,7 @@ make test'
 env -i HOME=/root LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin POINTSMAN_TEST_REQUIRE=1 \
     ${PROPTEST_RNG_SEED:+"PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"} \
     ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"} \
-    unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$(rustc --print sysroot)" || {
+    unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$rust" || {
     echo "tests: failed; to try again in the same root: tests/clean-root.sh $root" >&2
     exit 1
 }

@@ -7,7 +7,7 @@
 #   tests/run.sh guard -- --no-capture  further arguments for `cargo nextest run`
 set -eu
 cd "$(dirname "$0")/.."
-PATH=$PATH:${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/nextest/bin
+PATH=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/nextest/bin:$PATH
 command -v cargo-nextest >/dev/null || {
     echo "tests: cargo-nextest is not installed; run tests/install-tools.sh" >&2
     exit 2
@@ -56,8 +56,15 @@ tests/build.sh $targets "$profile" --message-format=json-render-diagnostics >/de
 export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}"
 echo "tests: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
 
-# Six slots for each core; see .config/nextest.toml.
-export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((6 * $(nproc)))}"
+# Seven slots for each core; see .config/nextest.toml. nproc ignores a container's quota, and more than eight cores
+# would mainly need more memory.
+cores=$(awk -v cores="$(nproc)" '$1 != "max" && $1 / $2 < cores { cores = int(($1 + $2 - 1) / $2) } END { print cores }' \
+    /sys/fs/cgroup/cpu.max 2>/dev/null || nproc)
+export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$((7 * (cores < 8 ? cores : 8)))}"
+# Only downloads may pass a proxy. 10.77.0.0/24 is the network of the tests' namespaces.
+if env | grep -Eiq '^(https?|all)_proxy=.'; then
+    export no_proxy="localhost,127.0.0.0/8,::1,10.77.0.0/24${no_proxy:+,$no_proxy}"
+fi
 # Hundreds of data directories are written and removed: in memory, if there is room and programs may run from there.
 if [ -z "${TMPDIR:-}" ] && [ "$(findmnt -bnfo AVAIL /dev/shm || echo 0)" -gt 6000000000 ] &&
     ! findmnt -no OPTIONS /dev/shm | grep -q noexec; then
@@ -67,12 +74,13 @@ fi
 TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/pm.XXX")
 chmod 1777 "$TMPDIR"
 export TMPDIR POINTSMAN_TEST_SKIPPED="$TMPDIR/skipped"
-[ -n "${POINTSMAN_TEST_KEEP:-}" ] || trap 'rm -rf "$TMPDIR"' EXIT
+# A test that is interrupted cannot clean up. The command lines of its servers name its directories.
+trap 'pkill -KILL -f "$TMPDIR/" || true; [ -n "${POINTSMAN_TEST_KEEP:-}" ] || rm -rf "$TMPDIR"' EXIT
 trap 'exit 130' INT TERM
 
 # shellcheck disable=SC2086 # a list of options
-set -- cargo nextest run --locked $targets "--cargo-${profile#--}" "$@"
-# A test that is interrupted cannot clean up. As root, its servers, shared memory and networks end with these namespaces.
+set -- cargo-nextest nextest run --locked $targets "--cargo-${profile#--}" "$@"
+# As root, everything else that an interrupted test leaves behind ends with these namespaces.
 isolate='unshare --pid --ipc --fork --kill-child --mount-proc'
 if $isolate true 2>/dev/null; then
     # The shell stays as the first process, which reaps orphans.

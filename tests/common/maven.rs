@@ -17,6 +17,8 @@ pub fn jars(pom: &str, name: &str) -> Option<PathBuf> {
 pub fn fetch(pom: &str, into: &Path) -> Option<()> {
     let maven = find("mvn", "maven", &[])?;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(pom);
+    // Maven does not lock its local repository.
+    let _lock = shared::lock_beside(&cache().join("maven"));
     let fetched = Command::new(maven)
         .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
         .current_dir(std::env::temp_dir())

@@ -6,7 +6,13 @@ use std::path::{Path, PathBuf};
 
 /// Waits until no other test holds the lock of this name, and holds it until the file is dropped.
 pub fn lock(name: &str) -> File {
-    let file = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.lock"))).unwrap();
+    lock_beside(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(name))
+}
+
+/// The same for a path that tests of other checkouts may use too.
+pub fn lock_beside(path: &Path) -> File {
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    let file = File::create(format!("{}.lock", path.display())).unwrap();
     file.lock().unwrap();
     file
 }
@@ -27,7 +33,7 @@ pub fn directory(name: &str, program: &Path, recipe: &str, make: impl FnOnce(&Pa
 
 /// Calls `fill` with an empty directory at `path`, unless an earlier call has succeeded. `None`: `fill` has failed.
 pub fn fill_once(path: &Path, fill: impl FnOnce() -> Option<()>) -> Option<()> {
-    let _lock = lock(path.file_name().unwrap().to_str().unwrap());
+    let _lock = lock_beside(path);
     let complete = path.join("complete");
     if !complete.exists() {
         let _ = std::fs::remove_dir_all(path);

@@ -333,6 +333,7 @@ fn delegation_checkers_find_no_fault() {
 
 /// The same for a zone with separate key-signing and zone-signing keys, and with the other algorithm.
 #[test]
+#[ignore = "long: part of `make test-long`"]
 fn delegation_checkers_find_no_fault_with_split_keys() {
     let Some(internet) = Internet::start("paired", &PAIR, str::to_owned) else { return };
     find_nothing(&internet);

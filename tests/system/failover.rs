@@ -400,6 +400,7 @@ async fn everything_moves_when_two_of_three_members_are_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
 async fn everything_moves_when_two_of_three_members_are_killed() {
     quorum_is_lost(How::Killed).await;
 }

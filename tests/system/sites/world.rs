@@ -103,7 +103,8 @@ impl World {
         let mut world = Self { eu, _us: us, etcd, sites, ground };
         std::thread::scope(|scope| {
             for (site, host) in world.sites.iter_mut().zip(&world.ground.hosts) {
-                scope.spawn(|| host.run(|| site.start()));
+                let thread = std::thread::Builder::new().name(crate::common::program::current_test());
+                thread.spawn_scoped(scope, || host.run(|| site.start())).unwrap();
             }
         });
         world.until_they_agree();
