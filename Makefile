@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions failovers test test-clean test-long lint lint-page lint-python doc deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions failovers test test-clean test-long lint lint-page lint-python lint-shell doc deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -83,6 +83,10 @@ lint-python:
 	$(LINTERS)/bin/ruff format --no-cache --check deploy/release
 	$(LINTERS)/bin/ruff check --no-cache deploy/release
 	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict deploy/release
+
+lint-shell:
+	command -v shellcheck >/dev/null || ./tests/install-tools.sh
+	shellcheck --severity=warning .ci/run tests/*.sh config/anycast/*.sh
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked

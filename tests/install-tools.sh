@@ -76,6 +76,7 @@ iptables:iptables
 systemd:systemd-analyze
 faketime:faketime
 tmux:tmux
+shellcheck:shellcheck
 ca-certificates:update-ca-certificates"
 if [ "${1:-}" = --long ]; then
     # A local DynamoDB comes from npm.
