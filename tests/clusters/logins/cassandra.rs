@@ -60,10 +60,7 @@ async fn cassandra_by_roles_over_tls() {
     let without = login("x").replace("user: x\npassword: {file: SECRETS/password}\n", "");
     at(&address, &without).ask().await.is_unknown("requires a user and a password");
 
-    at(&address, &login("pointsman").replace(", IDENTITY", ""))
-        .ask()
-        .await
-        .is_unknown("does not accept our certificate");
+    at(&address, &login("pointsman").replace(", IDENTITY", "")).ask().await.java_requires_a_certificate();
     let strange = login("pointsman").replace("{CA", "{STRANGE");
     at(&address, &strange).ask().await.is_unknown("a CA that is not trusted here");
 }

@@ -120,7 +120,7 @@ async fn kafka_with_every_login_method() {
     // Login by certificate, without a user name.
     let door = at(broker.mutual, "tls: {CA, IDENTITY}\ntopics: [orders]");
     door.well(&door.ask().await);
-    at(broker.mutual, "tls: {CA}").ask().await.is_unknown("does not accept our certificate");
+    at(broker.mutual, "tls: {CA}").ask().await.java_requires_a_certificate();
     let door = at(broker.mutual, &login("pointsman", "plain").replace("{CA}", "{CA, IDENTITY}"));
     door.ask().await.is_unknown("does not support SASL on this port");
     // No user name where one is required, and a mechanism that the broker does not offer.

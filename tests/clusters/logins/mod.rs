@@ -224,6 +224,15 @@ impl Asked {
         assert!(self.judgement.reason.contains(why), "the verdict does not say `{why}`: {self:#?}");
     }
 
+    /// A Java server requires a client certificate. With TLS 1.2, newer updates of Java 17 report a missing one only as a
+    /// failed handshake.
+    #[track_caller]
+    fn java_requires_a_certificate(&self) {
+        const VAGUE: &str = "or requires a client certificate";
+        let is_vague = self.judgement.reason.contains(VAGUE);
+        self.is_unknown(if is_vague { VAGUE } else { "does not accept our certificate" });
+    }
+
     /// The members report a quorum. The quorum probe was denied: its message says why, and it does not
     /// change the verdict.
     #[track_caller]

@@ -119,10 +119,7 @@ async fn opensearch_users_over_tls() {
     door(&login("halfway")).ask().await.is_unproven("no permissions for [indices:admin/mapping/put]");
     door(&login("newcomer")).ask().await.is_unknown("no permissions for [cluster:monitor/");
     door("tls: {CA, IDENTITY}").ask().await.is_unknown("answers 401");
-    door(&login("pointsman").replace(", IDENTITY", ""))
-        .ask()
-        .await
-        .is_unknown("does not accept our certificate");
+    door(&login("pointsman").replace(", IDENTITY", "")).ask().await.java_requires_a_certificate();
     let strange = login("pointsman").replace("{CA", "{STRANGE");
     door(&strange).ask().await.is_unknown("a CA that is not trusted here");
     let elsewhere = [at.replace("127.0.0.1", "127.0.0.2")];

@@ -41,7 +41,7 @@ async fn zookeeper_over_tls() {
     let right = door("tls: {CA, IDENTITY}");
     right.until_well().await;
     right.shown();
-    door("tls: {CA}").ask().await.is_unknown("does not accept our certificate");
+    door("tls: {CA}").ask().await.java_requires_a_certificate();
     door("tls: {STRANGE, IDENTITY}").ask().await.is_unknown("a CA that is not trusted here");
     let elsewhere = [format!("127.0.0.2:{port}")];
     let asked = house.door("zookeeper", &elsewhere, "tls: {CA, IDENTITY}").ask().await;
