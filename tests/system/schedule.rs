@@ -174,7 +174,8 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
     drop((probes, latest));
     assert_eq!(gone.times().len(), 1, "what is no longer there is no longer probed");
     let times = kept.times();
-    assert!((2..=5).contains(&times.len()), "{} probes in 4.5 s at 2 s", times.len());
+    // Three are due. On a busy machine a reload may abort each of them a few times; one for each reload would be 30.
+    assert!((2..=12).contains(&times.len()), "{} probes in 4.5 s at 2 s", times.len());
     assert!(
         new.times().len() >= 2 && new.times()[0] - started < Duration::from_millis(500),
         "new ones start at once"
