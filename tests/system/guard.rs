@@ -88,7 +88,10 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     configure(&daemon, &net, &etcd, &cluster, [&eu, &us].map(|server| server.target().address));
     net.host(SITE).run(|| daemon.start());
 
-    // The server runs under systemd from now on.
+    // The server runs under systemd from now on. Each of its restarts may take longer than the trigger's hold-down.
+    until("automation to be off", PATIENCE, || {
+        daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded()
+    });
     eu.shut_down();
     let units = units(&daemon, &net, &eu.command_line(), &format!("--data {}", eu.data().display()));
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
@@ -101,9 +104,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         ["eu", "us"].iter().all(|at| daemon.health(at) == "healthy")
     });
 
-    // If the guard dies or hangs, the server is stopped too, and both restart. That takes longer than the trigger's
-    // hold-down.
-    assert!(daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded());
+    // If the guard dies or hangs, the server is stopped too, and both restart.
     for signal in ["KILL", "STOP"] {
         let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
         assert!(systemd.ctl(&["kill", "--kill-whom=main", &format!("--signal={signal}"), GUARD]).0);
@@ -128,9 +129,9 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         daemon.status().sites.iter().all(|site| site.connected)
     });
     eu.wait_for(&us);
-    // Directly after the restarts, `healthy` could still be the verdict from before the last one.
     until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
     assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
+    assert!(daemon.executions().is_empty(), "a restart has started the failover");
 
     // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");
