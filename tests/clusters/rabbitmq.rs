@@ -37,12 +37,17 @@ fn scene_of(name: &str, nodes: usize, interval: u8) -> Option<(Served, Rabbitmq,
 }
 
 #[test]
-fn healthy_cut_healed_lost_and_back() {
+fn healthy_cut_and_lost() {
     let Some((watch, mut rabbitmq, net)) = scene("rabbitmq") else { return };
     let group = watch.group();
     assert_eq!((&group["evidence"]["parts_total"], &group["evidence"]["parts_lost"]), (&1.into(), &0.into()));
+    cut_off_one(&watch, &net);
+    rabbitmq.kill(1);
+    watch.until("no_quorum", PATIENCE, &["split_brain"]);
+}
 
-    // One node is cut off from the others but not from the daemon: the others keep their quorum, the node loses it.
+/// The node stays reachable for the daemon. The others keep their quorum, and the node loses it.
+fn cut_off_one(watch: &Served, net: &Net) {
     net.cut(0, 1);
     net.cut(0, 2);
     watch.until_health(0, "no_quorum", PATIENCE);
@@ -50,6 +55,14 @@ fn healthy_cut_healed_lost_and_back() {
     for region in [1, 2] {
         watch.until_health(region, "degraded", PATIENCE);
     }
+}
+
+/// Each start of a node costs several seconds of CPU time.
+#[test]
+#[ignore = "long: part of `make test-long`"]
+fn cut_healed_lost_and_back() {
+    let Some((watch, mut rabbitmq, net)) = scene("rabbitmq-back") else { return };
+    cut_off_one(&watch, &net);
     // The after-effects of a partition (`cluster_partition_handling = ignore`) end with a restart.
     net.heal(0);
     rabbitmq.kill(0);

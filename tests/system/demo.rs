@@ -223,9 +223,11 @@ fn an_interrupted_demo_cleans_up() {
 fn an_interrupted_demo_with_real_programs_cleans_up() {
     if tools() {
         // During the start, in the middle of the failover, and while an agent works.
-        interrupted(&["--real"], "(removed at the end");
-        interrupted(&["--real"], "promote-database (database) begins");
-        interrupted(&["--real"], "rejoin (");
+        let moments = ["(removed at the end", "promote-database (database) begins", "rejoin ("];
+        let picked = pointsman_test_support::every(3, "interrupted");
+        for (_, moment) in moments.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
+            interrupted(&["--real"], moment);
+        }
     }
 }
 

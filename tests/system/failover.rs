@@ -578,6 +578,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
 // ── 2: the daemon is killed in the middle ──
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
 async fn a_killed_daemon_resumes_its_execution() {
     let Some(mut etcd) = Etcd::start(3) else { return };
     let Some(database) = Database::start() else { return };

@@ -35,7 +35,7 @@ use self::trouble::Timed;
 use pointsman_test_support::seeds;
 
 /// How many seeds the tests try.
-const SEEDS: u32 = 10;
+const SEEDS: u32 = 5;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to

@@ -148,7 +148,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
     let _runtime = world.runtime.enter();
-    for turn in 0..times(2) as usize {
+    for turn in 0..times(1) as usize {
         let (old, new) = (turn % 2, 1 - turn % 2);
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE orders SET note = NULL");

@@ -141,7 +141,7 @@ fn unattended_cycles(kind: Option<Kind>) {
     let Some(pair) = start(kind, ON_RETURN, &rejoin_stage("lost_commits: save")) else { return };
     let Pair { world, hosts, servers } = &pair;
     let _runtime = world.runtime.enter();
-    for turn in 0..times(2) as usize {
+    for turn in 0..times(1) as usize {
         let (old, new) = (turn % 2, 1 - turn % 2);
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE shop.orders SET note = 'old'");

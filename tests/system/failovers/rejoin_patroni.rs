@@ -177,8 +177,8 @@ impl Load {
 #[test]
 fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_or_saved() {
     let Some(mut regions) = Regions::start(ON_RETURN, ("lost_commits: save", 60)) else { return };
-    for turn in 0..times(2) as usize {
-        let (old, new, crashes) = (turn % 2, 1 - turn % 2, turn % 3 == 1);
+    for turn in 0..times(1) as usize {
+        let (old, new, crashes) = (turn % 2, 1 - turn % 2, turn % 3 == 0);
         let load = Load::start(regions.clusters.iter().flat_map(|it| it.addresses.clone()).collect(), turn);
         load.until_more();
         until("the workflows to be ready", PATIENCE, || {

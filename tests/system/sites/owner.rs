@@ -36,18 +36,16 @@ enum Moment {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_promotion_if_the_owner_is_killed_at_the_start() {
-    assert_ne!(moves_once(Loss::Killed, Moment::Record(1)), Some(false));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_promotion_if_the_owner_is_frozen_while_it_promotes() {
-    assert_ne!(moves_once(Loss::StandsStill, Moment::Promotion), Some(false));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_promotion_if_the_owner_is_cut_off_while_it_promotes() {
-    assert_ne!(moves_once(Loss::CutOff, Moment::Promotion), Some(false));
+async fn one_promotion_if_the_owner_is_lost() {
+    let cases = [
+        (Loss::Killed, Moment::Record(1)),
+        (Loss::StandsStill, Moment::Promotion),
+        (Loss::CutOff, Moment::Promotion),
+    ];
+    let picked = pointsman_test_support::every(3, "owner");
+    for (_, (loss, moment)) in cases.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
+        assert_ne!(moves_once(loss, moment), Some(false), "{loss:?} at {moment:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

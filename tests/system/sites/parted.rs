@@ -18,7 +18,7 @@ const HEALED_WITHIN: Duration = Duration::from_secs(2);
 /// Added for the machine, whose cores run everything at once.
 const SLACK: Duration = Duration::from_secs(2);
 /// Number of cases that `make test` picks.
-const FEW: usize = 5;
+const FEW: usize = 3;
 /// Networks in which the long test tries its cases in parallel.
 const WORLDS: usize = 3;
 

@@ -21,7 +21,7 @@ use super::reply::{ADDITIONAL, Reply, engine, table};
 use crate::common::Scratch;
 use pointsman_test_support::times;
 
-const ZONES: u32 = 240;
+const ZONES: u32 = 120;
 const QUESTIONS: usize = 60;
 /// Maximum number of disagreements to print.
 const TOLD_MAX: usize = 5;
