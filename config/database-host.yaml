@@ -11,6 +11,8 @@ postgres:
   slot: db1                     # optional; used if the server has no primary_slot_name, and created on the writer
 # For saved and unfinished data. It must exist, on the file system of the data directory.
 work: /var/lib/postgresql/pointsman
+# How long replaced data stays in `work` if nothing unique was found in it; default: 7d. Other data stays until you remove it.
+keep_for: 7d
 # `stop` must shut the server down cleanly. Both must succeed without a password. Under Patroni, leave both out.
 stop: [systemctl, stop, postgresql@16-main]
 start: [systemctl, start, postgresql@16-main]

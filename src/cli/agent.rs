@@ -35,6 +35,9 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
             let host = database.map(|path| loaded(sys::load_database_host(&path))).transpose()?;
             runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, log))
         }
+        AgentCommand::Discard { directory } => {
+            pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
+        }
         AgentCommand::Test { url, token, ca, bus, op, restart } => {
             let reached = match url.zip(token) {
                 Some((url, token)) => Reached::Http { url, token: SecretRef::File(token), ca },
@@ -70,6 +73,7 @@ async fn serve(
     let address = listener.local_addr().unwrap_or(listen);
     sys::start_logging(log).map_err(Exit::Missing)?;
     info!(event = "agent.ready", %address, "the agent listens on {address}");
+    tokio::spawn(Arc::clone(&worker).tidy());
     admin::serve_agent(listener, tls, worker, token).await;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_cluster::{Evidence, MemberReport, Standing};
-use pointsman_config::SwitchedBy;
+use pointsman_config::{Lag, SwitchedBy};
 use pointsman_decide::problems::{Entry, Regions, Routing, Severity};
 use pointsman_decide::view::{GeoView, ProofView, ServiceView, Status};
 use pointsman_decide::{AliasState, AliasView};
@@ -32,6 +32,7 @@ pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table
         all_checks(status).next().map(|_| ("Checks", checks(status, in_full))),
         (!status.groups.is_empty()).then(|| ("Clusters", groups(status))),
         (!status.protection.is_empty()).then(|| ("Databases", protection(status))),
+        kept_copies(status).map(|table| ("Kept copies", table)),
         (!status.services.is_empty()).then(|| ("Services", services(status, in_full))),
         (!status.aliases.is_empty()).then(|| ("Aliases", aliases(&status.aliases, status.at, in_full))),
         (!status.workflows.is_empty()).then(|| ("Workflows", workflows(status))),
@@ -281,6 +282,24 @@ fn protection(status: &Status) -> Table {
         })
         .collect();
     Table::new(&["DATABASE", "PROTECTED", "FOR", "WHY"], rows)
+}
+
+/// The old data that rejoins have set aside, as of the last readiness test.
+fn kept_copies(status: &Status) -> Option<Table> {
+    let findings = status.readiness.iter().flat_map(|ready| &ready.findings);
+    let copies: std::collections::BTreeSet<_> =
+        findings.filter_map(|finding| finding.kept.as_deref()).collect();
+    let rows = copies.iter().map(|copy| {
+        let removed = match copy.expires {
+            Some(at) => format!("by {}", at.strftime("%Y-%m-%d %H:%M UTC")).into(),
+            None => painted("only by `agent discard`", Paint::Warn),
+        };
+        let (size, contents) =
+            (Lag::Bytes(copy.bytes).to_string(), copy.contents.as_deref().unwrap_or("nothing"));
+        vec![copy.server.as_str().into(), copy.path.as_str().into(), size.into(), removed, contents.into()]
+    });
+    (!copies.is_empty())
+        .then(|| Table::new(&["SERVER", "KEPT COPY", "SIZE", "REMOVED", "ONLY THERE"], rows.collect()))
 }
 
 /// A row below that of a group, for one of its voters or regions.

@@ -23,6 +23,7 @@ mod wait;
 mod web;
 
 pub use bus::{Restart, Taker, Tried, try_agents};
+pub use database::discard;
 pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
 pub use remote::{Order, Worker};
 

@@ -16,8 +16,10 @@
 
 mod confirm;
 mod demote;
+mod fit;
 mod give_back;
 mod history;
+mod kept;
 mod loss;
 mod estimate;
 mod members;
@@ -34,13 +36,16 @@ pub mod resync;
 pub mod sentinels;
 mod snapshot;
 mod switchover;
+mod synchronous;
 #[cfg(test)]
 mod tests;
 mod timelines;
 mod unseen;
 mod verdict;
 
+pub use fit::{Limit, cannot_follow};
 pub use give_back::{give_back, shut_out};
+pub use kept::{Note, Unique};
 pub use loss::{Counted, Loss, amount, lsn};
 pub use members::{Members, is_true_in_python};
 pub use overwritten::{NextRecord, log_is_intact};
@@ -48,6 +53,7 @@ pub use ready::readiness;
 pub use record::{Notes, Record, Stage, execution_of};
 pub use request::Request;
 pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream};
+pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};
 pub use verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
 

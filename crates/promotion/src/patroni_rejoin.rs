@@ -135,7 +135,7 @@ pub enum LeaderStep {
     Detach(Option<Replacement>),
     /// Enter [`Phase::Gathered`], once the agent's server has the leader's log.
     Gather,
-    /// Save the data if the replacement demands it, and enter [`Phase::Attached`].
+    /// Save the data if there is a replacement, and enter [`Phase::Attached`].
     Attach(Option<Replacement>),
     /// Copy the writer's data, and enter [`Phase::Copying`].
     Copy(Replacement),
@@ -340,7 +340,7 @@ mod tests {
     fn patroni_learns_the_writer_only_after_the_final_count_and_never_before_a_copy() {
         let lost = Counted { transactions: 1, bytes: None, exact: true };
         let [rewind, copy] =
-            [Method::Rewind, Method::Copy].map(|method| Replacement { method, save: true, lost });
+            [Method::Rewind, Method::Copy].map(|method| Replacement { method, is_compared: true, lost });
         for it in situations() {
             let Next::ExamineLeader(leader) = it.next() else { continue };
             for (plan, has_no_source) in

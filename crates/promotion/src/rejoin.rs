@@ -1,10 +1,14 @@
 //! Role `standby`: makes one server follow the writer, by the cheapest safe method.
 //!
-//! The caller performs one step, observes again, and asks again, so it can be interrupted anywhere. A server whose data
+//! Every product's rejoin runs in a [`Course`], and can be interrupted anywhere. A server whose data
 //! will be replaced is first *detached*: restarted as a standby of no server. Its commits cannot change after that, so
 //! the count that decides on approval and saving is final.
 
+mod course;
 pub mod gtids;
+pub mod wal;
+
+pub use course::{Action, Course, STALLED_AFTER, STARTED_WITHIN, Turn};
 
 use pointsman_workflow::{Hazard, LostCommits, Retry, TookOver};
 
@@ -65,8 +69,8 @@ pub enum Method {
 pub struct Replacement {
     /// The method.
     pub method: Method,
-    /// The old data must be kept.
-    pub save: bool,
+    /// The logs were compared, which proves that the count is about the same history.
+    pub is_compared: bool,
     /// The commits that only the old data has.
     pub lost: Counted,
 }
@@ -134,6 +138,12 @@ pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
     Ok(writer)
 }
 
+/// The reason for waiting for a server that runs.
+fn await_answer(case: Case<'_>, id: ServerId) -> String {
+    let absence = case.snapshot.absent().find(|(absent, _)| *absent == id);
+    format!("{} runs, but does not answer: {}", case.name(id), absence.map_or("", |(_, it)| &it.why))
+}
+
 fn system(state: &State) -> Option<u64> {
     match state.log {
         Log::Wal { system, .. } => Some(system),
@@ -197,9 +207,7 @@ pub fn method(
     // Transaction ids mean nothing across different histories.
     let lost = Counted { exact: lost.exact && comparison.lineage != Lineage::Differs, ..lost };
     approved(case, (id, writer), lost, policy)?;
-    // Only a comparison of the logs proves that the count is about the same history.
-    let save = !lost.is_nothing() || comparison.lineage == Lineage::Unknown;
-    let replacement = Replacement { method, save, lost };
+    let replacement = Replacement { method, is_compared: comparison.lineage != Lineage::Unknown, lost };
     Ok(if comparison.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
 }
 

@@ -1,23 +1,31 @@
 //! Role `standby` for Redis and Valkey: makes the servers of a region follow the writer.
 //!
-//! The caller performs one step, observes again, and asks again, so it can be interrupted anywhere. A resynchronisation
-//! also overwrites the replicas of a server, so every server with data of its own is detached before any is repointed.
+//! A resynchronisation also overwrites the replicas of a server, so every server with data of its own is detached before any is repointed.
+
+use std::time::Duration;
 
 use pointsman_workflow::{Hazard, LostCommits, Retry};
 
 use super::history::{Surplus, surplus};
-use super::rejoin::source;
+use super::rejoin::{STALLED_AFTER, Turn, source};
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, Role, ServerId, Snapshot, State};
 use super::verdict::Verdict;
 
+/// How long a server may take to receive and load a copy. Redis itself ends a transfer that stalls.
+const COPIED_WITHIN: Duration = Duration::from_secs(3600);
+
 /// What is known of the servers besides the snapshot.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Known<'a> {
     /// For each server, the server that it is set to follow, whether it is connected or not.
     pub sources: &'a [Option<ServerId>],
     /// The servers that this attempt has saved, each with its log at that time.
     pub saved: &'a [(ServerId, Log)],
+    /// The servers whose lock the attempt holds.
+    pub locked: &'a [ServerId],
+    /// The servers that are receiving a copy.
+    pub copying: &'a [ServerId],
 }
 
 /// A change to one server.
@@ -25,6 +33,8 @@ pub struct Known<'a> {
 pub enum Change {
     /// End its replication, so that its data stays as it is.
     Detach,
+    /// Save its data if its settings allow that, although the writer has all of it.
+    SetAside,
     /// Make it follow the writer, which has all of its data.
     Repoint,
     /// Save its data in a file that a resynchronisation does not overwrite.
@@ -42,6 +52,83 @@ pub enum Next {
     Await(ServerId),
     /// All servers follow the writer. The stage is done once they have caught up.
     CatchUp,
+}
+
+/// One action of an attempt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// Take a server's lock. A change is made only if the rules choose it again under the lock.
+    Lock(ServerId),
+    /// Change a server.
+    Change(ServerId, Change),
+}
+
+/// The writer, and the next steps. `goal` is the writer's offset when all servers were first seen to follow it.
+///
+/// # Errors
+/// As for [`next`].
+pub fn assess(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    (known, policy): (Known<'_>, LostCommits),
+    (done, goal): (&[Step], &mut Option<u64>),
+) -> Result<(ServerId, Turn<Step>), Verdict> {
+    let (case, (writer, next)) = (Case { snapshot, request }, next(snapshot, request, known, policy)?);
+    let offset = |id| snapshot.state(id).map_or(0, |state| state.log.position());
+    let turn = match next {
+        Next::Change(id, change) if known.locked.contains(&id) => Turn::step(Step::Change(id, change)),
+        Next::Change(id, _) => Turn::step(Step::Lock(id)),
+        Next::Await(id) => {
+            let is_changed =
+                done.iter().any(|step| matches!(step, Step::Change(changed, _) if *changed == id));
+            awaited(case, (id, writer), is_changed, known.copying.contains(&id))
+        }
+        Next::CatchUp => {
+            let goal = *goal.get_or_insert(offset(writer));
+            match targets(snapshot, request).into_iter().map(|id| (offset(id), id)).min() {
+                Some((progress, id)) if progress < goal => {
+                    let why = format!(
+                        "{} follows the writer, but has only {progress} of {goal} bytes",
+                        case.name(id)
+                    );
+                    Turn::Wait { why, progress, limit: STALLED_AFTER }
+                }
+                _ => Turn::Done,
+            }
+        }
+    };
+    Ok((writer, turn))
+}
+
+fn awaited(
+    case: Case<'_>,
+    (id, writer): (ServerId, ServerId),
+    is_changed: bool,
+    is_copying: bool,
+) -> Turn<Step> {
+    let (name, writer) = (case.name(id), case.name(writer));
+    let (why, limit) = match case.snapshot.absent().find(|(absent, _)| *absent == id) {
+        // A server refuses commands while it loads a copy, and may not answer while it discards its data.
+        Some((_, absence)) => {
+            let limit = match (is_changed, absence.down) {
+                (true, false) => COPIED_WITHIN,
+                (false, true) => Duration::ZERO,
+                _ => STALLED_AFTER,
+            };
+            (format!("{name} does not answer: {}", absence.why), limit)
+        }
+        None if is_copying => (format!("{name} is still receiving a copy from {writer}"), COPIED_WITHIN),
+        None => (
+            format!("{name} cannot connect to {writer}: check its log, masteruser and masterauth"),
+            STALLED_AFTER,
+        ),
+    };
+    Turn::Wait { why, progress: id as u64, limit }
+}
+
+/// Whether a server at this offset of the writer's history would keep its data when it follows the writer.
+pub fn is_partial(offset: u64, writer: &State) -> bool {
+    writer.backlog_from.is_some_and(|from| from <= offset)
 }
 
 /// The servers of the request's region, except a writer.
@@ -79,9 +166,11 @@ pub fn next(
     if let Some((id, _)) = diverged.iter().find(|(_, own)| own.role != Role::Fenced) {
         return change(*id, Change::Detach);
     }
-    if let Some(server) = contained.first() {
+    if let Some(server @ (id, own)) = contained.first() {
         spares_replicas(case, known, *server, state)?;
-        return change(server.0, Change::Repoint);
+        let is_safe =
+            is_partial(own.log.position(), state) || known.saved.iter().any(|(saved, _)| saved == id);
+        return change(*id, if is_safe { Change::Repoint } else { Change::SetAside });
     }
     approved(case, &diverged, (writer, state), policy)?;
     if let Some(server @ (id, own)) = diverged.first() {

@@ -91,6 +91,8 @@ pub struct State {
     pub busy: bool,
     /// This server holds Patroni's leader key, or Patroni was asked to promote it.
     pub chosen: bool,
+    /// Redis: the lowest offset from which a replica can safely continue without a full resynchronisation.
+    pub backlog_from: Option<u64>,
     /// What is wrong with its privileges, settings and sessions.
     pub defects: Vec<Defect>,
 }
@@ -259,6 +261,7 @@ impl State {
             late_commits: 0,
             busy: false,
             chosen: false,
+            backlog_from: None,
             defects: Vec::new(),
         }
     }

@@ -74,12 +74,12 @@ pub use op::{
     RejoinOp, RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads,
     ZoneHost,
 };
-pub use outputs::{LOST_AT_LEAST, LOST_TRANSACTIONS, PROMOTION, STOPPED_BY_GUARD};
+pub use outputs::{ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, STOPPED_BY_GUARD};
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::{Unplannable, databases};
 pub use prompt::{quoted, with_options};
 pub use question::QuestionId;
-pub use ready::{Finding, Readiness, Statement, script};
+pub use ready::{Finding, KeptCopy, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
 };

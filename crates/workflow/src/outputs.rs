@@ -22,6 +22,12 @@ pub const LOST_TRANSACTIONS: &str = "lost_transactions";
 /// Output that accompanies [`LOST_TRANSACTIONS`] if that count is only a lower bound.
 pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 
+/// Output of a rejoin: what the server had, and the writer lacks.
+pub const ONLY_THERE: &str = "only_there";
+
+/// Output of a rejoin: the first and the last log file that the archive lacks.
+pub const ARCHIVE_GAP: &str = "archive_gap";
+
 /// Whether a stage with these outputs has fenced a server: the outputs then have the log position of the fence.
 pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
     ["fence_lsn", "fence_gtids", "fence_offset"].iter().any(|name| outputs.contains_key(*name))

@@ -4,7 +4,11 @@
 use std::collections::BTreeSet;
 
 use pointsman_base::Timestamp;
+use pointsman_config::Lag;
 use serde::{Deserialize, Serialize};
+
+use super::prompt::quoted;
+use super::seen::moment;
 
 /// How ready a workflow is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,6 +44,24 @@ pub struct Finding {
     /// The only target region that it concerns; `None`: it concerns every direction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+    /// The copy of old data that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<Box<KeptCopy>>,
+}
+
+/// Data that a rejoin has set aside on a server's host.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct KeptCopy {
+    /// What operators call the server.
+    pub server: String,
+    /// The directory on its host.
+    pub path: String,
+    /// The size of its files.
+    pub bytes: u64,
+    /// What exists only there; `None` if nothing was found.
+    pub contents: Option<String>,
+    /// When it is removed at the latest; `None` if only an operator removes it.
+    pub expires: Option<Timestamp>,
 }
 
 /// An SQL statement, and the server that it is for.
@@ -96,12 +118,24 @@ impl Readiness {
 impl Finding {
     /// A finding that would stop the stage.
     pub fn stops(what: impl Into<String>) -> Self {
-        Self { stops: true, stage: String::new(), what: what.into(), cure: Vec::new(), to: None }
+        Self { stops: true, stage: String::new(), what: what.into(), cure: Vec::new(), to: None, kept: None }
     }
 
     /// A finding that is only advice.
     pub fn advice(what: impl Into<String>) -> Self {
         Self { stops: false, ..Self::stops(what) }
+    }
+
+    /// The advice about a kept copy.
+    pub fn of_copy(copy: KeptCopy) -> Self {
+        let KeptCopy { server, path, bytes, contents, expires } = &copy;
+        let contents = contents.as_ref().map_or_else(String::new, |what| format!(", which alone has {what}"));
+        let end = match expires {
+            Some(at) => format!("It is removed by {}", moment(*at)),
+            None => format!("To remove it, run on that host: pointsman agent discard {}", quoted(path)),
+        };
+        let what = format!("{server} keeps {} of old data in {path}{contents}. {end}", Lag::Bytes(*bytes));
+        Self { kept: Some(Box::new(copy)), ..Self::advice(what) }
     }
 
     /// Adds statements that fix it.

@@ -37,6 +37,12 @@ pub enum AgentCommand {
         #[arg(long, default_value = "auto")]
         log: Format,
     },
+    /// Removes a copy of old data that a rejoin has kept on this machine. `status` lists these copies, and says what exists
+    /// only there. Refused while a server runs on the copy.
+    Discard {
+        /// The copy, such as /var/lib/postgresql/pointsman/saved-rejoin-12-k3fq.1.
+        directory: PathBuf,
+    },
     /// Tests how an agent handles duplicate, late and reordered calls. The calls run the program `true` on the agent's
     /// machine. Exits with 1 if a test fails.
     Test {

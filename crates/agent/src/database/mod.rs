@@ -14,11 +14,14 @@ mod patroni;
 mod postgres;
 mod pulse;
 mod redis;
+mod rejoin;
 mod report;
 mod server;
 mod survey;
 mod task;
 
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -27,11 +30,15 @@ pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use pulse::Pulses;
 pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
 
+use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{self as promotion, Role};
 use pointsman_workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome, RejoinOp};
 
+use self::host::directory::{Directory, Layout};
+use self::mysql::rejoin::installation::Mysql;
+use self::postgres::rejoin::directory::Postgres;
 use self::server::{Depth, Server};
 use self::survey::Survey;
 use self::task::Task;
@@ -60,6 +67,25 @@ pub(super) async fn rejoin_ready(agents: &Agents, op: &RejoinOp, deadline: Deadl
         Some(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
         None => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
     }
+}
+
+/// Removes the spare copies on this host that have expired, or whose space the server needs.
+pub(super) async fn tidy(host: &DatabaseHost) {
+    // This fails only if the agent is stopping.
+    let _ = match host.product {
+        HostProduct::Postgres(_) => Directory::<Postgres>::of(host).blocking(|own| own.tidy(0)).await,
+        HostProduct::Mysql(_) => Directory::<Mysql>::of(host).blocking(|own| own.tidy(0)).await,
+    };
+}
+
+/// Removes a copy that a rejoin has kept on this host.
+///
+/// # Errors
+/// The path is not such a copy, a server runs on it, or a rejoin is working next to it.
+pub fn discard(copy: &Path) -> io::Result<()> {
+    host::kept::discard(copy, |copy| {
+        Postgres::is_in_use(copy) || (copy.join(Mysql::MARKER).exists() && Mysql::is_in_use(copy))
+    })
 }
 
 /// Tests whether the writer could be moved now. Changes nothing.

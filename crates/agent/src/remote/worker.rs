@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_config::DatabaseHost;
@@ -13,7 +14,10 @@ use tokio::sync::{Mutex, watch};
 
 use super::ledger::{Entry, Ledger, Next, State, next};
 use super::wire::Order;
-use crate::Agents;
+use crate::{Agents, database};
+
+/// Time between two searches for spare copies of old data.
+const TIDY_EVERY: Duration = Duration::from_secs(5);
 
 /// An agent that performs the calls of daemons.
 #[derive(Debug)]
@@ -35,6 +39,14 @@ impl Worker {
         let (agents, ledger) = (Agents::new(Net::new()).on_host(host), Ledger::open(directory)?);
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
         Ok(Arc::new(Self { agents, ledger, leaves_orphans, under_way: Mutex::default() }))
+    }
+
+    /// Removes the spare copies of the database server's old data when they are due. Ends only if there is no such server.
+    pub async fn tidy(self: Arc<Self>) {
+        while let Some(host) = &self.agents.host {
+            database::tidy(host).await;
+            tokio::time::sleep(TIDY_EVERY).await;
+        }
     }
 
     /// The problems that would stop an operation.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{Diagnostics, SecretRef, SourceText};
 use serde::Deserialize;
@@ -10,7 +11,11 @@ use super::{Binder, Environment};
 use crate::conninfo::Conninfo;
 use crate::model::HostPort;
 use crate::read::{Placed, read};
+use crate::spec::Span;
 use crate::yaml;
+
+/// The default of `keep_for`.
+const KEEP_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A database server whose files and service an agent may change.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,6 +28,8 @@ pub struct DatabaseHost<P = HostProduct> {
     pub data: PathBuf,
     /// The directory for saved and unfinished data, on the same file system.
     pub work: PathBuf,
+    /// How long replaced data is kept if nothing unique was found in it.
+    pub keep_for: Duration,
     /// The settings that depend on the database product.
     pub product: P,
     /// The command that stops the server; empty under Patroni.
@@ -36,8 +43,9 @@ pub struct DatabaseHost<P = HostProduct> {
 impl DatabaseHost {
     /// The same host, for code that handles only this product.
     pub fn with<P>(&self, product: P) -> DatabaseHost<P> {
-        let Self { cluster, server, data, work, stop, start, other_stages, product: _ } = self.clone();
-        DatabaseHost { cluster, server, data, work, product, stop, start, other_stages }
+        let Self { cluster, server, data, work, keep_for, stop, start, other_stages, product: _ } =
+            self.clone();
+        DatabaseHost { cluster, server, data, work, keep_for, product, stop, start, other_stages }
     }
 }
 
@@ -100,6 +108,7 @@ struct File {
     mariadb: Option<Mariadb>,
     mysql: Option<Mysql>,
     work: Placed<PathBuf>,
+    keep_for: Option<Span>,
     stop: Option<Placed<Vec<String>>>,
     start: Option<Placed<Vec<String>>>,
     #[serde(default)]
@@ -197,6 +206,7 @@ impl Binder<'_> {
             server: self.host_port(&file.server)?,
             data,
             work,
+            keep_for: file.keep_for.map_or(KEEP_FOR, |span| span.0),
             product: product?,
             stop: file.stop.map(|command| command.value).unwrap_or_default(),
             start: file.start.map(|command| command.value).unwrap_or_default(),

@@ -81,6 +81,8 @@ pub struct ServerState {
     pub replicas: u64,
     /// It is a primary that refuses writes for lack of replicas (`min-replicas-to-write`).
     pub lacks_replicas: bool,
+    /// The lowest offset that its backlog covers with half of the backlog to spare; `None` if it has no backlog.
+    pub backlog_from: Option<u64>,
     /// It was started with a configuration file.
     pub has_config_file: bool,
     /// The fence record, as JSON.
@@ -157,9 +159,16 @@ impl<'a> Info<'a> {
             offsets: self.offsets()?,
             replicas: self.number("connected_slaves")?,
             lacks_replicas: !is_replica && self.number("min_slaves_good_slaves") == Some(0),
+            backlog_from: self.backlog_from(),
             has_config_file: self.text("config_file").is_some_and(|path| !path.is_empty()),
             record,
         })
+    }
+
+    fn backlog_from(&self) -> Option<u64> {
+        let first = self.number("repl_backlog_first_byte_offset")?.checked_sub(1)?;
+        let recent = self.number("master_repl_offset")?.saturating_sub(self.number("repl_backlog_size")? / 2);
+        (self.number("repl_backlog_active")? == 1).then(|| first.max(recent))
     }
 
     fn offsets(&self) -> Option<Offsets> {

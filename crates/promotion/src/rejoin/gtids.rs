@@ -65,8 +65,8 @@ pub fn next(
         Trial::RefusedEarlier | Trial::Conflicts => Counted { exact: false, ..lost },
     };
     approved(case, (id, writer), lost, policy)?;
-    // GTIDs do not cover changes outside the binary log, so the old data is kept even if the count is zero.
-    let replacement = Replacement { method: Method::Copy, save: true, lost };
+    // GTIDs do not cover changes outside the binary log, so even a count of zero proves nothing about the old data.
+    let replacement = Replacement { method: Method::Copy, is_compared: false, lost };
     Ok(if replication.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
 }
 

@@ -41,9 +41,13 @@ fn data_is_discarded_only_if_it_is_frozen_approved_and_saved_as_it_is_now() {
         let own = server([Role::Fenced, Role::Standby][pick(2)], offsets);
         let saved = [(1, own.log.clone()), (0, other().log), (0, own.log.clone())][pick(3)].clone();
         let (approval, policy) = (approvals[pick(3)], [LostCommits::Ask, LostCommits::Save][pick(2)]);
-        let known = Known { sources: &[None, Some(3), None, None], saved: std::slice::from_ref(&saved) };
+        let known = Known {
+            sources: &[None, Some(3), None, None],
+            saved: std::slice::from_ref(&saved),
+            ..Known::default()
+        };
         let expected = match lost {
-            Some(0) => Some(Change::Repoint),
+            Some(0) => Some(if saved.0 == 0 { Change::Repoint } else { Change::SetAside }),
             _ if own.role == Role::Standby => Some(Change::Detach),
             _ if policy == LostCommits::Ask && approval != approvals[2] => None,
             _ if saved == (0, own.log.clone()) => Some(Change::Replace(lost)),
@@ -62,7 +66,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
     let of = |second, third| {
         let servers =
             [server(Role::Fenced, "old:90"), server(Role::Standby, second), server(Role::Standby, third)];
-        let known = Known { sources: &[None, Some(0), Some(0), None], saved: &[] };
+        let known = Known { sources: &[None, Some(0), Some(0), None], saved: &[], ..Known::default() };
         step(servers, known, Approval::None, LostCommits::Save)
     };
     assert_eq!(of("old:90", "old:100"), Ok(Next::Change(0, Change::Repoint)));
@@ -72,7 +76,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
     // The third server replicates through the second one.
     let servers =
         [server(Role::Fenced, "old:90"), server(Role::Standby, "old:90"), server(Role::Standby, "old:130")];
-    let known = Known { sources: &[None, Some(0), Some(1), None], saved: &[] };
+    let known = Known { sources: &[None, Some(0), Some(1), None], saved: &[], ..Known::default() };
     assert!(matches!(step(servers, known, Approval::None, LostCommits::Save), Err(Verdict::Refuse(_))));
 }
 

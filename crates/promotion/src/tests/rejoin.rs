@@ -130,7 +130,7 @@ fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved(
                 replacements += 1;
                 may_proceed
                     && matches!(step, Next::Replace(_)) == comparison.is_detached
-                    && plan.save != (is_counted(0) && is_shared)
+                    && plan.inventory().is_empty() == (is_counted(0) && is_shared)
                     && (plan.method == Method::Rewind) == (is_forked && end >= FORK && comparison.can_rewind)
             }
             Err(Verdict::Ask { .. }) => !may_proceed,

@@ -102,7 +102,7 @@ fn data_is_replaced_only_if_it_is_detached_saved_and_approved() {
         next(&snapshot(servers), &Request { approval, ..request(&op) }, (0, 1), replication, LostCommits::Ask)
     };
     let approval = Approval::Hazards(&approved);
-    assert!(matches!(of("0-1-7", true, approval), Ok(Next::Replace(plan)) if plan.save));
+    assert!(matches!(of("0-1-7", true, approval), Ok(Next::Replace(plan)) if !plan.inventory().is_empty()));
     assert!(matches!(of("0-1-7", false, approval), Ok(Next::Detach(_))));
     for (own, approval) in [("0-1-7", Approval::None), ("0-1-8", approval), ("0-1-4", approval)] {
         assert!(matches!(of(own, true, approval), Err(Verdict::Ask { .. })), "{own}");

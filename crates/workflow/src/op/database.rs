@@ -92,6 +92,10 @@ pub struct TookOver {
     /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Vec<i64>>,
+    /// PostgreSQL: when each transaction was prepared that the new writer has inherited, in microseconds. `None` if they
+    /// were not read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prepared: Option<Vec<i64>>,
     /// PostgreSQL: the timeline of that log. `None` in release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,

@@ -1,6 +1,7 @@
 //! Runs a program on the database host.
 
 use std::io;
+use std::path::Path;
 
 use pointsman_io::Deadline;
 use pointsman_io::program::{self, Ended, NotRun};
@@ -26,6 +27,23 @@ pub(in crate::database) async fn run(
             Err(io::Error::other(format!("cannot run `{name}`: {why}")))
         }
     }
+}
+
+/// Copies files or directories with their attributes. They share their blocks if the file system can do that.
+pub(in crate::database) async fn copy(
+    from: &[impl AsRef<Path>],
+    to: &Path,
+    deadline: Deadline,
+) -> io::Result<()> {
+    let paths = from.iter().map(AsRef::as_ref).chain([to]).map(|path| path.to_string_lossy().into_owned());
+    let command: Vec<String> =
+        ["cp", "-a", "--reflink=auto", "--"].map(str::to_owned).into_iter().chain(paths).collect();
+    run(&command, None, deadline).await.map(drop)
+}
+
+/// Writes the file system of a path to its disk.
+pub(in crate::database) async fn flush(path: &Path, deadline: Deadline) -> io::Result<()> {
+    run(&["sync", "-f", "--", &path.to_string_lossy()].map(str::to_owned), None, deadline).await.map(drop)
 }
 
 /// The end of a program's output as one line, which fits into a table.

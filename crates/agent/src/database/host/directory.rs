@@ -8,25 +8,27 @@ use std::io::{self, Read as _, Write as _};
 use std::marker::PhantomData;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pointsman_config::{DatabaseHost, Lag};
+use pointsman_promotion::Note;
 use rustix::fs::{CWD, RenameFlags};
 
 /// Unfinished data, which never has the only copy of a commit.
 const SCRATCH: &str = "scratch-";
-/// Old data without commits of its own. It is kept until the server follows the writer.
-const REPLACED: &str = "replaced-";
-/// Old data that is kept until an operator removes it.
-const SAVED: &str = "saved-";
+/// The file in the work directory that an attempt locks.
+pub(super) const LOCK: &str = "lock";
 /// One part in this many is added to an estimate of disk space, because the writer keeps writing.
 const MARGIN: u64 = 10;
 
 /// What differs between the data directories of database products.
-pub(in crate::database) trait Layout: Copy {
+pub(in crate::database) trait Layout: Copy + Send + 'static {
     /// The product's name.
     const PRODUCT: &'static str;
     /// An entry that every data directory has.
     const MARKER: &'static str;
+    /// Whether a subdirectory whose name ends with `log` holds the server's log, and not a database.
+    const HAS_LOG_DIRECTORY: bool;
 
     /// Whether a server runs on this data, or may do so.
     fn is_in_use(data: &Path) -> bool;
@@ -39,12 +41,24 @@ pub(in crate::database) trait Layout: Copy {
 pub(in crate::database) struct Directory<'a, L> {
     pub data: &'a Path,
     pub work: &'a Path,
+    /// How long a spare copy is kept.
+    pub(super) keep_for: Duration,
     layout: PhantomData<L>,
 }
 
 impl<'a, L: Layout> Directory<'a, L> {
     pub fn of<P>(host: &'a DatabaseHost<P>) -> Self {
-        Self { data: &host.data, work: &host.work, layout: PhantomData }
+        Self { data: &host.data, work: &host.work, keep_for: host.keep_for, layout: PhantomData }
+    }
+
+    /// Runs work that reads or removes whole trees, on a thread that may block.
+    pub async fn blocking<T: Send + 'static>(
+        self,
+        work: impl FnOnce(Directory<'_, L>) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (data, place, keep_for) = (self.data.to_owned(), self.work.to_owned(), self.keep_for);
+        let run = move || work(Directory { data: &data, work: &place, keep_for, layout: PhantomData });
+        Ok(tokio::task::spawn_blocking(run).await?)
     }
 
     /// Tests what an exchange of directories needs.
@@ -80,30 +94,27 @@ impl<'a, L: Layout> Directory<'a, L> {
         Ok(())
     }
 
-    /// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
-    pub fn lock(self) -> io::Result<Option<File>> {
-        let path = self.work.join("lock");
-        let file = at(&path, File::create(&path))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Some(file)),
-            Err(fs::TryLockError::WouldBlock) => Ok(None),
-            Err(fs::TryLockError::Error(why)) => at(&path, Err(why)),
-        }
-    }
-
     /// Whether a server runs on the data.
     pub fn is_in_use(self) -> bool {
         L::is_in_use(self.data)
     }
 
-    /// Tests whether the file system has room for new data of this size.
-    pub fn check_space(self, bytes: u64) -> io::Result<()> {
+    /// The free and the total bytes of the file system.
+    pub(super) fn space(self) -> io::Result<(u64, u64)> {
         let status = at(self.work, rustix::fs::statvfs(self.work).map_err(io::Error::from))?;
-        let (needed, free) = (bytes + bytes / MARGIN, status.f_bavail.saturating_mul(status.f_frsize));
+        Ok((status.f_bavail.saturating_mul(status.f_frsize), status.f_blocks.saturating_mul(status.f_frsize)))
+    }
+
+    /// Makes sure that the file system has room for new data of this size. Spare copies are removed for it.
+    pub async fn check_space(self, bytes: u64) -> io::Result<()> {
+        let needed = with_margin(bytes);
+        self.blocking(move |directory| directory.tidy(needed)).await?;
+        let (free, _) = self.space()?;
         if needed > free {
             let (work, needed, free) = (self.work.display(), Lag::Bytes(needed), Lag::Bytes(free));
             return Err(io::Error::other(format!(
-                "{work} has {free} free, and {needed} are needed: remove old `saved-*` directories there, or add space"
+                "{work} has {free} free, and {needed} are needed: add space, or remove the copies that `pointsman status` \
+                 lists with `pointsman agent discard`"
             )));
         }
         Ok(())
@@ -111,30 +122,12 @@ impl<'a, L: Layout> Directory<'a, L> {
 
     /// The path of a scratch directory that does not exist yet.
     pub fn scratch(self) -> PathBuf {
-        self.work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
-    }
-
-    /// The directories that were saved for an execution.
-    pub fn saved_for(self, execution: &str) -> Vec<PathBuf> {
-        self.saved(execution).take_while(|path| path.exists()).collect()
-    }
-
-    fn saved(self, execution: &str) -> impl Iterator<Item = PathBuf> {
-        let name = execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        (1_u32..).map(move |nth| self.work.join(format!("{SAVED}{name}.{nth}")))
+        scratch(self.work)
     }
 
     pub async fn remove_scratch(self) {
-        self.remove(SCRATCH).await;
-    }
-
-    pub async fn remove_replaced(self) {
-        self.remove(REPLACED).await;
-    }
-
-    async fn remove(self, prefix: &str) {
         let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
+        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(SCRATCH)) {
             let path = entry.path();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
                 pointsman_log::warn!(%error, path = %entry.path().display(), "a directory was not removed");
@@ -142,25 +135,14 @@ impl<'a, L: Layout> Directory<'a, L> {
         }
     }
 
-    /// Puts new data in place of the old data, which is saved for `execution` if that is given.
-    pub fn install(self, new: &Path, execution: Option<&str>) -> io::Result<()> {
+    /// Puts new data in place of the old data, which is kept for `execution`.
+    pub fn install(self, new: &Path, execution: &str, note: &Note) -> io::Result<()> {
         // After the rename, a refused exchange would leave the new data under the name of saved data.
         if self.is_in_use() {
             return started();
         }
-        let saved = execution.and_then(|execution| self.saved(execution).find(|path| !path.exists()));
-        let old = saved.unwrap_or_else(|| self.work.join(format!("{REPLACED}{:016x}", fastrand::u64(..))));
         // The old data must never have the name of a scratch directory, which the next attempt would remove.
-        at(&old, fs::rename(new, &old))?;
-        sync(self.work)?;
-        self.exchange(&old)
-    }
-
-    /// Keeps a complete backup for `execution`.
-    pub fn save(self, backup: &Path, execution: &str) -> io::Result<()> {
-        let saved = self.saved(execution).find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-        at(&saved, fs::rename(backup, &saved))?;
-        sync(self.work)
+        self.exchange(&self.keep(new, execution, note)?)
     }
 
     /// Swaps the data directory and `other`, unless a server runs on the data.
@@ -184,11 +166,57 @@ impl<'a, L: Layout> Directory<'a, L> {
             let name = entry?.file_name();
             if L::is_local(&name.to_string_lossy()) {
                 copy(&self.data.join(&name), &to.join(&name))?;
+            } else if name.to_string_lossy().ends_with("log")
+                && self.data.join(&name).is_dir()
+                && L::HAS_LOG_DIRECTORY
+            {
+                // The `start` command may write there, and the writer may log elsewhere.
+                at(to, DirBuilder::new().mode(0o700).recursive(true).create(to.join(&name)))?;
             }
         }
         at(to, fs::set_permissions(to, fs::metadata(self.data)?.permissions()))?;
         sync(to)
     }
+}
+
+/// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
+pub(in crate::database) fn lock(work: &Path) -> io::Result<Option<File>> {
+    let path = work.join(LOCK);
+    let file = at(&path, File::create(&path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(fs::TryLockError::WouldBlock) => Ok(None),
+        Err(fs::TryLockError::Error(why)) => at(&path, Err(why)),
+    }
+}
+
+pub(super) fn scratch(work: &Path) -> PathBuf {
+    work.join(format!("{SCRATCH}{:016x}", fastrand::u64(..)))
+}
+
+pub(super) fn with_margin(bytes: u64) -> u64 {
+    bytes + bytes / MARGIN
+}
+
+/// Makes sure that everything below a directory can be copied, by this agent or for another server.
+pub(in crate::database) fn readable(directory: &Path) -> io::Result<()> {
+    for entry in at(directory, fs::read_dir(directory))?.flatten() {
+        let (path, Ok(kind)) = (entry.path(), entry.file_type()) else { continue };
+        if !kind.is_symlink()
+            && rustix::fs::access(&path, rustix::fs::Access::READ_OK) == Err(rustix::io::Errno::ACCESS)
+        {
+            return Err(io::Error::other(format!(
+                "the server's user cannot read {}, which stops a rewind or a copy: give it to that user, or move it away",
+                path.display()
+            )));
+        }
+        // A database may be dropped meanwhile.
+        match kind.is_dir().then(|| readable(&path)) {
+            Some(Err(why)) if why.kind() != io::ErrorKind::NotFound => return Err(why),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 fn started() -> io::Result<()> {
@@ -239,7 +267,7 @@ pub(in crate::database) fn write(path: &Path, text: &str) -> io::Result<()> {
     sync(path.parent().unwrap_or(path))
 }
 
-fn sync(path: &Path) -> io::Result<()> {
+pub(super) fn sync(path: &Path) -> io::Result<()> {
     at(path, File::open(path).and_then(|file| file.sync_all()))
 }
 

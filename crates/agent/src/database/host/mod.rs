@@ -1,12 +1,12 @@
-//! What the rejoins of all products share: the agent's own server, its directories and its service, and the waiting
-//! between two steps.
+//! What the rejoins of all products share: the agent's own server, its directories, its log and its service.
 
 pub(super) mod command;
 pub(super) mod directory;
+pub(super) mod kept;
+pub(super) mod log;
 pub(super) mod progress;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -14,18 +14,15 @@ use std::time::Duration;
 
 use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
-use pointsman_promotion::{Counted, ServerId};
-use pointsman_workflow::{Act, Call, DatabaseOp, Outcome, Retry};
+use pointsman_promotion::rejoin::STALLED_AFTER;
+use pointsman_promotion::{ServerId, State, Unique};
+use pointsman_workflow::{ARCHIVE_GAP, Act, Call, DatabaseOp, Finding, ONLY_THERE, Outcome, Retry};
 
 use self::directory::{Directory, Layout};
 use crate::{Agents, CallResult, not_applied};
 
-/// Time between two observations while the attempt waits.
-const OBSERVE_EVERY: Duration = Duration::from_millis(250);
-/// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.
-pub(super) const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// The same for a server that is starting, whose progress is not visible.
-pub(super) const STARTED_WITHIN: Duration = Duration::from_secs(600);
+/// Time between two tests of whether the server has ended.
+const OBSERVE_EVERY: Duration = Duration::from_millis(50);
 /// Part of the time limit that is left for the outcome.
 pub(super) const RESERVE: Duration = Duration::from_millis(500);
 
@@ -80,46 +77,23 @@ pub(super) fn obstacles<P>(
 pub(super) fn begin(directory: Directory<'_, impl Layout>, call: &Call) -> CallResult<File> {
     let busy =
         || not_applied(format!("another stage is working on {}", directory.data.display()), Retry::Backoff);
-    let alone = directory.lock().map_err(failed)?.ok_or_else(busy)?;
+    let alone = directory::lock(directory.work).map_err(failed)?.ok_or_else(busy)?;
     if call.act == Act::Observe {
         return Err(not_applied("the next attempt continues where the last one ended", Retry::Backoff));
     }
     Ok(alone)
 }
 
-/// The result of one observation.
-pub(super) enum Turn {
-    Done,
-    /// Observe again at once.
-    Again,
-    /// Observe again shortly. The attempt ends if `progress` stays the same for the time `limit`.
-    Wait {
-        why: String,
-        progress: u64,
-        limit: Duration,
-    },
-}
-
-pub(super) fn wait(why: String) -> Turn {
-    Turn::Wait { why, progress: 0, limit: STALLED_AFTER }
-}
-
-/// The progress and limit of the current wait, and when it ends.
-#[derive(Default)]
-pub(super) struct Waiting(Option<((u64, Duration), Deadline)>);
-
-impl Waiting {
-    /// Pauses before the next observation if `turn` asks for that.
-    pub async fn after(&mut self, turn: Turn, deadline: Deadline) -> CallResult<()> {
-        let before = self.0.take();
-        let Turn::Wait { why, progress, limit } = turn else { return Ok(()) };
-        let unchanged = before.filter(|(before, _)| *before == (progress, limit));
-        let until = unchanged.map_or_else(|| deadline.within(limit), |(_, until)| until);
-        self.0 = Some(((progress, limit), until));
-        // An observation that runs out of time would find no writer, and hide the reason.
-        let until = until.within(deadline.left().saturating_sub(RESERVE * 2));
-        until.sleep(OBSERVE_EVERY).await.map_err(|_| not_applied(why, Retry::Backoff))
-    }
+/// The kept copies, and the files and the lack of space that would stop a replacement of the data.
+pub(super) async fn findings(directory: Directory<'_, impl Layout>, name: String) -> Vec<Finding> {
+    let found = directory.blocking(move |directory| {
+        let mut found = directory.findings(&name, directory::size(directory.data));
+        found.extend(
+            directory::readable(directory.data).err().map(|why| Finding::stops(format!("{name}: {why}"))),
+        );
+        found
+    });
+    found.await.unwrap_or_default()
 }
 
 /// Stops the server, which operators know as `name`, and waits until it has ended.
@@ -139,42 +113,76 @@ pub(super) async fn stop<P>(
     Ok(())
 }
 
-/// Starts the server after a `change`, which is logged.
-pub(super) async fn start<P>(
-    host: &DatabaseHost<P>,
-    name: &str,
-    change: impl Debug,
-    deadline: Deadline,
-) -> CallResult<Turn> {
-    pointsman_log::info!(server = %host.server, ?change, "starting the database server");
-    command::run(&host.start, None, deadline).await.map(|_| Turn::Again).map_err(|why| {
-        not_applied(
-            format!("{name} may be down, because its `start` command has failed: {why}"),
-            Retry::Backoff,
-        )
+/// Starts the server, which operators know as `name`.
+pub(super) async fn start<P>(host: &DatabaseHost<P>, name: &str, deadline: Deadline) -> CallResult<()> {
+    pointsman_log::info!(server = %host.server, "starting the database server");
+    command::run(&host.start, None, deadline).await.map(drop).map_err(|why| {
+        let why = format!("{name} may be down, because its `start` command has failed: {why}");
+        not_applied(why + &log::explanation(host), Retry::Backoff)
     })
 }
 
-/// The sentences and the outputs of a completed rejoin. `lost` is the count of the data that this attempt has replaced.
-pub(super) fn summary(
-    directory: Directory<'_, impl Layout>,
-    call: &Call,
-    (name, writer): (&str, &str),
-    (method, how): (&str, &str),
-    lost: Option<Counted>,
-) -> (Vec<String>, BTreeMap<String, String>) {
-    let mut sentences = vec![format!("{name} {how} {writer}")];
-    let mut outputs = BTreeMap::from([("method".to_owned(), method.to_owned())]);
-    if let Some(lost) = lost.filter(|lost| !lost.is_nothing()) {
-        sentences.push(format!("it had {} that {writer} lacks", lost.quantity()));
-        outputs.extend(lost.exact.then(|| ("saved_transactions".to_owned(), lost.transactions.to_string())));
+/// The sentences and the outputs of a completed rejoin.
+pub(super) struct Summary {
+    sentences: Vec<String>,
+    outputs: BTreeMap<String, String>,
+    inventory: Vec<Unique>,
+}
+
+impl Summary {
+    pub fn new(name: &str, (method, how): (&str, &str), writer: &str) -> Self {
+        let outputs = BTreeMap::from([("method".to_owned(), method.to_owned())]);
+        Self { sentences: vec![format!("{name} {how} {writer}")], outputs, inventory: Vec::new() }
     }
-    // An earlier attempt may have saved the data.
-    let saved = directory.saved_for(&call.execution.0);
-    let saved: Vec<String> = saved.iter().map(|path| path.display().to_string()).collect();
-    if !saved.is_empty() {
-        sentences.push(format!("its old data is saved on the agent's host, in {}", saved.join(" and ")));
-        outputs.insert("saved".to_owned(), saved.join(", "));
+
+    pub fn say(&mut self, sentence: String) {
+        self.sentences.push(sentence);
     }
-    (sentences, outputs)
+
+    /// Adds the copies of this rejoin, also those of earlier attempts, and records that the server follows `writer`.
+    pub fn kept(
+        &mut self,
+        directory: Directory<'_, impl Layout>,
+        execution: &str,
+        writer: Option<&State>,
+    ) -> CallResult<()> {
+        directory.note_rejoin(execution, writer.and_then(State::promotion)).map_err(failed)?;
+        let mut paths = Vec::new();
+        for copy in directory.kept_for(execution) {
+            let path = copy.path.display().to_string();
+            self.say(match copy.contents() {
+                Some(contents) => format!("only its old data in {path} on the agent's host has {contents}"),
+                None => format!(
+                    "its old data, in which nothing unique was found, is in {path} on the agent's host"
+                ),
+            });
+            paths.push(path);
+            self.inventory.extend(copy.note.into_iter().flat_map(|note| note.inventory));
+        }
+        self.outputs.extend((!paths.is_empty()).then(|| ("saved".to_owned(), paths.join(", "))));
+        Ok(())
+    }
+
+    /// Adds what the server had, and no copy has.
+    pub fn not_kept(&mut self, inventory: Vec<Unique>) {
+        self.sentences.extend(inventory.iter().map(|unique| format!("no saved copy has {unique}")));
+        self.inventory.extend(inventory);
+    }
+
+    pub fn outcome(mut self) -> Outcome {
+        let mut output = |name: &str, value: String| self.outputs.insert(name.to_owned(), value);
+        for unique in &self.inventory {
+            match unique {
+                Unique::Transactions { count, exact: true } => {
+                    output("saved_transactions", count.to_string())
+                }
+                Unique::UnarchivedLog { first, last } => output(ARCHIVE_GAP, format!("{first} to {last}")),
+                _ => None,
+            };
+        }
+        if !self.inventory.is_empty() {
+            output(ONLY_THERE, self.inventory.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+        }
+        Outcome::applied_owing(self.sentences.join("; "), self.outputs, Vec::new())
+    }
 }

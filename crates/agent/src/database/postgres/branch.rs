@@ -60,7 +60,10 @@ pub(super) async fn recall(node: &Node, task: Task<'_>) -> Result<Option<TookOve
     };
     let comment: Option<String> = node.session.row(COMMENT, &[], task.statement()).await?.get(0);
     match comment.and_then(|comment| serde_json::from_str(&comment).ok()).filter(is_current) {
-        Some(mut cut) => commits::find_open(node, task, &mut cut).await.map(|()| Some(cut)),
+        Some(mut cut) => {
+            commits::find_prepared(node, task, &mut cut).await;
+            commits::find_open(node, task, &mut cut).await.map(|()| Some(cut))
+        }
         None => Ok(unrecorded().get(&key(node)).cloned().filter(is_current)),
     }
 }

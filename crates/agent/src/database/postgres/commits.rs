@@ -14,6 +14,8 @@ const COUNTED_MAX: i64 = 1_000_000;
 const OPEN_MAX: i64 = 1000;
 /// The maximum number of transactions that are checked after a fence. One is enough to show that the fence leaks.
 const LATE_MAX: i64 = 1000;
+/// When a transaction was prepared, in microseconds.
+const PREPARED_AT: &str = "(extract(epoch FROM prepared) * 1000000)::bigint";
 
 /// The transactions that the server has now.
 pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
@@ -26,9 +28,27 @@ pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
             timeline: Some(node.facts.timeline),
             ..TookOver::default()
         };
+        find_prepared(node, task, &mut cut).await;
         find_open(node, task, &mut cut).await.map(|()| cut)
     };
     read.await.map_err(|error| stopped(&format!("{}: cannot read its transactions", node.region()), &error))
+}
+
+/// Lists the prepared transactions of a server that has just been promoted. A standby does not show them. Their ids do not
+/// identify them, because the new writer uses the ids of lost transactions again.
+pub(super) async fn find_prepared(node: &Node, task: Task<'_>, cut: &mut TookOver) {
+    if !node.facts.in_recovery {
+        let all = format!("SELECT ARRAY(SELECT {PREPARED_AT} FROM pg_prepared_xacts LIMIT $1::bigint)");
+        cut.prepared =
+            node.session.row(&all, &[&OPEN_MAX], task.statement()).await.ok().map(|row| row.get(0));
+    }
+}
+
+/// Counts the prepared transactions of a primary that the new writer has not inherited, or is not known to have.
+async fn prepared_beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<u64, SqlFailure> {
+    let count = format!("SELECT count(*) FROM pg_prepared_xacts WHERE {PREPARED_AT} <> ALL ($1::bigint[])");
+    let inherited = cut.prepared.as_deref().unwrap_or_default();
+    Ok(node.session.row(&count, &[&inherited], task.statement()).await?.get::<_, i64>(0).unsigned_abs())
 }
 
 /// Lists the transactions within a cut that the server has not seen commit. A standby's snapshot does not list them.
@@ -45,7 +65,7 @@ pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -
     Ok(())
 }
 
-/// Counts what a replaced server has committed beyond a cut. Pointsman's own fence records are no loss.
+/// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's own fence records are no loss.
 pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Counted, SqlFailure> {
     const BEYOND: &str = "
         WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,
@@ -68,7 +88,7 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
     // A late cut on a later timeline has a position in the new writer's own log, which says nothing about this one.
     let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);
     let counted = Counted {
-        transactions: row.get::<_, i64>(0).unsigned_abs(),
+        transactions: row.get::<_, i64>(0).unsigned_abs() + prepared_beyond(node, task, cut).await?,
         bytes: is_comparable.then(|| u64::from(node.facts.received).saturating_sub(common)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };

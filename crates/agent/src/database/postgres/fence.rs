@@ -115,7 +115,7 @@ pub(super) async fn fence(
         record::write(node, task, Stage::Fenced, &entry).await?;
     }
     let lsn = position(node, task).await.map_err(unread)?;
-    for remark in remarks(node, task, &all).await.map_err(unread)? {
+    for remark in remarks(node, task, &all, fencing).await.map_err(unread)? {
         proof.push_str(&format!("; {remark}"));
     }
     pointsman_log::info!(region, %lsn, proof, "fenced");
@@ -161,7 +161,12 @@ async fn position(node: &Node, task: Task<'_>) -> Result<PgLsn, SqlFailure> {
 }
 
 /// Sessions and other writers that the fence does not cover, for operators.
-async fn remarks(node: &Node, task: Task<'_>, shut: &[String]) -> Result<Vec<String>, SqlFailure> {
+async fn remarks(
+    node: &Node,
+    task: Task<'_>,
+    shut: &[String],
+    fencing: Fencing,
+) -> Result<Vec<String>, SqlFailure> {
     const OTHERS: &str = "
         SELECT (SELECT string_agg(DISTINCT usename::text, ', ')
                   FROM pg_stat_activity JOIN pg_roles ON pg_roles.oid = usesysid
@@ -188,9 +193,11 @@ async fn remarks(node: &Node, task: Task<'_>, shut: &[String]) -> Result<Vec<Str
     }
     match row.get::<_, i64>(2) {
         0 => {}
-        n => remarks.push(format!(
-            "{n} prepared transactions are open; they travel with the log and end at the new writer"
-        )),
+        n if fencing.was_writer => {
+            remarks.push(format!("{n} prepared transactions are open, and end at the new writer"))
+        }
+        n => remarks
+            .push(format!("{n} prepared transactions are open; those that the writer lacks count as lost")),
     }
     match row.get::<_, i64>(3) {
         0 => {}

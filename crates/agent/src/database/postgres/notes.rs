@@ -1,7 +1,7 @@
 //! Finds what a move leaves behind at the writer, because physical replication does not carry it.
 
 use pointsman_base::listed;
-use pointsman_io::postgres::{Session, SqlFailure};
+use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Concern, Defect};
 
 use super::node::Node;
@@ -18,18 +18,14 @@ SELECT ARRAY(SELECT slot_name::text FROM pg_replication_slots AS slot
               ORDER BY 1) AS logical,
        ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1)
            AS physical,
-       ARRAY(SELECT datname::text FROM pg_database
-              WHERE datallowconn AND NOT datistemplate AND has_database_privilege(oid, 'CONNECT')
-              ORDER BY datname <> $1, datname LIMIT $2) AS databases,
        (SELECT name FROM pg_settings WHERE name IN ('wal_keep_size', 'wal_keep_segments') AND setting = '0') AS keeps_none,
        current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on' AS rewinds,
        EXISTS (SELECT FROM pg_stat_activity WHERE backend_type LIKE 'pg_cron%') AS cron";
 
 pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
-    let own = task.op.application.database.as_deref().unwrap_or(&node.spec.target.database);
-    let row = node.session.row(QUESTION, &[&own, &DATABASES_MAX], task.statement()).await?;
+    let row = node.session.row(QUESTION, &[], task.statement()).await?;
     let name = task.op.name_of(&node.spec);
-    let (mut notes, mut unlogged) = (Vec::new(), Vec::new());
+    let mut notes = Vec::new();
     let mut note = |what: String| notes.push(Defect::new(Concern::Note, what));
     let (logical, physical): (Vec<String>, Vec<String>) = (row.get("logical"), row.get("physical"));
     if !logical.is_empty() {
@@ -46,12 +42,7 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
             listed(&physical)
         ));
     }
-    for database in row.get::<_, Vec<String>>("databases") {
-        // pg_hba.conf may admit this role to only some databases.
-        let Ok(session) = node.another_session(task, &database).await else { continue };
-        let tables = unlogged_tables(&session, task).await?;
-        unlogged.extend(tables.into_iter().map(|table| format!("{database}.{table}")));
-    }
+    let unlogged = unlogged_tables(node, task, false).await?;
     if !unlogged.is_empty() {
         note(format!("unlogged tables are empty on a new writer: {}", listed(&unlogged)));
     }
@@ -74,8 +65,30 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
     Ok(notes)
 }
 
-async fn unlogged_tables(session: &Session, task: Task<'_>) -> Result<Vec<String>, SqlFailure> {
+/// The unlogged tables of a primary, with their databases. `with_rows`: only those that are not empty.
+pub(super) async fn unlogged_tables(
+    node: &Node,
+    task: Task<'_>,
+    with_rows: bool,
+) -> Result<Vec<String>, SqlFailure> {
+    const DATABASES: &str = "
+        SELECT ARRAY(SELECT datname::text FROM pg_database
+                      WHERE datallowconn AND NOT datistemplate AND has_database_privilege(oid, 'CONNECT')
+                      ORDER BY datname <> $1, datname LIMIT $2)";
     const UNLOGGED: &str = "
-        SELECT ARRAY(SELECT relname::text FROM pg_catalog.pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY 1)";
-    Ok(session.row(UNLOGGED, &[], task.statement()).await?.get(0))
+        SELECT ARRAY(SELECT relname::text FROM pg_catalog.pg_class
+                      WHERE CASE WHEN relpersistence <> 'u' OR relkind <> 'r' THEN false WHEN NOT $1 THEN true
+                                 ELSE pg_catalog.pg_relation_size(oid) > 0 END
+                      ORDER BY 1)";
+    let own = task.op.application.database.as_deref().unwrap_or(&node.spec.target.database);
+    let mut unlogged = Vec::new();
+    for database in
+        node.session.row(DATABASES, &[&own, &DATABASES_MAX], task.statement()).await?.get::<_, Vec<String>>(0)
+    {
+        // pg_hba.conf may admit this role to only some databases.
+        let Ok(session) = node.another_session(task, &database).await else { continue };
+        let tables: Vec<String> = session.row(UNLOGGED, &[&with_rows], task.statement()).await?.get(0);
+        unlogged.extend(tables.into_iter().map(|table| format!("{database}.{table}")));
+    }
+    Ok(unlogged)
 }

@@ -119,6 +119,7 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
     }
     confirmed?;
     cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
+    commits::find_prepared(target, task, &mut cut).await;
     branch::remember(target, &cut);
     Ok(cut)
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use pointsman_io::Deadline;
 use pointsman_io::postgres::{Session, SqlFailure};
+use pointsman_promotion::Synchronous;
 
 use super::node::Node;
-use super::synchronous;
 use crate::database::task::Task;
 
 /// A commit is acknowledged within this time, even by a standby on another continent.
@@ -76,8 +76,17 @@ impl Settings {
 /// # Errors
 /// Why applications cannot commit, for operators, with the fix.
 pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String> {
+    commit(node, task, Settings::of(node, task).await.map_err(|error| error.to_string())?).await
+}
+
+/// Like [`prove`], but the commit waits for no standby.
+pub(super) async fn prove_locally(node: &Node, task: Task<'_>) -> Result<String, String> {
+    let settings = Settings::of(node, task).await.map_err(|error| error.to_string())?;
+    commit(node, task, Settings { waits: "local".to_owned(), ..settings }).await
+}
+
+async fn commit(node: &Node, task: Task<'_>, settings: Settings) -> Result<String, String> {
     let description = |error: SqlFailure| error.to_string();
-    let settings = Settings::of(node, task).await.map_err(description)?;
     if settings.read_only {
         return Err(format!(
             "applications get read-only transactions: default_transaction_read_only is on; on {}: {}",
@@ -128,28 +137,35 @@ pub(super) async fn write(node: &Node, task: Task<'_>, session: &Session) -> Res
     written.map(drop)
 }
 
+/// The standbys that commits of applications wait for; `None` if they wait for none.
+pub(super) async fn synchronous(node: &Node, task: Task<'_>) -> Result<Option<Synchronous>, SqlFailure> {
+    const CONNECTED: &str = "SELECT ARRAY(SELECT coalesce(application_name, '') FROM pg_stat_replication)";
+    let settings = Settings::of(node, task).await?;
+    if !settings.wait() {
+        return Ok(None);
+    }
+    let connected = node.session.row(CONNECTED, &[], task.statement()).await?.get(0);
+    Ok(Some(Synchronous { setting: settings.standbys, connected }))
+}
+
 /// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
 pub(super) async fn would_hang(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
-    let settings = Settings::of(node, task).await?;
     // A standby may start to follow it: Patroni arranges that, and a standby in a third region may list several hosts.
     let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
     let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
-    if may_be_followed || !settings.wait() {
+    let Some(waits) = synchronous(node, task).await?.filter(|waits| !may_be_followed && !waits.is_met())
+    else {
         return Ok(None);
-    }
-    const FOLLOWERS: &str = "SELECT ARRAY(SELECT coalesce(application_name, '') FROM pg_stat_replication)";
-    let followers: Vec<String> = node.session.row(FOLLOWERS, &[], task.statement()).await?.get(0);
-    if synchronous::is_met(&settings.standbys, &followers) {
-        return Ok(None);
-    }
+    };
+    let followers = waits.connected.clone();
     let followers = match followers.as_slice() {
         [] => "nobody follows".to_owned(),
         [one] => format!("only {one} follows"),
         several => format!("only {} follow", several.join(", ")),
     };
     Ok(Some(format!(
-        "once {region} is the writer its commits wait for ever: synchronous_standby_names is '{}' there, and {followers} {region}",
-        settings.standbys.replace('\'', "''"),
+        "once {region} is the writer its commits wait for ever: synchronous_standby_names is {} there, and {followers} {region}",
+        waits.literal(),
         region = task.op.name_of(&node.spec)
     )))
 }

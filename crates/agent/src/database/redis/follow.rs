@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use pointsman_io::Failure;
 use pointsman_io::redis::ServerRole;
-use pointsman_promotion::{Log, Role, State};
+use pointsman_promotion::{Log, Role, State, resync};
 use pointsman_workflow::DatabaseNode;
 
 use super::changes::DETACH;
 use super::node::{Node, REWRITE};
-use super::save::Files;
+use super::save::{Content, Files, may_keep};
 use super::sentinels;
 use crate::database::task::{Task, pause};
 
@@ -47,17 +47,33 @@ pub(super) async fn follow(
              {new}, use a `role: standby` stage, or run there: REPLICAOF {host} {port}; CONFIG REWRITE"
         )));
     }
+    let mut kept = String::new();
+    if !resync::is_partial(own.offsets.current.offset, state) && may_keep(node, task).await? {
+        let saving = Files::of(node, task).await?.begin(node, task, Content::Spare).await?;
+        match saving {
+            Ok(saving) if !saving.is_kept => {}
+            Ok(saving) if saving.finish(node, task, task.deadline.within(WAIT_MAX)).await? == Some(true) => {
+                kept = format!(", and its old data is in {}", saving.path);
+            }
+            _ => {
+                return Ok(Some(format!(
+                    "{name} does not follow {new} yet, because it needs a full copy and its own data is not saved yet: \
+                     use a `role: standby` stage, or run there: REPLICAOF {host} {port}; CONFIG REWRITE"
+                )));
+            }
+        }
+    }
     node.run(task, &[&["REPLICAOF", host, &port], REWRITE]).await?;
     let until = task.deadline.within(WAIT_MAX);
     loop {
         let source = node.refresh(task).await?.source.as_ref();
         if source.is_some_and(|source| source.silent_for.is_some() || source.copying) {
-            return Ok(Some(format!("{name} follows {new}")));
+            return Ok(Some(format!("{name} follows {new}{kept}")));
         }
         if !pause(until).await {
             return Ok(Some(format!(
                 "{name} is set to follow {new}, and is not connected yet: if that lasts, check its log, masteruser \
-                 and masterauth"
+                 and masterauth{kept}"
             )));
         }
     }
@@ -67,7 +83,7 @@ pub(super) async fn follow(
 async fn save(node: &mut Node, task: Task<'_>) -> Result<String, Failure> {
     let files = Files::of(node, task).await?;
     let by_hand = format!("run BGSAVE there, and copy {} to a safe place", files.usual());
-    let saving = match files.begin(node, task).await? {
+    let saving = match files.begin(node, task, Content::Unique).await? {
         Ok(saving) => saving,
         Err(why) => return Ok(format!("Its data could not be saved ({why}): {by_hand}")),
     };

@@ -114,7 +114,11 @@ impl Server for Node {
             },
         };
         let stalled = self.state.source.as_ref().filter(|_| role == Role::Standby).and_then(Source::trouble);
-        Ok((State { names, record, stream, stalled, busy, ..State::new(role, self.log()) }, pulse))
+        let backlog_from = self.state.backlog_from;
+        Ok((
+            State { names, record, stream, stalled, busy, backlog_from, ..State::new(role, self.log()) },
+            pulse,
+        ))
     }
 
     async fn inspect(

@@ -1,34 +1,25 @@
-//! Makes the servers of a region follow the writer, over the network: observes, asks [`pointsman_promotion::resync`] for
-//! the next step, and performs it, until they have caught up.
+//! Makes the servers of a region follow the writer, over the network, by the steps of [`resync`].
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use pointsman_base::Timestamp;
-use pointsman_io::{Clock, Deadline, Failure};
-use pointsman_promotion::resync::{self, Change, Known, Next};
-use pointsman_promotion::{Log, Request, ServerId};
-use pointsman_workflow::{Act, Call, DatabaseNode, Finding, LostCommits, Outcome, RejoinOp, Retry};
+use pointsman_base::Mono;
+use pointsman_io::{Deadline, Failure};
+use pointsman_promotion::rejoin::{Course, Turn};
+use pointsman_promotion::resync::{self, Change, Known, Step};
+use pointsman_promotion::{Log, ServerId};
+use pointsman_workflow::{Act, Call, DatabaseNode, Finding, ONLY_THERE, Outcome, RejoinOp, Retry};
 
 use super::changes::DETACH;
 use super::node::{Node, REWRITE};
-use super::save::{Files, KEPT, until_idle};
+use super::save::{Content, Files, KEPT, may_keep, until_idle};
 use super::{inspect, lock, sentinels};
 use crate::database::driver::ended_by;
+use crate::database::rejoin::{Procedure, Terms, drive, patience};
 use crate::database::server::Depth;
 use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection, stopped};
 use crate::{Agents, CallResult, not_applied};
-
-/// Time between two observations while the attempt waits.
-const OBSERVE_EVERY: Duration = Duration::from_millis(250);
-/// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.
-const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// The same for a server that receives or loads a copy. Redis itself ends a transfer that stalls.
-const COPIED_WITHIN: Duration = Duration::from_secs(3600);
-/// Part of the time limit that a wait leaves for the last observation and the outcome.
-const RESERVE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
     if call.act == Act::Observe {
@@ -39,16 +30,14 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
     let task = Task { agents, call: &yielding, op: &op.database, deadline };
     let attempt = Attempt {
         task,
-        call,
-        key: call.idempotency_key(),
-        began: Clock.now().wall,
-        policy: op.lost_commits,
+        terms: Terms::new(call, op),
         survey: Survey::open(task, |_| true).await,
+        writer: 0,
+        goal: None,
         saved: Vec::new(),
         files: Vec::new(),
-        done: BTreeMap::new(),
     };
-    attempt.run().await.unwrap_or_else(|outcome| outcome)
+    drive(attempt, deadline).await.unwrap_or_else(|outcome| outcome)
 }
 
 /// Tests whether the region's servers could save their data and follow a writer. Changes nothing.
@@ -71,7 +60,7 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
     if let Some(defect) = inspect::permissions(&mut node, task, &name).await? {
         return Ok(Some(defect.what));
     }
-    Ok((node.setting(task, "enable-protected-configs").await? == "no").then(|| cannot_keep(&name)))
+    Ok((!may_keep(&mut node, task).await?).then(|| cannot_keep(&name)))
 }
 
 fn cannot_keep(name: &str) -> String {
@@ -81,161 +70,107 @@ fn cannot_keep(name: &str) -> String {
     )
 }
 
-/// A reason to observe again shortly. The attempt ends if `progress` stays the same for the time `limit`.
-struct Wait {
-    why: String,
-    progress: u64,
-    limit: Duration,
-}
-
 struct Attempt<'a> {
     task: Task<'a>,
-    call: &'a Call,
-    key: String,
-    began: Timestamp,
-    policy: LostCommits,
+    terms: Terms<'a>,
     survey: Survey<'a, Node>,
+    /// The writer at the last observation.
+    writer: ServerId,
+    goal: Option<u64>,
     /// The servers that it has saved, each with its log at that time.
     saved: Vec<(ServerId, Log)>,
     /// The files that hold their data.
     files: Vec<(ServerId, String)>,
-    /// The last change to each server.
-    done: BTreeMap<ServerId, Change>,
 }
 
 impl Attempt<'_> {
-    fn request(&self) -> Request<'_> {
-        let (op, act, token, approval) = (self.task.op, Act::Apply, self.call.token, self.call.approval());
-        Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
-    }
-
-    fn name(&self, id: ServerId) -> String {
-        self.task.op.name_of(&self.task.op.nodes[id])
-    }
-
-    fn offset(&self, id: ServerId) -> u64 {
-        self.survey.snapshot().state(id).map_or(0, |state| state.log.position())
-    }
-
-    fn next(&mut self) -> CallResult<(ServerId, Next)> {
-        let nodes = &self.task.op.nodes;
-        let source = |id: ServerId| {
-            let address = &self.survey.session(id).ok()?.state.source.as_ref()?.address;
-            nodes.iter().position(|node| node.target.address == *address)
-        };
-        let sources: Vec<Option<ServerId>> = (0..nodes.len()).map(source).collect();
-        let known = Known { sources: &sources, saved: &self.saved };
-        resync::next(self.survey.snapshot(), &self.request(), known, self.policy).map_err(ended_by)
-    }
-
-    async fn run(mut self) -> CallResult<Outcome> {
-        let (mut goal, mut stalled) = (None, None::<((u64, Duration), Deadline)>);
-        loop {
-            let (writer, next) = self.next()?;
-            let wait = match next {
-                Next::Change(id, change) => self.change(id, writer, change).await.map(|()| None)?,
-                Next::Await(id) => Some(self.awaited(id, writer)),
-                Next::CatchUp => match self.behind(*goal.get_or_insert(self.offset(writer))) {
-                    None => return Ok(self.finished(writer).await),
-                    wait => wait,
-                },
-            };
-            if let Some(Wait { why, progress, limit }) = wait {
-                let unchanged = stalled.filter(|(before, _)| *before == (progress, limit));
-                let until = unchanged.map_or_else(|| self.patience().within(limit), |(_, until)| until);
-                stalled = Some(((progress, limit), until));
-                until.sleep(OBSERVE_EVERY).await.map_err(|_| not_applied(why, Retry::Backoff))?;
-            }
-            self.survey.retry(Depth::State).await;
+    /// Takes a server's lock. A promotion of the server ends the session with that lock, so that no command of this
+    /// attempt can follow it.
+    async fn lock(&mut self, id: ServerId) -> CallResult<()> {
+        let (task, name, node) = (self.task, self.terms.name(id), self.survey.session(id)?);
+        lock::take(node, task).await?;
+        let released = sentinels::release(node, task, &task.op.nodes[self.writer]).await;
+        if let Some(why) = released.map_err(|failure| stopped(&name, &failure))? {
+            return Err(not_applied(format!("{name} was not changed, because {why}"), Retry::Backoff));
         }
+        node.change(task, "a restart would undo a change of its source", &[REWRITE]).await
     }
 
-    /// When every wait ends.
-    fn patience(&self) -> Deadline {
-        self.task.deadline.less(RESERVE.min(self.call.timeout / 4))
-    }
-
-    fn awaited(&mut self, id: ServerId, writer: ServerId) -> Wait {
-        let (name, writer) = (self.name(id), self.name(writer));
-        let absence =
-            self.survey.snapshot().absent().find(|(absent, _)| *absent == id).map(|(_, it)| it.clone());
-        let is_copying =
-            self.survey.session(id).is_ok_and(|node| node.state.source.as_ref().is_some_and(|it| it.copying));
-        let (why, limit) = match absence {
-            // A server refuses commands while it loads a copy, and may not answer while it discards its data.
-            Some(absence) => {
-                let limit = match (self.done.contains_key(&id), absence.down) {
-                    (true, false) => COPIED_WITHIN,
-                    (false, true) => Duration::ZERO,
-                    _ => STALLED_AFTER,
-                };
-                (format!("{name} does not answer: {}", absence.why), limit)
-            }
-            None if is_copying => (format!("{name} is still receiving a copy from {writer}"), COPIED_WITHIN),
-            None => (
-                format!("{name} cannot connect to {writer}: check its log, masteruser and masterauth"),
-                STALLED_AFTER,
-            ),
-        };
-        Wait { why, progress: id as u64, limit }
-    }
-
-    /// Waits for the slowest server, unless all have reached the offset `goal`.
-    fn behind(&self, goal: u64) -> Option<Wait> {
-        let targets = resync::targets(self.survey.snapshot(), &self.request());
-        let (progress, id) = targets.into_iter().map(|id| (self.offset(id), id)).min()?;
-        let why = format!("{} follows the writer, but has only {progress} of {goal} bytes", self.name(id));
-        (progress < goal).then_some(Wait { why, progress, limit: STALLED_AFTER })
-    }
-
-    /// Performs a change, but only if the rules chose it while this attempt held the server's lock. A promotion of the
-    /// server ends the session with that lock, so that no command of this attempt can follow it.
-    async fn change(&mut self, id: ServerId, writer: ServerId, change: Change) -> CallResult<()> {
-        let (task, name, source) = (self.task, self.name(id), &self.task.op.nodes[writer]);
-        let failed = |failure: Failure| stopped(&name, &failure);
+    async fn change(&mut self, id: ServerId, change: Change) -> CallResult<()> {
+        let (task, name, writer) = (self.task, self.terms.name(id), self.terms.name(self.writer));
+        let holders = lock::holders(self.survey.session(self.writer)?, task).await;
+        if !holders.map_err(|failure| stopped(&writer, &failure))?.is_empty() {
+            return Err(not_applied(format!("another stage is acting on {writer}"), Retry::Backoff));
+        }
         let node = self.survey.session(id)?;
-        if !node.locked {
-            lock::take(node, task).await?;
-            if let Some(why) = sentinels::release(node, task, source).await.map_err(failed)? {
-                return Err(not_applied(format!("{name} was not changed, because {why}"), Retry::Backoff));
-            }
-            return node.change(task, "a restart would undo a change of its source", &[REWRITE]).await;
-        }
-        if !lock::holders(self.survey.session(writer)?, task).await.map_err(failed)?.is_empty() {
-            return Err(not_applied(
-                format!("another stage is acting on {}", self.name(writer)),
-                Retry::Backoff,
-            ));
-        }
-        let (until, node) = (self.patience(), self.survey.session(id)?);
         match change {
             Change::Detach => {
                 node.change(task, "cannot end its replication", &[DETACH[0], DETACH[1], REWRITE]).await?
             }
-            Change::Save => {
-                let log = node.log();
-                self.files.push((id, save(node, task, until).await?));
+            Change::Save | Change::SetAside => {
+                let (log, content) =
+                    (node.log(), if change == Change::Save { Content::Unique } else { Content::Spare });
+                self.files.extend(save(node, task, content).await?.map(|path| (id, path)));
                 self.saved.push((id, log));
             }
             Change::Repoint | Change::Replace(_) => {
-                let (host, port) = (&source.target.address.host, source.target.address.port.to_string());
+                let address = &task.op.nodes[self.writer].target.address;
                 let saved = self.files.iter().rfind(|(saved, _)| *saved == id).map(|(_, path)| path.as_str());
                 pointsman_log::info!(server = name, saved, "following the writer");
-                node.change(task, "cannot follow the writer", &[&["REPLICAOF", host, &port], REWRITE])
-                    .await?;
+                let follow = ["REPLICAOF", &address.host, &address.port.to_string()];
+                node.change(task, "cannot follow the writer", &[&follow, REWRITE]).await?;
                 lock::release(node, task).await;
             }
         }
-        self.done.insert(id, change);
         Ok(())
     }
+}
 
-    async fn finished(mut self, writer: ServerId) -> Outcome {
-        let (writer, mut sentences, mut outputs) = (self.name(writer), Vec::new(), BTreeMap::new());
-        let is_resumed = self.call.attempt > 1;
-        for id in resync::targets(self.survey.snapshot(), &self.request()) {
-            let name = self.name(id);
-            sentences.push(match self.done.get(&id) {
+impl Procedure for Attempt<'_> {
+    type Step = Step;
+
+    async fn observe(&mut self) {
+        self.survey.retry(Depth::State).await;
+    }
+
+    async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
+        let nodes = &self.task.op.nodes;
+        let (mut sources, mut locked, mut copying) = (vec![None; nodes.len()], Vec::new(), Vec::new());
+        for (id, known) in sources.iter_mut().enumerate() {
+            let Ok(node) = self.survey.session(id) else { continue };
+            locked.extend(node.locked.then_some(id));
+            let Some(source) = &node.state.source else { continue };
+            *known = nodes.iter().position(|node| node.target.address == source.address);
+            copying.extend(source.copying.then_some(id));
+        }
+        let known = Known { sources: &sources, saved: &self.saved, locked: &locked, copying: &copying };
+        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let turn =
+            resync::assess(snapshot, &request, (known, self.terms.policy), (course.done(), &mut self.goal));
+        let (writer, turn) = turn.map_err(ended_by)?;
+        self.writer = writer;
+        Ok(turn)
+    }
+
+    async fn perform(&mut self, step: Step, _: &[Step]) -> CallResult<Option<Turn<Step>>> {
+        match step {
+            Step::Lock(id) => self.lock(id).await?,
+            Step::Change(id, change) => self.change(id, change).await?,
+        }
+        Ok(None)
+    }
+
+    async fn finish(&mut self, done: &[Step]) -> CallResult<Outcome> {
+        let changes = done.iter().filter_map(|step| match step {
+            Step::Change(id, change) => Some((*id, *change)),
+            Step::Lock(_) => None,
+        });
+        let (done, writer): (BTreeMap<ServerId, Change>, _) = (changes.collect(), self.writer);
+        let (writer, mut sentences, mut outputs) = (self.terms.name(writer), Vec::new(), BTreeMap::new());
+        let is_resumed = self.terms.call.attempt > 1;
+        for id in resync::targets(self.survey.snapshot(), &self.terms.request()) {
+            let name = self.terms.name(id);
+            sentences.push(match done.get(&id) {
                 Some(Change::Replace(None)) => format!("{name} has a new copy of the data, and follows {writer}"),
                 Some(Change::Replace(Some(bytes))) => format!(
                     "{name} has a new copy of the data, and follows {writer}; it had {bytes} bytes of replication \
@@ -247,7 +182,7 @@ impl Attempt<'_> {
             let own = self.files.iter().filter(|(saved, _)| *saved == id);
             sentences.extend(own.map(|(_, path)| format!("its old data is saved on its host, in {path}")));
             if is_resumed
-                && !self.done.contains_key(&id)
+                && !done.contains_key(&id)
                 && let Ok(node) = self.survey.session(id)
                 && let Ok(files) = Files::of(node, self.task).await
             {
@@ -257,41 +192,47 @@ impl Attempt<'_> {
                 ));
             }
         }
-        let replaced = self.done.values().filter_map(|change| match change {
+        let replaced = done.values().filter_map(|change| match change {
             Change::Replace(bytes) => Some(*bytes),
             _ => None,
         });
         let replaced: Vec<Option<u64>> = replaced.collect();
-        let method = match (replaced.is_empty(), self.done.is_empty()) {
+        let method = match (replaced.is_empty(), done.is_empty()) {
             (false, _) => "copy",
             (true, false) => "repoint",
-            (true, true) if is_resumed => "resumed",
-            (true, true) => "none",
+            (true, true) => self.terms.unchanged(),
         };
         outputs.insert("method".to_owned(), method.to_owned());
+        if !replaced.is_empty() {
+            outputs.insert(ONLY_THERE.to_owned(), "writes of an unknown number".to_owned());
+        }
         // Servers of one history hold the same writes.
         let bytes = replaced.into_iter().collect::<Option<Vec<u64>>>().and_then(|all| all.into_iter().max());
         outputs.extend(bytes.map(|bytes| ("saved_bytes".to_owned(), bytes.to_string())));
         let paths: Vec<&str> = self.files.iter().map(|(_, path)| path.as_str()).collect();
         outputs.extend((!paths.is_empty()).then(|| ("saved".to_owned(), paths.join(", "))));
-        Outcome::applied_owing(sentences.join("; "), outputs, Vec::new())
+        Ok(Outcome::applied_owing(sentences.join("; "), outputs, Vec::new()))
     }
 }
 
-/// Saves all of a server's data in a file that is kept, and returns its path.
-async fn save(node: &mut Node, task: Task<'_>, until: Deadline) -> CallResult<String> {
-    let name = node.name(task);
+/// Saves all of a server's data in a file that is kept, and returns its path. `None`: the data is spare, and the
+/// server's settings forbid such a file.
+async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<Option<String>> {
+    let (name, until) = (node.name(task), patience(task.deadline));
     let failed = |failure: Failure| stopped(&format!("{name} cannot save its data"), &failure);
     let refuse = |why: String| not_applied(format!("{why}. Its data was not changed"), Retry::Backoff);
+    if content == Content::Spare && !may_keep(node, task).await.map_err(failed)? {
+        return Ok(None);
+    }
     until_idle(node, task, until).await.map_err(failed)?;
     let files = Files::of(node, task).await.map_err(failed)?;
-    let saving = files.begin(node, task).await.map_err(failed)?;
+    let saving = files.begin(node, task, content).await.map_err(failed)?;
     let saving = saving.map_err(|why| refuse(format!("{name} cannot save its data: {why}")))?;
     if !saving.is_kept {
-        return Err(refuse(cannot_keep(&name)));
+        return if content == Content::Spare { Ok(None) } else { Err(refuse(cannot_keep(&name))) };
     }
     match saving.finish(node, task, until).await.map_err(failed)? {
-        Some(true) => Ok(saving.path),
+        Some(true) => Ok(Some(saving.path)),
         Some(false) => {
             Err(refuse(format!("{name} could not save {}: check its log and disk space", saving.path)))
         }

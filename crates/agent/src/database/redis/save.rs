@@ -10,6 +10,19 @@ use crate::database::task::{Task, pause};
 pub(super) const KEPT: &str = ".pointsman-";
 const PERSISTENCE: &[&str] = &["INFO", "persistence"];
 
+/// Whether a file may be the only copy of some data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Content {
+    Unique,
+    /// The writer has all of it. Nothing can remove files from a server's host, so each such file replaces the last one.
+    Spare,
+}
+
+/// Whether the server's settings allow a file under another name.
+pub(super) async fn may_keep(node: &mut Node, task: Task<'_>) -> Result<bool, Failure> {
+    Ok(node.setting(task, "enable-protected-configs").await? != "no")
+}
+
 /// The paths of a server's RDB files.
 pub(super) struct Files {
     directory: String,
@@ -40,9 +53,17 @@ impl Files {
     }
 
     /// Begins to save. The inner error is the server's reason for refusing.
-    pub async fn begin(&self, node: &mut Node, task: Task<'_>) -> Result<Result<Saving, String>, Failure> {
+    pub async fn begin(
+        &self,
+        node: &mut Node,
+        task: Task<'_>,
+        content: Content,
+    ) -> Result<Result<Saving, String>, Failure> {
         let end = &node.state.offsets.current;
-        let kept = format!("{}{KEPT}{:.8}-{}", self.usual, end.id, end.offset);
+        let kept = match content {
+            Content::Unique => format!("{}{KEPT}{:.8}-{}", self.usual, end.id, end.offset),
+            Content::Spare => format!("{}{KEPT}replaced", self.usual),
+        };
         // The child process keeps the name that was set when it began.
         let set_name = |name| ["CONFIG", "SET", "dbfilename", name];
         let commands = [&set_name(kept.as_str()), &["BGSAVE"][..], &set_name(&self.usual), PERSISTENCE];

@@ -3,15 +3,16 @@
 //! | rule | statement |
 //! |---|---|
 //! | 7 | The writer is never stopped or made a standby, and no server is promoted while a rejoin works on it. |
-//! | 8 | Commits that the writer lacks are overwritten only if they are saved, and approved unless that is waived. |
+//! | 8 | Commits that the writer lacks are overwritten only if they are kept for good, and approved unless that is waived. |
 //! | 9 | No step leaves a new writer, or a standby whose data is not the writer's. |
 
 use pointsman_promotion::Kinship;
+use pointsman_promotion::rejoin::wal::Step;
 use pointsman_promotion::rejoin::{Lineage, Method, Replacement};
 use pointsman_workflow::{Hazard, LostCommits};
 
 use super::lineage::{claimed, equal_until};
-use super::run::{Action, Run};
+use super::run::Run;
 use crate::database::World;
 use crate::database::log::Log;
 use crate::database::truth::{numbers, promotion_in};
@@ -22,7 +23,7 @@ impl Run {
         world.cluster.servers[self.writer].starts != self.starts[self.writer]
     }
 
-    pub fn check_role(&self, world: &mut World, action: Action, accepted_writes: bool) {
+    pub fn check_role(&self, world: &mut World, action: Step, accepted_writes: bool) {
         let at = self.at;
         match (accepted_writes, world.cluster.servers[at].accepts_writes()) {
             (true, false) => world.violate(format!("rule 7: {action:?} ends the writes at s{at}")),
@@ -66,8 +67,8 @@ impl Run {
         // Unknowable: that two logs differ under one timeline number, once the log file to compare is gone. The data is
         // saved for that reason.
         let is_unknowable = self.lineage == Lineage::Unknown;
-        if !plan.save {
-            world.violate(format!("rule 8: the commits {lost:?} of s{at} are overwritten and not saved"));
+        if plan.inventory().is_empty() {
+            world.violate(format!("rule 8: the commits {lost:?} of s{at} are in a copy that expires"));
         } else if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) && !is_unknowable {
             world.violate(format!("rule 8: the commits {lost:?} of s{at} are given up without an approval"));
         } else if plan.lost.exact && plan.lost.transactions < lost.len() as u64 && !is_unknowable {
@@ -79,13 +80,13 @@ impl Run {
         let writer = self.writer;
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
         // Unknowable: what the writer has lost in a restart after the server began to follow it.
-        if writers.starts != self.goal_starts {
+        if self.reached.is_some_and(|(.., starts)| starts != writers.starts) {
             return;
         }
         // Unknowable: that a standby which has just connected has other entries up to the same position.
         if !world.cluster.has_prefix_of(at, writer) && own.position() != writers.position() {
             world.violate(format!("rule 9: s{at} is reported to follow s{writer}, and has other data"));
-        } else if let Some((_, _, commits)) = self.goal.filter(|(of, ..)| *of == writer)
+        } else if let Some((_, commits, _)) = self.reached.filter(|(of, ..)| *of == writer)
             && world.cluster.has_prefix_of(at, writer)
             && commits & writers.commits() & !own.applied().commits != 0
         {

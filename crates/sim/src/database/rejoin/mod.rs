@@ -1,4 +1,4 @@
-//! `role: standby` stages for PostgreSQL and Valkey. They follow the agent's code one step at a time, so that
+//! `role: standby` stages for PostgreSQL and Valkey. They run the agent's loop one action at a time, so that
 //! faults and whole moves can happen between two steps, and steps between those of a move.
 //!
 //! PostgreSQL's agent runs on the server's host. It sees the servers that its region is linked to, and it continues when
@@ -18,7 +18,7 @@ use super::log::Product;
 use super::server::{Holder, Power};
 
 /// How many steps an attempt without faults may need.
-const STEPS_MAX: u32 = 44;
+const STEPS_MAX: u32 = 60;
 
 /// A stage that is not done.
 #[derive(Clone)]

@@ -2,59 +2,37 @@
 //!
 //! The daemon runs it, so it sees what the daemon sees and ends with the daemon. A move takes its locks away.
 
-use pointsman_promotion::resync::{self, Change, Known, Next};
+use pointsman_promotion::rejoin::Turn;
+use pointsman_promotion::resync::{self, Change, Known, Step};
 use pointsman_promotion::{Log, Server, Snapshot, State};
 use pointsman_workflow::{Hazard, LostCommits};
 
-use super::run::{Ended, Resync, Run};
+use super::run::{Ended, Procedure, Resync, Run};
 use crate::database::World;
 use crate::database::observe::{address, wall};
 use crate::database::server::Holder;
 use crate::database::truth::numbers;
 
-/// After this many observations an attempt counts as stalled.
-const OBSERVATIONS_MAX: u32 = 20;
+pub(super) const VALKEY: Procedure<Step> =
+    Procedure { course: |run| &mut run.resync.course, decide: Run::survey, perform: Run::resynchronise };
 
 impl Run {
-    pub fn resync(&mut self, world: &mut World) -> Result<(), Ended> {
+    fn resynchronise(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
+        match step {
+            _ if !world.daemon.is_running => return Err(Ended::Killed),
+            Step::Lock(at) if !world.cluster.answers(at) || world.cluster.servers[at].lock.is_some() => {
+                return Err(Ended::Refused);
+            }
+            Step::Lock(at) => world.cluster.servers[at].lock = Some(Holder::Rejoin),
+            Step::Change(at, change) => self.change(world, at, change)?,
+        }
+        Ok(None)
+    }
+
+    fn survey(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         if !world.daemon.is_running {
             return Err(Ended::Killed);
         }
-        if let Some((at, change)) = self.resync.chosen.take() {
-            return self.change(world, at, change);
-        }
-        self.observations += 1;
-        if self.observations > OBSERVATIONS_MAX {
-            return Err(Ended::Refused);
-        }
-        let next = self.survey(world)?;
-        trace!(world, "rejoin of s{} with s{}: {next:?}{}", self.at, self.writer, world.cluster);
-        match next {
-            Next::Change(at, change) => match world.cluster.servers[at].lock {
-                None => world.cluster.servers[at].lock = Some(Holder::Rejoin),
-                Some(Holder::Rejoin) => self.resync.chosen = Some((at, change)),
-                Some(Holder::Move) => return Err(Ended::Refused),
-            },
-            Next::Await(_) => {}
-            Next::CatchUp => {
-                let (servers, writer) = (&world.cluster.servers, self.writer);
-                if self.goal.is_none() {
-                    self.goal_starts = servers[writer].starts;
-                }
-                let (_, goal, _) =
-                    *self.goal.get_or_insert((writer, servers[writer].position(), servers[writer].commits()));
-                let targets = resync::targets(&self.snapshot, &self.request());
-                if targets.iter().all(|at| servers[*at].position() >= goal) {
-                    targets.into_iter().for_each(|at| self.check_done(world, at));
-                    world.reach("resync: done");
-                    return Err(Ended::Done);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn survey(&mut self, world: &mut World) -> Result<Next, Ended> {
         let cluster = &world.cluster;
         let observe = |at: usize| match cluster.answers(at) {
             true => {
@@ -71,9 +49,13 @@ impl Run {
             .collect();
         let sources: Vec<_> =
             self.resync.seen.iter().map(|seen| seen.and_then(|(_, source)| source)).collect();
-        let known = Known { sources: &sources, saved: &self.resync.saved };
-        let next = resync::next(&self.snapshot, &self.request(), known, self.policy);
-        let (writer, next) = next.map_err(|verdict| self.ended_by(world, verdict))?;
+        let locked: Vec<usize> =
+            cluster.all().filter(|at| cluster.servers[*at].lock == Some(Holder::Rejoin)).collect();
+        let known = Known { sources: &sources, saved: &self.resync.saved, locked: &locked, copying: &[] };
+        let (done, mut goal) = (self.resync.course.done(), self.goal);
+        let turn = resync::assess(&self.snapshot, &self.request(), (known, self.policy), (done, &mut goal));
+        self.goal = goal;
+        let (writer, next) = turn.map_err(|verdict| self.ended_by(world, verdict))?;
         (self.writer, self.writers_commits) = (writer, world.cluster.servers[writer].commits());
         Ok(next)
     }
@@ -88,10 +70,10 @@ impl Run {
             world.reach("resync: interrupted");
             return Err(Ended::Refused);
         }
-        trace!(world, "rejoin of s{}: {change:?} at s{at}", self.at);
         let server = &mut world.cluster.servers[at];
         match change {
             Change::Detach => (server.source, server.connection) = (None, None),
+            Change::SetAside => self.resync.saved.push((at, Log::Offsets(server.offsets()))),
             Change::Save => {
                 self.resync.saved.push((at, Log::Offsets(server.offsets())));
                 self.resync.in_files |= server.commits();

@@ -1,9 +1,12 @@
-//! One attempt of a rejoin: observes, asks the rules, and performs their steps.
+//! One attempt of a rejoin: runs the agent's [`Course`], and performs the steps for PostgreSQL.
 
-use std::collections::VecDeque;
+use std::time::Duration;
 
-use pointsman_base::Token;
-use pointsman_promotion::rejoin::{self, Comparison, Installation, Lineage, Method, Next, Replacement};
+use pointsman_base::{Mono, Token};
+use pointsman_promotion::rejoin::wal::{self, Facts, Step};
+use pointsman_promotion::rejoin::{
+    self, Action, Comparison, Course, Installation, Lineage, STALLED_AFTER, Turn,
+};
 use pointsman_promotion::{Request, Server, Snapshot, State, Verdict, resync};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, LostCommits};
 
@@ -14,8 +17,10 @@ use crate::database::observe::wall;
 use crate::database::server::{Holder, Power};
 use crate::database::steps::count_by_ids;
 
-/// After this many observations an attempt counts as stalled.
-const OBSERVATIONS_MAX: u32 = 14;
+/// How many steps an attempt may perform.
+const STEPS_MAX: usize = 24;
+/// The course's clock runs faster than the model's, so that a wait stalls after this many observations.
+const OBSERVATIONS_PER_STALL: u32 = 8;
 
 /// How an attempt has ended.
 #[derive(Debug)]
@@ -26,20 +31,17 @@ pub(super) enum Ended {
     Killed,
 }
 
-/// What the agent does between two observations. Nothing happens in the middle of an action.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Action {
-    Compare,
-    /// Asks the rules again, and stops the server.
-    Stop,
-    Detach,
-    Repoint,
-    /// Makes the new data in the work directory.
-    Fetch(Method),
-    /// Asks the rules again, and exchanges the directories.
-    Install(Replacement),
-    Start,
+/// The part of an attempt that depends on the product, as `agent::database::rejoin::Procedure`.
+pub(super) struct Procedure<S> {
+    pub course: fn(&mut Run) -> &mut Course<S>,
+    pub decide: fn(&mut Run, &mut World) -> Result<Turn<S>, Ended>,
+    pub perform: Perform<S>,
 }
+
+type Perform<S> = fn(&mut Run, &mut World, S) -> Result<Option<Turn<S>>, Ended>;
+
+const POSTGRES: Procedure<Step> =
+    Procedure { course: |run| &mut run.course, decide: Run::decide, perform: Run::perform_and_check };
 
 #[derive(Clone)]
 pub(super) struct Run {
@@ -55,15 +57,13 @@ pub(super) struct Run {
     /// The commits that the writer had at the last observation.
     pub writers_commits: Commits,
     pub lineage: Lineage,
-    /// The writer, its position and its commits, when the server was first seen to follow it.
-    pub goal: Option<(usize, u64, Commits)>,
-    /// How often the writer had been stopped by then.
-    pub goal_starts: u32,
-    actions: VecDeque<Action>,
+    /// The writer's position when the server was first seen to follow it.
+    pub goal: Option<u64>,
+    /// The writer at that time, its commits, and how often it had been stopped.
+    pub reached: Option<(usize, Commits, u32)>,
+    course: Course<Step>,
+    clock: Mono,
     fetched: Option<Log>,
-    /// The server was repointed, or its data was replaced.
-    is_changed: bool,
-    pub observations: u32,
     /// Valkey only.
     pub resync: Resync,
 }
@@ -82,12 +82,16 @@ impl Run {
             writers_commits: 0,
             lineage: Lineage::Unknown,
             goal: None,
-            goal_starts: 0,
-            actions: VecDeque::new(),
+            reached: None,
+            course: Course::new(STEPS_MAX),
+            clock: Mono(Duration::ZERO),
             fetched: None,
-            is_changed: false,
-            observations: 0,
-            resync: Resync::default(),
+            resync: Resync {
+                course: Course::new(STEPS_MAX),
+                saved: Vec::new(),
+                in_files: 0,
+                seen: Vec::new(),
+            },
         }
     }
 
@@ -108,16 +112,55 @@ impl Run {
         }
     }
 
+    /// Performs the next action. Nothing happens in the middle of an action.
     pub fn step(&mut self, world: &mut World) -> Result<(), Ended> {
-        if world.cluster.product == Product::Valkey {
-            return self.resync(world);
+        match world.cluster.product {
+            Product::Valkey => self.advance(world, &super::resync::VALKEY),
+            _ => self.advance(world, &POSTGRES),
         }
-        let Some(action) = self.actions.pop_front() else { return self.turn(world) };
-        trace!(world, "rejoin of s{}: {action:?}", self.at);
-        let accepted_writes = world.cluster.servers[self.at].accepts_writes();
-        let result = self.perform(world, action);
-        self.check_role(world, action, accepted_writes);
-        result
+    }
+
+    fn advance<S: Copy + std::fmt::Debug>(
+        &mut self,
+        world: &mut World,
+        of: &Procedure<S>,
+    ) -> Result<(), Ended> {
+        match (of.course)(self).advance() {
+            Action::Observe => {
+                let (turn, now) = ((of.decide)(self, world)?, self.clock);
+                trace!(world, "rejoin of s{} with s{}: {turn:?}{}", self.at, self.writer, world.cluster);
+                let writer = &world.cluster.servers[self.writer];
+                if self.goal.is_some() {
+                    self.reached.get_or_insert((self.writer, writer.commits(), writer.starts));
+                }
+                let is_done = matches!(turn, Turn::Done);
+                (of.course)(self).observed(turn, now);
+                // The checks are about the moment of the last observation.
+                return if is_done { self.advance(world, of) } else { Ok(()) };
+            }
+            Action::Perform(step) => {
+                trace!(world, "rejoin of s{}: {step:?}", self.at);
+                let (instead, now) = ((of.perform)(self, world, step)?, self.clock);
+                (of.course)(self).performed(step, instead, now);
+            }
+            Action::Pause(_) => {
+                self.clock = self.clock + STALLED_AFTER / OBSERVATIONS_PER_STALL;
+                return self.advance(world, of);
+            }
+            Action::GiveUp(_) => return Err(Ended::Refused),
+            Action::Finish => {
+                let is_regional = world.cluster.product == Product::Valkey;
+                world.reach(if is_regional { "resync: done" } else { "rejoin: done" });
+                let targets = if is_regional {
+                    resync::targets(&self.snapshot, &self.request())
+                } else {
+                    vec![self.at]
+                };
+                targets.into_iter().for_each(|at| self.check_done(world, at));
+                return Err(Ended::Done);
+            }
+        }
+        Ok(())
     }
 
     fn reaches(&self, world: &World, other: usize) -> bool {
@@ -152,11 +195,7 @@ impl Run {
         Ended::Asked(hazards)
     }
 
-    fn turn(&mut self, world: &mut World) -> Result<(), Ended> {
-        self.observations += 1;
-        if self.observations > OBSERVATIONS_MAX {
-            return Err(Ended::Refused);
-        }
+    fn decide(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         self.writer = self.observe(world)?;
         self.starts = world.cluster.servers.iter().map(|server| server.starts).collect();
         let (server, writer) = (&world.cluster.servers[self.at], &world.cluster.servers[self.writer]);
@@ -166,47 +205,38 @@ impl Run {
             (false, false) => Installation::StoppedStandby,
             (false, true) => Installation::StoppedPrimary,
         };
-        let next = rejoin::next(&self.snapshot, self.at, self.writer, installation);
-        trace!(world, "rejoin of s{} with s{}: {next:?}{}", self.at, self.writer, world.cluster);
-        match next {
-            Next::CatchUp => {
-                if self.goal.is_none() {
-                    self.goal_starts = writer.starts;
-                }
-                let (_, goal, _) =
-                    *self.goal.get_or_insert((self.writer, writer.position(), writer.commits()));
-                if server.applied().position >= goal {
-                    world.reach("rejoin: done");
-                    self.check_done(world, self.at);
-                    return Err(Ended::Done);
-                }
-            }
-            Next::Start => self.actions.push_back(Action::Start),
-            Next::StartDetached => {
-                world.reach("rejoin: a stopped primary is detached");
-                self.actions.push_back(Action::Start);
-                self.actions.push_front(Action::Detach);
-                return self.step(world);
-            }
-            // The attempt observes again once it has the lock.
-            Next::Compare if !self.is_changed => match server.lock {
-                None => world.cluster.servers[self.at].lock = Some(Holder::Rejoin),
-                Some(Holder::Rejoin) => self.actions.push_back(Action::Compare),
-                Some(Holder::Move) => {}
-            },
-            _ => {}
+        let is_locked = server.lock == Some(Holder::Rejoin);
+        let facts = Facts { installation, is_locked, is_delayed: false, is_awaited: false };
+        let (mut goal, servers) = (self.goal, (self.at, self.writer));
+        let turn =
+            wal::assess(&self.snapshot, &self.request(), servers, facts, (self.course.done(), &mut goal));
+        self.goal = goal;
+        if installation == Installation::StoppedPrimary {
+            world.reach("rejoin: a stopped primary is detached");
         }
-        Ok(())
+        Ok(turn)
     }
 
-    fn perform(&mut self, world: &mut World, action: Action) -> Result<(), Ended> {
+    fn perform_and_check(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
+        let accepted_writes = world.cluster.servers[self.at].accepts_writes();
+        let result = self.perform(world, step);
+        self.check_role(world, step, accepted_writes);
+        result
+    }
+
+    fn perform(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
         let (at, server) = (self.at, &world.cluster.servers[self.at]);
         let is_locked = server.lock == Some(Holder::Rejoin);
         // Unknowable: a start in the moment between two commands of the agent. The attempt ends instead.
         let is_untouched = !server.is_running() && server.starts == self.starts[at];
-        match action {
-            Action::Compare if is_locked && self.reaches(world, self.writer) => self.compare(world)?,
-            Action::Stop if is_locked => {
+        match step {
+            Step::Lock if server.lock == Some(Holder::Move) => return Ok(Some(Turn::wait(String::new()))),
+            Step::Lock if server.is_running() => world.cluster.servers[at].lock = Some(Holder::Rejoin),
+            Step::Compare if is_locked && self.reaches(world, self.writer) => {
+                return self.compare(world).map(Some);
+            }
+            Step::Check(_) => {}
+            Step::Stop if is_locked => {
                 self.recheck(world)?;
                 if world.cluster.servers[at].is_primary() {
                     world.cluster.write(at, Change::Checkpoint);
@@ -214,24 +244,23 @@ impl Run {
                 world.cluster.servers[at].stop(Power::Stopped);
                 self.starts[at] += 1;
             }
-            Action::Detach if is_untouched => {
+            Step::Detach if is_untouched => {
                 self.check_detach(world);
                 let server = &mut world.cluster.servers[at];
                 (server.source, server.is_detached) = (None, true);
                 world.note_overwritten(at);
             }
-            Action::Repoint if is_untouched => {
+            Step::Repoint if is_untouched => {
                 world.reach("rejoin: repoint");
                 world.cluster.repoint(at, self.writer);
-                self.is_changed = true;
             }
-            Action::Fetch(method) => {
+            Step::Fetch(method) => {
                 if self.reaches(world, self.writer) {
                     self.check_fetch(world, method);
                     self.fetched = Some(world.cluster.servers[self.writer].log.clone());
                 }
             }
-            Action::Install(plan) => {
+            Step::Install(plan) => {
                 let new = self.fetched.take().filter(|_| is_untouched);
                 let Some(new) = new.filter(|_| self.recheck(world).is_ok()) else {
                     world.reach("rejoin: new data is discarded");
@@ -244,15 +273,14 @@ impl Run {
                 let server = &mut world.cluster.servers[at];
                 (server.replayed, server.log, server.is_paused) = (new.len(), new, false);
                 world.cluster.repoint(at, self.writer);
-                self.is_changed = true;
             }
-            Action::Start if is_untouched => world.cluster.start(at),
+            Step::Start if is_untouched => world.cluster.start(at),
             _ => return Err(Ended::Refused),
         }
-        Ok(())
+        Ok(None)
     }
 
-    fn compare(&mut self, world: &mut World) -> Result<(), Ended> {
+    fn compare(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         let (server, writer) = (&world.cluster.servers[self.at], &world.cluster.servers[self.writer]);
         self.lineage = lineage(&server.log, &writer.log, world.rng.u32(..8) == 0);
         let cut = rejoin::cut(&self.snapshot, &self.request(), self.at, self.writer);
@@ -262,17 +290,11 @@ impl Run {
             is_detached: server.is_detached,
             can_rewind: world.rng.u32(..4) > 0,
         };
-        let next =
-            rejoin::method(&self.snapshot, &self.request(), (self.at, self.writer), comparison, self.policy);
-        trace!(world, "rejoin of s{}: {comparison:?}: {next:?}", self.at);
-        let changes = match next.map_err(|verdict| self.ended_by(world, verdict))? {
-            Next::Repoint => vec![Action::Repoint],
-            Next::Detach(_) => vec![Action::Detach],
-            Next::Replace(plan) => vec![Action::Fetch(plan.method), Action::Install(plan)],
-            _ => return Ok(()),
-        };
-        self.actions = [Action::Stop].into_iter().chain(changes).chain([Action::Start]).collect();
-        Ok(())
+        let (servers, done) = ((self.at, self.writer), self.course.done());
+        let turn =
+            wal::after_comparison(&self.snapshot, &self.request(), servers, (comparison, self.policy), done);
+        trace!(world, "rejoin of s{}: {comparison:?}: {turn:?}", self.at);
+        turn.map_err(|verdict| self.ended_by(world, verdict))
     }
 
     fn recheck(&mut self, world: &mut World) -> Result<(), Ended> {
@@ -287,10 +309,9 @@ impl Run {
 }
 
 /// The state of a rejoin of Valkey.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Resync {
-    /// The change that the rules have chosen under the lock.
-    pub chosen: Option<(usize, resync::Change)>,
+    pub course: Course<resync::Step>,
     pub saved: Vec<(usize, pointsman_promotion::Log)>,
     /// The commits in the saved files.
     pub in_files: Commits,

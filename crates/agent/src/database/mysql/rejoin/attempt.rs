@@ -1,49 +1,48 @@
-//! One attempt: the loop of observations and steps.
+//! Asks [`gtids`] for the next step, and performs it on the server of this host.
 
-use pointsman_base::Timestamp;
+use std::path::Path;
+
+use pointsman_base::Mono;
 use pointsman_cluster::GtidSet;
-use pointsman_io::Clock;
 use pointsman_io::mysql::Product;
+use pointsman_promotion::ServerId;
 use pointsman_promotion::rejoin::gtids::{self, Replication, Trial};
-use pointsman_promotion::rejoin::{self, Next, Replacement};
-use pointsman_promotion::{Request, ServerId};
-use pointsman_workflow::{Act, Call, LostCommits, Outcome, Retry};
+use pointsman_promotion::rejoin::{Course, Next, Replacement, STALLED_AFTER, STARTED_WITHIN, Turn};
+use pointsman_workflow::{Outcome, Retry};
 
 use super::super::node::Node;
 use super::installation::{self, Directory, Host, Variables};
 use super::source;
 use crate::database::driver::ended_by;
-use crate::database::host::{self, STALLED_AFTER, STARTED_WITHIN, Turn, Waiting, failed, wait};
+use crate::database::host::{self, Summary, failed, log};
+use crate::database::rejoin::{Procedure, Terms};
 use crate::database::server::Depth;
 use crate::database::survey::Survey;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
 
-/// What an attempt has done to the server.
+/// One action on the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Change {
-    Started,
-    Repointed,
-    Replaced(Replacement),
+pub(super) enum Step {
+    Start,
+    Repoint,
+    Detach,
+    Replace(Replacement),
 }
 
 pub(super) struct Attempt<'a> {
     /// Observes the servers. Its call has no token, so that it never ends the session of a move.
     pub task: Task<'a>,
-    pub call: &'a Call,
+    pub terms: Terms<'a>,
     pub host: &'a Host,
     pub id: ServerId,
     pub survey: Survey<'a, Node>,
-    key: String,
-    began: Timestamp,
-    policy: LostCommits,
     /// The writer that the server was pointed at since its last start, and the result.
     trial: Option<(ServerId, Trial)>,
     /// The writer's transactions when the server was first seen to follow it.
     goal: Option<GtidSet>,
     /// This attempt has stopped a replication that worked.
     has_interrupted: bool,
-    done: Vec<Change>,
 }
 
 /// Whether a server neither receives nor applies transactions.
@@ -52,34 +51,9 @@ pub(super) fn is_detached(node: &Node) -> bool {
 }
 
 impl<'a> Attempt<'a> {
-    pub async fn open(
-        task: Task<'a>,
-        call: &'a Call,
-        policy: LostCommits,
-        host: &'a Host,
-        id: ServerId,
-    ) -> Self {
+    pub async fn open(task: Task<'a>, terms: Terms<'a>, host: &'a Host, id: ServerId) -> Self {
         let survey = Survey::open(task, |other| other != id).await;
-        let (key, began, done) = (call.idempotency_key(), Clock.now().wall, Vec::new());
-        Self {
-            task,
-            call,
-            host,
-            id,
-            survey,
-            key,
-            began,
-            policy,
-            trial: None,
-            goal: None,
-            has_interrupted: false,
-            done,
-        }
-    }
-
-    fn request(&self) -> Request<'_> {
-        let (op, act, token, approval) = (self.task.op, Act::Apply, self.call.token, self.call.approval());
-        Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
+        Self { task, terms, host, id, survey, trial: None, goal: None, has_interrupted: false }
     }
 
     pub fn directory(&self) -> Directory<'a> {
@@ -87,46 +61,16 @@ impl<'a> Attempt<'a> {
     }
 
     pub fn name(&self, id: ServerId) -> String {
-        self.task.op.name_of(&self.task.op.nodes[id])
+        self.terms.name(id)
     }
 
     pub fn writer(&self) -> CallResult<ServerId> {
-        rejoin::source(self.survey.snapshot(), &self.request(), self.id).map_err(ended_by)
+        self.terms.writer(self.survey.snapshot(), &[self.id])
     }
 
-    pub async fn run(mut self) -> CallResult<Outcome> {
-        let ended = self.converge().await;
-        // A replica that keeps its data protects the database better while it replicates.
-        if ended.is_err()
-            && self.has_interrupted
-            && let Ok(node) = self.survey.session(self.id)
-            && let Err(error) = node.sql(self.task, &node.of_replica("START REPLICA")).await
-        {
-            pointsman_log::warn!(region = node.region(), %error, "a replica cannot be started again");
-        }
-        ended
-    }
-
-    async fn converge(&mut self) -> CallResult<Outcome> {
-        let mut waiting = Waiting::default();
-        loop {
-            let writer = self.writer()?;
-            match self.turn(writer).await? {
-                Turn::Done => return Ok(self.finished(writer)),
-                turn => waiting.after(turn, self.task.deadline).await?,
-            }
-            self.survey.retry(Depth::State).await;
-        }
-    }
-
-    /// Performs at most one step.
-    async fn turn(&mut self, writer: ServerId) -> CallResult<Turn> {
-        let (task, id, name) = (self.task, self.id, self.name(self.id));
-        if self.survey.snapshot().state(id).is_none() {
-            return self.await_answer().await;
-        }
-        self.check_server().await?;
-        let node = self.survey.session(id)?;
+    /// How the server replicates.
+    async fn replication(&mut self, writer: ServerId) -> CallResult<Replication> {
+        let (task, node) = (self.task, self.survey.session(self.id)?);
         self.trial = match self.trial.filter(|(tried, _)| *tried == writer) {
             Some((_, Trial::Running)) => Some((writer, source::trial(node, task).await?)),
             other => other,
@@ -135,52 +79,22 @@ impl<'a> Attempt<'a> {
             Some((_, trial)) => trial,
             None => source::earlier_trial(node, task, &task.op.nodes[writer]).await?,
         };
-        let replication = Replication { trial, is_detached: is_detached(node) };
-        let next =
-            gtids::next(self.survey.snapshot(), &self.request(), (id, writer), replication, self.policy);
-        match next.map_err(ended_by)? {
-            Next::CatchUp => self.catch_up(writer).await,
-            Next::Detach(_) | Next::Replace(_) if self.replacement().is_some() => {
-                let why = format!(
-                    "{name} has a new copy, but cannot follow {}{}",
-                    self.name(writer),
-                    self.stalled()
-                );
-                Err(not_applied(why, Retry::Backoff))
-            }
-            _ if !self.is_locked().await? => Ok(wait(format!("another stage is acting on {name}"))),
-            Next::Repoint => {
-                source::repoint(self.survey.session(id)?, task, self.host, &task.op.nodes[writer]).await?;
-                self.trial = Some((writer, Trial::Running));
-                self.done.push(Change::Repointed);
-                Ok(Turn::Again)
-            }
-            Next::Detach(_) => {
-                self.check_copy(writer).await?;
-                self.has_interrupted |= gtids::follows(self.survey.snapshot(), id, writer);
-                source::detach(self.survey.session(id)?, task).await?;
-                Ok(wait(format!("the replication of {name} does not stop")))
-            }
-            Next::Replace(plan) => Box::pin(self.replace(writer, plan)).await,
-            Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
-                Ok(wait(format!("{name} or the writer has stopped answering")))
-            }
-        }
+        Ok(Replication { trial, is_detached: is_detached(node) })
     }
 
     /// Starts a server that is stopped, for example by its guard.
-    async fn await_answer(&mut self) -> CallResult<Turn> {
+    async fn await_answer(&mut self, done: &[Step]) -> CallResult<Turn<Step>> {
         let name = self.name(self.id);
         if self.directory().is_in_use() {
             let absence = self.survey.snapshot().absent().find(|(id, _)| *id == self.id);
             let why = format!("{name} runs, but does not answer: {}", absence.map_or("", |(_, it)| &it.why));
             return Ok(Turn::Wait { why, progress: 0, limit: STARTED_WITHIN });
         }
-        if !self.done.is_empty() {
-            return Ok(wait(format!("{name} does not run although it was started: see the server's log")));
+        if !done.is_empty() {
+            return Ok(Turn::wait(format!("{name} does not run although it was started")));
         }
         installation::starts_read_only(self.host, self.task.statement()).await.map_err(failed)?;
-        self.start(Change::Started).await
+        Ok(Turn::step(Step::Start))
     }
 
     pub async fn variables(&mut self, id: ServerId) -> CallResult<Variables> {
@@ -203,6 +117,7 @@ impl<'a> Attempt<'a> {
                 "{name} could replicate past transactions that the writer lacks: set `gtid_strict_mode = ON`"
             )
         } else {
+            log::remember(self.host, &self.host.data.join(Path::new(variables.get("log_error"))));
             return Ok(());
         };
         Err(not_applied(why, Retry::Backoff))
@@ -224,11 +139,13 @@ impl<'a> Attempt<'a> {
         Ok(is_held)
     }
 
-    async fn catch_up(&mut self, writer: ServerId) -> CallResult<Turn> {
+    async fn catch_up(&mut self, writer: ServerId) -> CallResult<Turn<Step>> {
         let (name, theirs) = (self.name(self.id), self.executed(writer)?);
         let released = self.survey.session(self.id)?.release_rejoin_lock(self.task).await;
         released.map_err(|error| stopped(&format!("cannot unlock {name}"), &error))?;
-        let own = self.executed(self.id)?;
+        let state = &self.survey.session(self.id)?.state;
+        let is_delayed = state.source.as_ref().is_some_and(|source| source.delay > 0);
+        let own = if is_delayed { &state.received } else { &state.executed }.clone();
         let why = match gtids::follows(self.survey.snapshot(), self.id, writer) {
             false => format!("{name} does not replicate from {}{}", self.name(writer), self.stalled()),
             true => match own.lacks(self.goal.get_or_insert(theirs)) {
@@ -245,31 +162,94 @@ impl<'a> Attempt<'a> {
         why.map_or_else(String::new, |why| format!(": {why}"))
     }
 
-    pub async fn start(&mut self, change: Change) -> CallResult<Turn> {
+    pub async fn start(&mut self) -> CallResult<()> {
         (self.trial, self.has_interrupted) = (None, false);
-        self.done.push(change);
-        host::start(self.host, &self.name(self.id), change, self.task.deadline).await
+        host::start(self.host, &self.name(self.id), self.task.deadline).await
+    }
+}
+
+impl Procedure for Attempt<'_> {
+    type Step = Step;
+
+    async fn observe(&mut self) {
+        self.survey.retry(Depth::State).await;
     }
 
-    fn replacement(&self) -> Option<Replacement> {
-        self.done.iter().find_map(|change| match change {
-            Change::Replaced(plan) => Some(*plan),
-            Change::Started | Change::Repointed => None,
+    async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
+        let (id, writer, name) = (self.id, self.writer()?, self.name(self.id));
+        if self.survey.snapshot().state(id).is_none() {
+            return self.await_answer(course.done()).await;
+        }
+        self.check_server().await?;
+        let replication = self.replication(writer).await?;
+        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        let next = gtids::next(snapshot, &request, (id, writer), replication, self.terms.policy);
+        let is_replaced = course.done().iter().any(|step| matches!(step, Step::Replace(_)));
+        Ok(match next.map_err(ended_by)? {
+            Next::CatchUp => self.catch_up(writer).await?,
+            Next::Detach(_) | Next::Replace(_) if is_replaced => {
+                let why = format!("{name} has a new copy, but cannot follow {}", self.name(writer));
+                return Err(not_applied(
+                    format!("{why}{}{}", self.stalled(), self.explain()),
+                    Retry::Backoff,
+                ));
+            }
+            _ if !self.is_locked().await? => Turn::wait(format!("another stage is acting on {name}")),
+            Next::Repoint => Turn::step(Step::Repoint),
+            Next::Detach(_) => Turn::step(Step::Detach),
+            Next::Replace(plan) => Turn::step(Step::Replace(plan)),
+            Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
+                Turn::wait(format!("{name} or the writer has stopped answering"))
+            }
         })
     }
 
-    fn finished(&self, writer: ServerId) -> Outcome {
-        let is_saved = !self.directory().saved_for(&self.call.execution.0).is_empty();
-        let method = match self.done.last() {
-            _ if is_saved => ("copy", "has a new copy of the data, and follows"),
-            Some(Change::Repointed) => ("repoint", "was repointed, and follows"),
-            _ if self.call.attempt > 1 => ("resumed", "follows"),
-            _ => ("none", "follows"),
+    async fn perform(&mut self, step: Step, _: &[Step]) -> CallResult<Option<Turn<Step>>> {
+        let (task, id, writer) = (self.task, self.id, self.writer()?);
+        match step {
+            Step::Start => self.start().await?,
+            Step::Repoint => {
+                source::repoint(self.survey.session(id)?, task, self.host, &task.op.nodes[writer]).await?;
+                self.trial = Some((writer, Trial::Running));
+            }
+            Step::Detach => {
+                self.check_copy(writer).await?;
+                self.has_interrupted |= gtids::follows(self.survey.snapshot(), id, writer);
+                source::detach(self.survey.session(id)?, task).await?;
+                return Ok(Some(Turn::wait(format!("the replication of {} does not stop", self.name(id)))));
+            }
+            Step::Replace(plan) => Box::pin(self.replace(writer, plan)).await?,
+        }
+        Ok(None)
+    }
+
+    fn explain(&self) -> String {
+        log::explanation(self.host)
+    }
+
+    /// A replica that keeps its data protects the database better while it replicates.
+    async fn abandon(&mut self, _: &[Step]) -> CallResult<()> {
+        if self.has_interrupted
+            && let Ok(node) = self.survey.session(self.id)
+            && let Err(error) = node.sql(self.task, &node.of_replica("START REPLICA")).await
+        {
+            pointsman_log::warn!(region = node.region(), %error, "a replica cannot be started again");
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self, done: &[Step]) -> CallResult<Outcome> {
+        let (writer, execution) = (self.writer()?, self.terms.execution());
+        let method = match done.last() {
+            _ if !self.directory().kept_for(execution).is_empty() => {
+                ("copy", "has a new copy of the data, and follows")
+            }
+            Some(Step::Repoint) => ("repoint", "was repointed, and follows"),
+            _ => (self.terms.unchanged(), "follows"),
         };
         source::forget(self.host);
-        let (name, writer, lost) =
-            (self.name(self.id), self.name(writer), self.replacement().map(|plan| plan.lost));
-        let (sentences, outputs) = host::summary(self.directory(), self.call, (&name, &writer), method, lost);
-        Outcome::Applied { detail: sentences.join("; "), outputs, owed: None, also_owed: Vec::new() }
+        let mut summary = Summary::new(&self.name(self.id), method, &self.name(writer));
+        summary.kept(self.directory(), execution, self.survey.snapshot().state(writer))?;
+        Ok(summary.outcome())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use pointsman_config::{CopyMethod, DatabaseHost, MysqlHost};
@@ -27,6 +28,8 @@ const DIRECTORIES: [&str; 5] = [
 const FILES: [&str; 4] = ["log_bin_basename", "log_bin_index", "relay_log_basename", "relay_log_index"];
 /// The settings that cannot change after a data directory was created.
 const FORMAT: [&str; 3] = ["innodb_data_file_path", "innodb_page_size", "lower_case_table_names"];
+/// The settings that name a file which the server creates at its start.
+const CREATED: [&str; 3] = ["log_error", "pid_file", "socket"];
 /// The other settings that a rejoin reads.
 const OTHERS: [&str; 6] = [
     "datadir",
@@ -40,22 +43,25 @@ const OTHERS: [&str; 6] = [
 const CREATOR: std::ops::Range<usize> = 9..13;
 
 pub(super) type Host = DatabaseHost<MysqlHost>;
-pub(super) type Directory<'a> = directory::Directory<'a, Mysql>;
+pub(in crate::database) type Directory<'a> = directory::Directory<'a, Mysql>;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Mysql;
+pub(in crate::database) struct Mysql;
 
 impl Layout for Mysql {
     const PRODUCT: &'static str = "MySQL or MariaDB";
     const MARKER: &'static str = "mysql";
+    const HAS_LOG_DIRECTORY: bool = false;
 
     /// The server's PID file can be anywhere, but the server always works in its data directory.
     fn is_in_use(data: &Path) -> bool {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
         // The directory of a process with capabilities is hidden even from its own user.
-        let may_use =
-            |pid| has_process(data, pid).unwrap_or_else(|why| why.kind() != io::ErrorKind::NotFound);
+        let may_use = |pid| {
+            has_process(data, pid)
+                .unwrap_or_else(|why| why.kind() != io::ErrorKind::NotFound && !is_elsewhere(pid, data))
+        };
         processes.filter(|pid| is_own_server(*pid)).any(may_use)
     }
 
@@ -65,6 +71,36 @@ impl Layout for Mysql {
             [".cnf", ".crt", ".flag", ".key", ".pem", "_upgrade_info"].iter().any(|end| name.ends_with(end));
         is_kept && !["auto.cnf", "backup-my.cnf"].contains(&name)
     }
+}
+
+/// Whether a server has locked the files of another data directory, as it does early in its start.
+fn is_elsewhere(pid: i32, data: &Path) -> bool {
+    let own = fs::read_dir(data).into_iter().flatten().flatten().filter_map(|entry| entry.metadata().ok());
+    let own: Vec<u64> = own.map(|file| file.ino()).collect();
+    let locked = locked_by(&fs::read_to_string("/proc/locks").unwrap_or_default(), pid);
+    !own.is_empty() && !locked.is_empty() && !locked.iter().any(|inode| own.contains(inode))
+}
+
+/// The inodes that a process has locked, from lines such as `1: POSIX ADVISORY WRITE 812 08:01:1053 0 EOF`.
+fn locked_by(locks: &str, pid: i32) -> Vec<u64> {
+    let inode = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, _, _, holder, file, ..] if holder.parse() == Ok(pid) => file.rsplit(':').next()?.parse().ok(),
+        _ => None,
+    };
+    locks.lines().filter_map(inode).collect()
+}
+
+/// The MyISAM, Aria, CSV and Archive tables of applications in a data directory, in order.
+pub(super) fn non_transactional_tables(data: &Path) -> Vec<String> {
+    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let databases = entries(data).filter(|path| !["mysql", "sys"].iter().any(|own| path.ends_with(own)));
+    let tables = databases.flat_map(|database| entries(&database)).filter_map(|file| {
+        ["MYD", "MAD", "CSV", "ARZ"].contains(&file.extension()?.to_str()?).then_some(())?;
+        Some(format!("{}.{}", file.parent()?.file_name()?.display(), file.file_stem()?.display()))
+    });
+    let mut tables: Vec<String> = tables.collect();
+    tables.sort();
+    tables
 }
 
 /// Whether a process is a database server of the agent's user.
@@ -80,7 +116,7 @@ pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
     pub async fn of(node: &mut Node, task: Task<'_>) -> Result<Self, MysqlFailure> {
-        let names = [&DIRECTORIES[..], &FILES, &FORMAT, &OTHERS].concat().join("', '");
+        let names = [&DIRECTORIES[..], &FILES, &FORMAT, &CREATED, &OTHERS].concat().join("', '");
         let rows =
             node.sql(task, &format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('{names}')")).await?;
         Ok(Self(rows.iter().filter_map(|row| row.first()?.clone().zip(row.get(1)?.clone())).collect()))
@@ -105,6 +141,13 @@ impl Variables {
             !self.get(name).is_empty() && directory != Some(data)
         };
         DIRECTORIES.into_iter().chain(FILES).find(is_outside)
+    }
+
+    /// The first setting that names a file in a subdirectory of the data directory, which a copy may lack.
+    pub fn in_subdirectory(&self) -> Option<&'static str> {
+        let data = Path::new(self.get("datadir"));
+        let is_below = |directory: &Path| directory != data && directory.starts_with(data);
+        CREATED.into_iter().find(|name| data.join(self.get(name)).parent().is_some_and(is_below))
     }
 
     /// The `server_id` in the newest binary log on this host.

@@ -1,10 +1,9 @@
-//! Makes the MySQL or MariaDB server on this host follow the writer: observes, asks
-//! [`pointsman_promotion::rejoin::gtids`] for the next step, and performs it, until the server has caught up.
+//! Makes the MySQL or MariaDB server on this host follow the writer.
 
 mod attempt;
 mod backup;
 mod clone;
-mod installation;
+pub(in crate::database) mod installation;
 mod replace;
 mod source;
 
@@ -18,6 +17,7 @@ use pointsman_workflow::{Call, DatabaseOp, Finding, Outcome, RejoinOp, Retry};
 use self::attempt::Attempt;
 use self::installation::{Directory, Host};
 use crate::database::host::{self, RESERVE};
+use crate::database::rejoin::{Terms, drive};
 use crate::database::task::{Task, inspection};
 use crate::{Agents, CallResult, not_applied};
 
@@ -31,9 +31,9 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
         let task = Task { agents, call: &observing, op: &op.database, deadline };
-        let mut attempt = Attempt::open(task, call, op.lost_commits, &host, id).await;
+        let mut attempt = Attempt::open(task, Terms::new(call, op), &host, id).await;
         attempt.discard_copies().await;
-        attempt.run().await
+        drive(attempt, deadline).await
     };
     Box::pin(attempt).await.unwrap_or_else(|outcome| outcome)
 }
@@ -48,8 +48,12 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
     let mut found: Vec<Finding> = obstacles(&host).into_iter().map(Finding::stops).collect();
     let observing = inspection("ready", &op.database, deadline);
     let task = Task { agents, call: &observing, op: &op.database, deadline };
-    let mut attempt = Attempt::open(task, &observing, op.lost_commits, &host, id).await;
-    if !found.is_empty() || attempt.survey.snapshot().state(id).is_none() {
+    let mut attempt = Attempt::open(task, Terms::new(&observing, op), &host, id).await;
+    if !found.is_empty() {
+        return found;
+    }
+    found = host::findings(Directory::of(&host), attempt.name(id)).await;
+    if attempt.survey.snapshot().state(id).is_none() {
         return found;
     }
     let other = attempt.survey.snapshot().reachable().map(|(other, _)| other).find(|other| *other != id);

@@ -7,23 +7,24 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
-use pointsman_base::Token;
+use pointsman_base::{Token, listed};
 use pointsman_cluster::GtidSet;
 use pointsman_config::CopyMethod;
 use pointsman_io::Contact;
 use pointsman_io::mysql::{MysqlFailure, Product};
 use pointsman_promotion::rejoin::{Replacement, gtids};
-use pointsman_promotion::{Log, ServerId};
+use pointsman_promotion::{Log, Note, ServerId, Unique};
 use pointsman_workflow::Retry;
 
 use super::super::fence::seal;
 use super::super::node::{Node, log_in};
 use super::super::{follow, settings};
-use super::attempt::{Attempt, Change, is_detached};
+use super::attempt::{Attempt, is_detached};
 use super::installation::{self, Variables};
 use super::{backup, clone, source};
 use crate::database::host::progress::{SILENT_MAX, while_writing};
-use crate::database::host::{self, Turn, command, failed};
+use crate::database::host::{self, command, failed};
+use crate::database::rejoin::history;
 use crate::database::server::Depth;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
@@ -69,6 +70,20 @@ impl Attempt<'_> {
                  those files there, or rebuild the server by hand"
             ));
         }
+        if let Some(setting) = own.in_subdirectory() {
+            return refuse(format!(
+                "{name} could not start on a copy, because `{setting}` names a subdirectory of its data directory: \
+                 choose another place"
+            ));
+        }
+        let tables = installation::non_transactional_tables(&self.host.data);
+        if matches!(self.host.product.copy, CopyMethod::Clone { .. }) && !tables.is_empty() {
+            return refuse(format!(
+                "a clone would leave {} empty, because it copies only InnoDB: convert these tables, or rebuild {name} by \
+                 hand",
+                listed(&tables)
+            ));
+        }
         if let Some(((setting, _), _)) =
             own.format().into_iter().zip(theirs.format()).find(|(one, other)| one != other)
         {
@@ -98,7 +113,7 @@ impl Attempt<'_> {
         self.check_restart(writer).await?;
         let redo = ["innodb_log_file_size", "innodb_redo_log_capacity"]
             .map(|name| own.get(name).parse().unwrap_or(0));
-        self.directory().check_space(bytes + redo[0].max(redo[1])).map_err(failed)?;
+        self.directory().check_space(bytes + redo[0].max(redo[1])).await.map_err(failed)?;
         Ok((own, theirs))
     }
 
@@ -136,7 +151,7 @@ impl Attempt<'_> {
         self.directory().remove_scratch().await;
     }
 
-    pub(super) async fn replace(&mut self, writer: ServerId, plan: Replacement) -> CallResult<Turn> {
+    pub(super) async fn replace(&mut self, writer: ServerId, plan: Replacement) -> CallResult<()> {
         let (task, directory, name) = (self.task, self.directory(), self.name(self.id));
         let (basis, new) = (self.basis(writer), directory.scratch());
         let stopping = async {
@@ -150,14 +165,19 @@ impl Attempt<'_> {
         }
         let exchanged = async {
             self.recheck(&Basis { own: None, ..basis }).await?;
-            directory.install(&new, plan.save.then_some(&self.call.execution.0)).map_err(failed)
+            let tables = Some(installation::non_transactional_tables(directory.data));
+            let mut inventory = plan.inventory();
+            inventory.extend(tables.filter(|tables| !tables.is_empty()).map(Unique::NonTransactionalTables));
+            directory
+                .install(&new, self.terms.execution(), &Note { inventory, ..Note::default() })
+                .map_err(failed)
         };
         match exchanged.await {
-            Ok(()) => self.start(Change::Replaced(plan)).await,
+            Ok(()) => self.start().await,
             Err(outcome) => {
                 // The old data is intact, and is needed if the writer has failed.
                 directory.remove_scratch().await;
-                self.start(Change::Started).await.and(Err(outcome))
+                self.start().await.and(Err(outcome))
             }
         }
     }
@@ -199,8 +219,7 @@ impl Attempt<'_> {
             }
         }
         self.directory().copy_local_files(new).map_err(failed)?;
-        let sync = ["sync", "-f", "--", &new.to_string_lossy()].map(str::to_owned);
-        self.watching(basis, command::run(&sync, None, task.deadline)).await?.map(drop).map_err(failed)
+        self.watching(basis, command::flush(new, task.deadline)).await?.map_err(failed)
     }
 
     pub(super) fn executed(&mut self, id: ServerId) -> CallResult<GtidSet> {
@@ -219,9 +238,12 @@ impl Attempt<'_> {
     }
 
     fn basis(&self, writer: ServerId) -> Basis {
-        let state = |id| self.survey.snapshot().state(id);
-        let history = state(writer).map(|state| (state.timeline(), state.promotion()));
-        Basis { writer, history, own: state(self.id).map(|state| state.log.clone()) }
+        let snapshot = self.survey.snapshot();
+        Basis {
+            writer,
+            history: history(snapshot, writer),
+            own: snapshot.state(self.id).map(|state| state.log.clone()),
+        }
     }
 
     /// Observes the servers, and asks the rules again.

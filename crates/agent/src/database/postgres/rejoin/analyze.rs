@@ -20,26 +20,32 @@ const STATISTICS: [&str; 8] = ["2619", "2696", "2840", "2841", "3429", "3430", "
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
 
 /// Counts the commits beyond `cut` that began after the server's fence and changed only statistics.
-pub(super) async fn count(
+pub(super) async fn count(node: &Node, task: Task<'_>, files: (&Path, &Path), cut: &TookOver) -> Option<u64> {
+    let own = &node.record.as_ref().filter(|record| record.stage == Stage::Fenced)?.notes.own;
+    let beyond: i64 = cut.snapshot.split(':').nth(1)?.parse().ok()?;
+    let first = beyond.max(own.iter().max()? + 1);
+    // The log has only the lower half of a transaction's number.
+    maintenance(&dump(node, task, files, cut, &[]).await?, first as u32)
+}
+
+/// The records that the server has replayed beyond `cut`, as `pg_waldump` prints them; `None` if any may be missing.
+pub(super) async fn dump(
     node: &Node,
     task: Task<'_>,
     (programs, data): (&Path, &Path),
     cut: &TookOver,
-) -> Option<u64> {
-    let own = &node.record.as_ref().filter(|record| record.stage == Stage::Fenced)?.notes.own;
-    let beyond: i64 = cut.snapshot.split(':').nth(1)?.parse().ok()?;
-    let first = beyond.max(own.iter().max()? + 1);
-    let arguments = [
+    filters: &[&str],
+) -> Option<String> {
+    let mut arguments = vec![
         format!("--path={}", data.join("pg_wal").display()),
         format!("--timeline={}", node.facts.timeline),
         format!("--start={}", lsn(cut.position)),
         format!("--end={}", lsn(node.facts.replayed.into())),
     ];
+    arguments.extend(filters.iter().map(|filter| (*filter).to_owned()));
     let dump = programs.join("pg_waldump").to_string_lossy().into_owned();
     let ended = program::run_for(OUTPUT_BYTES_MAX, &dump, &arguments, None, task.deadline).await.ok()?;
-    let is_complete = ended.status?.success() && ended.stdout.len() < OUTPUT_BYTES_MAX / 2;
-    // The log has only the lower half of a transaction's number.
-    maintenance(is_complete.then_some(&ended.stdout)?, first as u32)
+    (ended.status?.success() && ended.stdout.len() < OUTPUT_BYTES_MAX / 2).then_some(ended.stdout)
 }
 
 /// What a record of the log says about its transaction.

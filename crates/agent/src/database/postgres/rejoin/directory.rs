@@ -11,19 +11,20 @@ use std::path::Path;
 use pointsman_promotion::rejoin::Installation;
 
 use crate::database::host::directory::{self, Layout};
-pub(super) use crate::database::host::directory::{at, has_process, read_start, size, write};
+pub(super) use crate::database::host::directory::{at, has_process, read_start, readable, size, write};
 
 const STANDBY_SIGNAL: &str = "standby.signal";
 const SETTINGS: &str = "postgresql.auto.conf";
 
-pub(super) type Directory<'a> = directory::Directory<'a, Postgres>;
+pub(in crate::database) type Directory<'a> = directory::Directory<'a, Postgres>;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Postgres;
+pub(in crate::database) struct Postgres;
 
 impl Layout for Postgres {
     const PRODUCT: &'static str = "PostgreSQL";
     const MARKER: &'static str = "PG_VERSION";
+    const HAS_LOG_DIRECTORY: bool = true;
 
     fn is_in_use(data: &Path) -> bool {
         is_in_use(data)
@@ -81,14 +82,27 @@ fn is_in_use(data: &Path) -> bool {
 
 /// Makes a data directory start as a standby with these settings.
 pub(super) fn make_standby(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
+    // In this order, an interruption cannot leave a standby that follows a former source.
+    configure(data, settings)?;
+    write(&data.join(STANDBY_SIGNAL), "")
+}
+
+/// Makes a data directory start as a primary with these settings.
+pub(super) fn make_primary(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
+    match fs::remove_file(data.join(STANDBY_SIGNAL)) {
+        Err(why) if why.kind() != io::ErrorKind::NotFound => at(data, Err(why)),
+        // This also flushes the directory.
+        _ => configure(data, settings),
+    }
+}
+
+fn configure(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
     let path = data.join(SETTINGS);
     let old = match fs::read_to_string(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => String::new(),
         read => at(&path, read)?,
     };
-    // In this order, an interruption cannot leave a standby that follows a former source.
-    write(&path, &with_settings(&old, settings))?;
-    write(&data.join(STANDBY_SIGNAL), "")
+    write(&path, &with_settings(&old, settings))
 }
 
 fn with_settings(old: &str, settings: &[(&str, &str)]) -> String {

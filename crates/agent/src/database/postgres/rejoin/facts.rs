@@ -3,13 +3,15 @@
 use std::io;
 use std::path::Path;
 
+use pointsman_config::{Conninfo, HostPort};
 use pointsman_promotion::rejoin::Lineage;
 use pointsman_promotion::{Kinship, NextRecord, Timelines};
 
 use super::super::node::Node;
-use super::directory;
+use super::replace::Connection;
 use super::tools::{NAME, Source};
-use crate::database::postgres::lock;
+use super::{Host, directory};
+use crate::database::postgres::{lock, profile};
 use crate::database::task::Task;
 
 /// The settings of the server on this host.
@@ -21,6 +23,26 @@ pub(super) struct Settings {
     pub primary_slot_name: String,
     pub segment_size: u64,
     pub can_rewind: bool,
+    /// Its replay waits for `recovery_min_apply_delay`.
+    pub is_delaying: bool,
+    /// `archive_mode` is `always`.
+    pub archives_as_standby: bool,
+    cluster_name: String,
+}
+
+impl Settings {
+    /// Whether `primary_conninfo` names this server.
+    pub fn has_source(&self, source: &HostPort) -> bool {
+        Conninfo::parse(&self.primary_conninfo).is_some_and(|mut own| {
+            own.take("host").as_ref() == Some(&source.host)
+                && own.take("port").map_or(Ok(5432), |port| port.parse()) == Ok(source.port)
+        })
+    }
+
+    /// The name under which the server connects to the writer after a rejoin.
+    pub fn standby_name(&self, host: &Host) -> String {
+        profile::standby_name(Connection::login(host, &self.primary_conninfo), &self.cluster_name)
+    }
 }
 
 /// What a replacement needs to know of the writer.
@@ -42,7 +64,9 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
     const SETTINGS: &str = "
         SELECT pg_backend_pid(), current_setting('primary_conninfo'), current_setting('primary_slot_name'),
                (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size'),
-               current_setting('wal_log_hints')::bool OR current_setting('data_checksums')::bool";
+               current_setting('wal_log_hints')::bool OR current_setting('data_checksums')::bool,
+               EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryApplyDelay'),
+               current_setting('archive_mode') = 'always', current_setting('cluster_name')";
     let row = row(node, task, SETTINGS).await?;
     Ok(Settings {
         backend: row.get(0),
@@ -50,6 +74,9 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
         primary_slot_name: row.get(2),
         segment_size: row.get::<_, i64>(3).unsigned_abs(),
         can_rewind: row.get(4),
+        is_delaying: row.get(5),
+        archives_as_standby: row.get(6),
+        cluster_name: row.get(7),
     })
 }
 

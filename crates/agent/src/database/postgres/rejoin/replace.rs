@@ -9,6 +9,7 @@ use pointsman_promotion::Timelines;
 use pointsman_promotion::rejoin::Method;
 use serde::{Deserialize, Serialize};
 
+use super::Host;
 use super::directory::{self, Directory, at};
 use super::facts::{Settings, WriterFiles};
 use super::tools::Source;
@@ -57,6 +58,13 @@ impl Connection {
         Ok(Self { conninfo: login.reveal(), slot: slot.unwrap_or_default() })
     }
 
+    /// The login that [`Self::to`] would use for a server with this `primary_conninfo`.
+    pub fn login(host: &Host, current: &str) -> Conninfo {
+        let kept = Self::read(Directory::of(host)).unwrap_or_default().conninfo;
+        let own = [current, &kept].into_iter().find(|conninfo| !conninfo.is_empty());
+        own.and_then(Conninfo::parse).unwrap_or_else(|| host.product.login.clone())
+    }
+
     /// Makes the data in a directory follow the writer.
     pub fn apply(&self, data: &Path, writer: &Timelines) -> io::Result<()> {
         // Without these, the server would replay what is left of the old timeline before it learns of the fork.
@@ -81,16 +89,21 @@ pub(super) fn detach(data: &Path) -> io::Result<()> {
     directory::make_standby(data, &[("primary_conninfo", ""), ("recovery_target_timeline", "current")])
 }
 
-/// Tests whether the layout and the free space allow a replacement.
-pub(super) async fn check(directory: Directory<'_>, method: Method, writer: WriterFiles) -> io::Result<()> {
+/// Tests whether the files and the free space allow a replacement. `aside`: the space for what is set aside before.
+pub(super) async fn check(
+    directory: Directory<'_>,
+    method: Method,
+    writer: WriterFiles,
+    aside: u64,
+) -> io::Result<()> {
     if directory.has_outside_parts() || writer.has_tablespaces {
         return Err(io::Error::other(
             "data in tablespaces or behind a link `pg_wal` cannot be replaced atomically: rebuild this server by hand",
         ));
     }
-    let data = directory.data.to_owned();
-    let own = tokio::task::spawn_blocking(move || directory::size(&data)).await?;
-    directory.check_space(space(method, own, writer))
+    let own = directory.blocking(|own| directory::readable(own.data).map(|()| directory::size(own.data)));
+    let own = own.await??;
+    directory.check_space(space(method, own, writer) + aside).await
 }
 
 /// The disk space for the data that replaces `own` bytes.
@@ -108,15 +121,7 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
     match method {
         Method::Copy => while_writing(&new, SILENT_MAX, source.copy(&new)).await??,
         Method::Rewind => {
-            let copy = [
-                "cp",
-                "-a",
-                "--reflink=auto",
-                "--",
-                &directory.data.to_string_lossy(),
-                &new.to_string_lossy(),
-            ];
-            command::run(&copy.map(str::to_owned), None, source.deadline).await?;
+            command::copy(&[directory.data], &new, source.deadline).await?;
             source.rewind(&new).await?;
             if !has_first_log_file(&new)? {
                 return Err(io::Error::other(
@@ -124,12 +129,7 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
                 ));
             }
             // `pg_rewind` flushes nothing if it finds nothing to do.
-            command::run(
-                &["sync", "-f", "--", &new.to_string_lossy()].map(str::to_owned),
-                None,
-                source.deadline,
-            )
-            .await?;
+            command::flush(&new, source.deadline).await?;
         }
     }
     directory.copy_local_files(&new).map(|()| new)

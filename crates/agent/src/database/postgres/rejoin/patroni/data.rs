@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use pointsman_promotion::Kinship;
 use pointsman_promotion::rejoin::Lineage;
+use pointsman_promotion::{Kinship, Note, Unique};
 
 use super::super::directory::{self, Directory};
 use super::super::facts::{self, WriterFiles};
@@ -13,6 +13,9 @@ use super::super::tools::Source;
 
 /// A file in a data directory that names the copy which it is.
 const COPY: &str = "pointsman-copy";
+
+/// A file in the work directory with what the former leader had, and no backup of it has.
+const NOT_KEPT: &str = "not-kept.json";
 
 /// A server's log, up to `end`.
 #[derive(Clone, Copy, Debug)]
@@ -66,8 +69,8 @@ impl LogOf<'_> {
 
     /// Whether this execution has saved the log already.
     pub async fn is_saved(self, execution: &str) -> io::Result<bool> {
-        for saved in Directory::of(self.server.host).saved_for(execution) {
-            if self.ends_in(&saved).await? {
+        for saved in Directory::of(self.server.host).kept_for(execution) {
+            if self.ends_in(&saved.path).await? {
                 return Ok(true);
             }
         }
@@ -75,7 +78,7 @@ impl LogOf<'_> {
     }
 
     /// Saves a base backup of the standby that has this log.
-    pub async fn save(self, execution: &str) -> io::Result<()> {
+    pub async fn save(self, execution: &str, note: &Note) -> io::Result<()> {
         let directory = Directory::of(self.server.host);
         let backup = directory.scratch();
         self.server.copy(&backup).await?;
@@ -94,16 +97,30 @@ impl LogOf<'_> {
             ("recovery_target_timeline", &timeline),
         ];
         directory::make_standby(&backup, &settings)?;
-        directory.save(&backup, execution)
+        directory.keep(&backup, execution, note).map(drop)
     }
 }
 
 /// Tests whether the layout and the free space allow a base backup of a server with these files.
-pub(super) fn check_backup(directory: Directory<'_>, files: WriterFiles) -> io::Result<()> {
+pub(super) async fn check_backup(directory: Directory<'_>, files: WriterFiles) -> io::Result<()> {
     if files.has_tablespaces {
         return Err(io::Error::other("data in tablespaces cannot be saved: rebuild this server by hand"));
     }
-    directory.check_space(files.data_bytes + files.log_bytes)
+    directory.check_space(files.data_bytes + files.log_bytes).await
+}
+
+/// Records what no backup has, for the report of this attempt or a later one.
+pub(super) fn note_not_kept(directory: Directory<'_>, inventory: &[Unique]) -> io::Result<()> {
+    directory::write(&directory.work.join(NOT_KEPT), &serde_json::to_string(inventory)?)
+}
+
+/// Returns and forgets what [`note_not_kept`] has recorded.
+pub(super) fn take_not_kept(directory: Directory<'_>) -> Vec<Unique> {
+    let path = directory.work.join(NOT_KEPT);
+    let inventory = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    // There is no such file unless a leader was demoted.
+    let _ = fs::remove_file(path);
+    inventory.unwrap_or_default()
 }
 
 /// The copy that a data directory holds.

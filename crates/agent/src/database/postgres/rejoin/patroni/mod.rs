@@ -8,26 +8,27 @@ mod steps;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pointsman_base::Timestamp;
-use pointsman_config::{DatabaseHost, PatroniRest, PostgresHost};
-use pointsman_io::Clock;
+use pointsman_base::{Mono, stable_hash};
+use pointsman_config::PatroniRest;
 use pointsman_promotion::patroni_rejoin::{Awaited, Next, Phase, Situation, Standing, seems_to_follow};
-use pointsman_promotion::rejoin::{self, Installation, Lineage};
-use pointsman_promotion::{Counted, Kinship, Log, Request, ServerId, State};
-use pointsman_workflow::{Act, Call, DatabaseOp, Finding, LostCommits, Outcome, RejoinOp, Retry};
+use pointsman_promotion::rejoin::{Course, Installation, Lineage, STARTED_WITHIN};
+use pointsman_promotion::{Kinship, Log, ServerId, State, Unique};
+use pointsman_workflow::{DatabaseOp, Finding, Outcome, Retry};
 
 use self::api::{Api, Cluster};
 use self::data::LogOf;
 use super::directory::Directory;
 use super::tools::Source;
-use super::{RESERVE, STARTED_WITHIN, facts, failed, is_local, lacks_privileges};
-use crate::database::driver::ended_by;
-use crate::database::host;
+use super::{Host, facts, is_local, lacks_privileges};
+use crate::database::host::{Summary, failed, log};
 use crate::database::postgres::node::Node;
+use crate::database::rejoin::{Procedure, Terms, drive};
 use crate::database::server::Depth;
 use crate::database::survey::Survey;
 use crate::database::task::Task;
 use crate::{CallResult, not_applied};
+
+type Turn = pointsman_promotion::rejoin::Turn<Step>;
 
 /// Time between two observations. Each of them wakes Patroni.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
@@ -37,12 +38,12 @@ const STEPS_MAX: usize = 16;
 /// Performs an attempt. The caller holds the lock of the work directory.
 pub(super) async fn perform(
     task: Task<'_>,
-    call: &Call,
-    (op, rest): (&RejoinOp, &PatroniRest),
-    (host, local): (&DatabaseHost<PostgresHost>, ServerId),
+    terms: Terms<'_>,
+    rest: &PatroniRest,
+    (host, local): (&Host, ServerId),
 ) -> CallResult<Outcome> {
     // Every server is observed, not only the leaders.
-    let plain = DatabaseOp { patroni: None, ..op.database.clone() };
+    let plain = DatabaseOp { patroni: None, ..terms.op.clone() };
     let task = Task { op: &plain, ..task };
     let is_member = |id: &ServerId| match rest.spans_regions {
         true => *id == local,
@@ -50,11 +51,7 @@ pub(super) async fn perform(
     };
     let attempt = Attempt {
         task,
-        op: &op.database,
-        call,
-        key: call.idempotency_key(),
-        began: Clock.now().wall,
-        policy: op.lost_commits,
+        terms,
         host,
         local,
         members: (0..plain.nodes.len()).filter(is_member).collect(),
@@ -64,9 +61,14 @@ pub(super) async fn perform(
         caught_up: BTreeSet::new(),
         has_asked_to_lead: false,
         method: None,
-        lost: None,
+        inventory: Vec::new(),
+        wait: (0, Duration::ZERO),
     };
-    Box::pin(attempt.run()).await
+    let missing = attempt.source(attempt.writer()?).missing_privileges().await.map_err(failed)?;
+    if !missing.is_empty() {
+        return Err(not_applied(lacks_privileges(&missing), Retry::Backoff));
+    }
+    Box::pin(drive(attempt, task.deadline)).await
 }
 
 /// Tests the access to Patroni. Changes nothing.
@@ -81,27 +83,19 @@ pub(super) async fn ready(task: Task<'_>, rest: &PatroniRest, local: ServerId) -
     }
 }
 
-/// The result of one observation.
-enum Turn {
-    Done,
-    /// A step was performed.
-    Again,
-    /// Observe again shortly, unless Patroni's time is over.
-    Wait(String),
-    /// The same while a server is down, which may be rewinding or copying.
-    WaitLong(String),
+/// What the rules have chosen, and the observation that they have chosen it from.
+#[derive(Clone)]
+struct Step {
+    next: Next,
+    situation: Situation,
+    cluster: Cluster,
 }
 
 struct Attempt<'a> {
     /// Observes the servers as if Patroni did not run them. Its call has no token.
     task: Task<'a>,
-    /// The operation as it was planned.
-    op: &'a DatabaseOp,
-    call: &'a Call,
-    key: String,
-    began: Timestamp,
-    policy: LostCommits,
-    host: &'a DatabaseHost<PostgresHost>,
+    terms: Terms<'a>,
+    host: &'a Host,
     local: ServerId,
     /// See [`Situation::members`].
     members: Vec<ServerId>,
@@ -113,8 +107,10 @@ struct Attempt<'a> {
     has_asked_to_lead: bool,
     /// The output `method`.
     method: Option<&'static str>,
-    /// The commits that were given up.
-    lost: Option<Counted>,
+    /// What the last examination has found besides commits.
+    inventory: Vec<Unique>,
+    /// The members' progress at the last observation, and the time that Patroni gets to act.
+    wait: (u64, Duration),
 }
 
 fn replayed(state: &State) -> u64 {
@@ -125,28 +121,25 @@ fn replayed(state: &State) -> u64 {
 }
 
 impl<'a> Attempt<'a> {
-    fn request(&self) -> Request<'_> {
-        let (op, act, token, approval) = (self.op, Act::Apply, self.call.token, self.call.approval());
-        Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
-    }
-
     fn directory(&self) -> Directory<'a> {
         Directory::of(self.host)
     }
 
     fn name(&self, id: ServerId) -> String {
-        self.op.name_of(&self.op.nodes[id])
+        self.terms.name(id)
     }
 
     fn source(&self, id: ServerId) -> Source<'a> {
-        Source { host: self.host, address: &self.op.nodes[id].target.address, deadline: self.task.deadline }
+        Source {
+            host: self.host,
+            address: &self.terms.op.nodes[id].target.address,
+            deadline: self.task.deadline,
+        }
     }
 
     /// The writer, provided that the rules let every member follow it.
     fn writer(&self) -> CallResult<ServerId> {
-        let source = |id| rejoin::source(self.survey.snapshot(), &self.request(), id).map_err(ended_by);
-        self.members.iter().try_for_each(|id| source(*id).map(drop))?;
-        source(self.local)
+        self.terms.writer(self.survey.snapshot(), &self.members)
     }
 
     /// The timeline and the replayed position of a server.
@@ -159,39 +152,6 @@ impl<'a> Attempt<'a> {
         let (server, node) = (self.source(id), self.survey.session(id)?);
         let segment_size = facts::settings(node, self.task).await.map_err(failed)?.segment_size;
         Ok(LogOf { server, timeline: node.facts.timeline, end: node.facts.replayed.into(), segment_size })
-    }
-
-    async fn run(mut self) -> CallResult<Outcome> {
-        let missing = self.source(self.writer()?).missing_privileges().await.map_err(failed)?;
-        if !missing.is_empty() {
-            return Err(not_applied(lacks_privileges(&missing), Retry::Backoff));
-        }
-        let (mut before, mut since, mut steps) = (Vec::new(), Clock.mono(), 0);
-        while steps < STEPS_MAX * self.members.len() {
-            let (writer, cluster) = (self.writer()?, self.api.cluster().await?);
-            let pending = self.members.iter().filter(|id| !self.caught_up.contains(id));
-            let progress: Vec<_> = pending.map(|id| self.position(*id)).collect();
-            if progress != before {
-                (before, since) = (progress, Clock.mono());
-            }
-            let waited = Clock.mono().since(since);
-            let situation = self.situation(writer, &cluster, waited >= cluster.patience()).await;
-            match self.turn(&situation, &cluster).await? {
-                Turn::Done => return Ok(self.finished(writer).await),
-                Turn::Again => (since, steps) = (Clock.mono(), steps + 1),
-                Turn::Wait(why) if situation.is_stalled => return Err(not_applied(why, Retry::Backoff)),
-                Turn::Wait(why) | Turn::WaitLong(why) => {
-                    // An observation that runs out of time would find no writer, and hide the reason.
-                    let until = self.task.deadline.less(RESERVE * 2);
-                    if waited >= STARTED_WITHIN || until.sleep(OBSERVE_EVERY).await.is_err() {
-                        return Err(not_applied(why, Retry::Backoff));
-                    }
-                }
-            }
-            self.survey.retry(Depth::State).await;
-        }
-        let why = format!("Patroni does not let {} follow the writer: see its log", self.name(self.local));
-        Err(not_applied(why, Retry::Backoff))
     }
 
     async fn situation(&mut self, writer: ServerId, cluster: &Cluster, is_stalled: bool) -> Situation {
@@ -242,28 +202,14 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Performs at most one step.
-    async fn turn(&mut self, situation: &Situation, cluster: &Cluster) -> CallResult<Turn> {
-        match situation.next() {
-            Next::Done => return Ok(Turn::Done),
-            Next::Wait(awaited) => return Ok(self.wait(awaited)),
-            Next::ExamineLeader(leader) => return self.examine_leader(leader, situation, cluster).await,
-            Next::ExamineMember(id) => return self.examine_member(id, situation).await,
-            Next::Lead => return Ok(self.lead(cluster).await),
-            Next::Start => {
-                self.api.start().await;
-                tokio::time::sleep(OBSERVE_EVERY).await;
-            }
-            Next::AbandonCopy => drop(self.api.change(&cluster.entering(Phase::Gathered)).await?),
-            Next::Spread => self.spread(situation, cluster).await?,
-            Next::Release => self.release().await?,
-        }
-        Ok(Turn::Again)
+    /// A wait for Patroni, which ends when Patroni's time is over.
+    fn waiting(&self, why: String) -> Turn {
+        Turn::Wait { why, progress: self.wait.0, limit: self.wait.1 }
     }
 
-    fn wait(&self, awaited: Awaited) -> Turn {
-        let region = &self.op.nodes[self.local].region;
-        Turn::Wait(match awaited {
+    fn awaiting(&self, awaited: Awaited) -> Turn {
+        let region = &self.terms.op.nodes[self.local].region;
+        self.waiting(match awaited {
             Awaited::Resumption => format!("Patroni is paused in {region}: patronictl resume"),
             Awaited::Leader if self.api.rest.spans_regions => {
                 "Patroni's leader is not the writer: write hosts and ports as `patronictl list` shows them"
@@ -278,7 +224,9 @@ impl<'a> Attempt<'a> {
             Awaited::Answer(id) => {
                 let absence = self.survey.snapshot().absent().find(|(absent, _)| *absent == id);
                 let why = absence.map_or("", |(_, absence)| &absence.why);
-                return Turn::WaitLong(format!("{} does not answer: {why}", self.name(id)));
+                // A server that is down may be rewinding or copying.
+                let why = format!("{} does not answer: {why}", self.name(id));
+                return Turn::Wait { why, progress: self.wait.0, limit: STARTED_WITHIN };
             }
         })
     }
@@ -288,16 +236,68 @@ impl<'a> Attempt<'a> {
         let settings = facts::settings(self.survey.session(self.local)?, self.task).await.map_err(failed)?;
         is_local(self.host, &settings).map_err(|why| not_applied(why, Retry::Backoff))
     }
+}
 
-    async fn finished(self, writer: ServerId) -> Outcome {
-        let (name, writer) = match self.api.rest.spans_regions {
-            true => (self.name(self.local), self.name(writer)),
-            false => (self.op.nodes[self.local].region.clone(), self.name(writer)),
+impl Procedure for Attempt<'_> {
+    type Step = Step;
+    const OBSERVE_EVERY: Duration = OBSERVE_EVERY;
+
+    fn steps_max(&self) -> usize {
+        STEPS_MAX * self.members.len()
+    }
+
+    async fn observe(&mut self) {
+        self.survey.retry(Depth::State).await;
+    }
+
+    async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn> {
+        let (writer, cluster) = (self.writer()?, self.api.cluster().await?);
+        let pending = self.members.iter().filter(|id| !self.caught_up.contains(id));
+        let positions: Vec<_> = pending.map(|id| self.position(*id)).collect();
+        self.wait = (stable_hash(format!("{positions:?}").as_bytes()), cluster.patience());
+        let situation =
+            self.situation(writer, &cluster, course.waited(self.wait.0, now) >= self.wait.1).await;
+        Ok(match situation.next() {
+            Next::Done => Turn::Done,
+            Next::Wait(awaited) => self.awaiting(awaited),
+            next => Turn::step(Step { next, situation, cluster }),
+        })
+    }
+
+    async fn perform(
+        &mut self,
+        Step { next, situation, cluster }: Step,
+        _: &[Step],
+    ) -> CallResult<Option<Turn>> {
+        match next {
+            Next::ExamineLeader(leader) => return self.examine_leader(leader, &situation, &cluster).await,
+            Next::ExamineMember(id) => return self.examine_member(id, &situation).await,
+            Next::Lead => return Ok(self.lead(&cluster).await),
+            Next::Start => {
+                self.api.start().await;
+                tokio::time::sleep(OBSERVE_EVERY).await;
+            }
+            Next::AbandonCopy => drop(self.api.change(&cluster.entering(Phase::Gathered)).await?),
+            Next::Spread => self.spread(&situation, &cluster).await?,
+            Next::Release => self.release().await?,
+            Next::Done | Next::Wait(_) => {}
+        }
+        Ok(None)
+    }
+
+    fn explain(&self) -> String {
+        if self.caught_up.contains(&self.local) { String::new() } else { log::explanation(self.host) }
+    }
+
+    async fn finish(&mut self, _: &[Step]) -> CallResult<Outcome> {
+        let (writer, method) = (self.writer()?, self.method.unwrap_or(self.terms.unchanged()));
+        let name = match self.api.rest.spans_regions {
+            true => self.name(self.local),
+            false => self.terms.op.nodes[self.local].region.clone(),
         };
-        let method = self.method.unwrap_or(if self.call.attempt > 1 { "resumed" } else { "none" });
-        self.directory().remove_replaced().await;
-        let (sentences, outputs) =
-            host::summary(self.directory(), self.call, (&name, &writer), (method, "follows"), self.lost);
-        Outcome::Applied { detail: sentences.join("; "), outputs, owed: None, also_owed: Vec::new() }
+        let mut summary = Summary::new(&name, (method, "follows"), &self.name(writer));
+        summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(writer))?;
+        summary.not_kept(data::take_not_kept(self.directory()));
+        Ok(summary.outcome())
     }
 }

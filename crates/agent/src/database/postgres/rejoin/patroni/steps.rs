@@ -1,19 +1,18 @@
 //! The steps that change a Patroni cluster, each with the checks that precede it.
 
-use pointsman_promotion::ServerId;
 use pointsman_promotion::patroni_rejoin::{Awaited, LeaderStep, Phase, Situation, for_leader};
 use pointsman_promotion::rejoin::{self, Comparison, Method, Replacement};
+use pointsman_promotion::{Note, ServerId};
 use pointsman_workflow::Retry;
 use serde_json::json;
 
-use super::super::{facts, failed, lost_commits, replace};
+use super::super::{facts, inspect, inventory, replace};
 use super::api::Cluster;
 use super::data::{self, LogOf};
 use super::{Attempt, OBSERVE_EVERY, Turn};
 use crate::database::driver::ended_by;
-use crate::database::host::command;
+use crate::database::host::{command, failed};
 use crate::database::patroni::REJOIN_KEY;
-use crate::database::server::Depth;
 use crate::{CallResult, not_applied};
 
 impl Attempt<'_> {
@@ -21,13 +20,13 @@ impl Attempt<'_> {
     async fn lock(&mut self, id: ServerId) -> CallResult<Option<Turn>> {
         self.check_local().await?;
         if !facts::try_lock(self.survey.session(id)?, self.task).await.map_err(failed)? {
-            return Ok(Some(Turn::Wait(format!("another stage is acting on {}", self.name(id)))));
+            return Ok(Some(self.waiting(format!("another stage is acting on {}", self.name(id)))));
         }
         self.survey.read_state(id).await?;
         let facts = &self.survey.session(id)?.facts;
         // Neither the count nor a backup covers what is not replayed.
         let is_replayed = facts.replayed >= facts.received || facts.starved;
-        Ok((!is_replayed).then(|| Turn::Wait(format!("{} has not replayed all of its log", self.name(id)))))
+        Ok((!is_replayed).then(|| self.waiting(format!("{} has not replayed all of its log", self.name(id)))))
     }
 
     async fn has_no_source(&mut self, id: ServerId) -> CallResult<bool> {
@@ -41,19 +40,25 @@ impl Attempt<'_> {
 
     /// Counts and compares, and asks the rules for the method.
     async fn method(&mut self, id: ServerId, writer: ServerId, may_rewind: bool) -> CallResult<rejoin::Next> {
-        let (task, name) = (self.task, self.name(id));
-        let cut = rejoin::cut(self.survey.snapshot(), &self.request(), id, writer);
+        let (task, host) = (self.task, Some(self.host).filter(|_| id == self.local));
+        let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), id, writer);
+        let counted;
+        (counted, self.inventory) = inspect(&mut self.survey, task, host, (id, writer), cut.as_ref()).await?;
         let node = self.survey.session(id)?;
-        let host = Some(self.host).filter(|_| id == self.local);
-        let counted = lost_commits(node, task, host, cut.as_ref(), &name).await?;
         let can_rewind = may_rewind && facts::settings(node, task).await.map_err(failed)?.can_rewind;
         let end = node.facts.received.into();
         let own = LogOf { end, ..self.log(id).await? };
         let lineage = own.lineage(self.log(writer).await?).await.map_err(failed)?;
         // The callers make sure that the log does not change.
         let comparison = Comparison { lineage, counted, is_detached: true, can_rewind };
-        rejoin::method(self.survey.snapshot(), &self.request(), (id, writer), comparison, self.policy)
-            .map_err(ended_by)
+        rejoin::method(
+            self.survey.snapshot(),
+            &self.terms.request(),
+            (id, writer),
+            comparison,
+            self.terms.policy,
+        )
+        .map_err(ended_by)
     }
 
     pub(super) async fn examine_leader(
@@ -61,9 +66,9 @@ impl Attempt<'_> {
         leader: ServerId,
         situation: &Situation,
         cluster: &Cluster,
-    ) -> CallResult<Turn> {
+    ) -> CallResult<Option<Turn>> {
         if let Some(turn) = self.lock(leader).await? {
-            return Ok(turn);
+            return Ok(Some(turn));
         }
         let (writer, has_no_source) = (situation.writer, self.has_no_source(leader).await?);
         let method = self.method(leader, writer, situation.may_rewind() && cluster.uses_rewind()).await?;
@@ -72,18 +77,25 @@ impl Attempt<'_> {
             && situation.patroni.phase != Some(Phase::Gathered)
             && let Some(turn) = self.find_uncounted(leader, writer).await?
         {
-            return Ok(turn);
+            return Ok(Some(turn));
         }
         match step {
-            LeaderStep::Wait(awaited) => return Ok(self.wait(awaited)),
+            LeaderStep::Wait(awaited) => return Ok(Some(self.awaiting(awaited))),
             LeaderStep::Gather => {
                 if !self.log(leader).await?.is_within(self.log(self.local).await?).await.map_err(failed)? {
-                    return Ok(Turn::Wait(format!("{} lacks log of its leader", self.name(self.local))));
+                    return Ok(Some(
+                        self.waiting(format!("{} lacks log of its leader", self.name(self.local))),
+                    ));
                 }
                 self.api.change(&cluster.entering(Phase::Gathered)).await?;
             }
             LeaderStep::Detach(plan) => {
                 self.check(leader, writer, plan, cluster).await?;
+                let node = self.survey.session(leader)?;
+                if !node.facts.in_recovery {
+                    let not_kept = inventory::beyond_backup(node, self.task).await;
+                    data::note_not_kept(self.directory(), &not_kept).map_err(failed)?;
+                }
                 self.recheck(situation, &[]).await?;
                 pointsman_log::info!(server = self.name(leader), "asking Patroni to detach its cluster");
                 self.api.change(&cluster.detaching(situation.may_rewind())).await?;
@@ -94,42 +106,57 @@ impl Attempt<'_> {
                     facts::writer_files(self.survey.session(writer)?, self.task).await.map_err(failed)?;
                 if plan.is_some() && !files.is_checkpointed && self.source(writer).checkpoint().await.is_err()
                 {
-                    return Ok(Turn::Wait(format!("a rewind needs a checkpoint on {}", self.name(writer))));
+                    return Ok(Some(
+                        self.waiting(format!("a rewind needs a checkpoint on {}", self.name(writer))),
+                    ));
                 }
-                self.save(leader, plan).await?;
+                self.save((leader, writer), plan).await?;
                 self.recheck(situation, &[leader]).await?;
                 self.attach(writer, cluster).await?;
-                self.note(if plan.is_some() { "rewind" } else { "repoint" }, plan);
+                self.note(if plan.is_some() { "rewind" } else { "repoint" });
             }
             LeaderStep::Copy(plan) => {
                 self.check(leader, writer, Some(plan), cluster).await?;
                 let copied = self.copy(plan, situation, cluster).await;
                 self.directory().remove_scratch().await;
                 copied?;
-                self.note("copy", Some(plan));
+                self.note("copy");
             }
         }
         self.has_asked_to_lead = false;
-        Ok(Turn::Again)
+        Ok(None)
     }
 
-    pub(super) async fn examine_member(&mut self, id: ServerId, situation: &Situation) -> CallResult<Turn> {
+    pub(super) async fn examine_member(
+        &mut self,
+        id: ServerId,
+        situation: &Situation,
+    ) -> CallResult<Option<Turn>> {
         if let Some(turn) = self.lock(id).await? {
-            return Ok(turn);
+            return Ok(Some(turn));
         }
         let rejoin::Next::Replace(plan) = self.method(id, situation.writer, false).await? else {
-            return Ok(self.wait(Awaited::Stream(id)));
+            return Ok(Some(self.awaiting(Awaited::Stream(id))));
         };
-        self.save(id, Some(plan)).await?;
+        self.save((id, situation.writer), Some(plan)).await?;
         self.recheck(situation, &[id]).await?;
         self.api.reinitialize(id, false).await?;
-        self.note(self.method.unwrap_or("copy"), Some(plan));
-        Ok(Turn::Again)
+        self.note(self.method.unwrap_or("copy"));
+        Ok(None)
     }
 
-    fn note(&mut self, method: &'static str, plan: Option<Replacement>) {
+    fn note(&mut self, method: &'static str) {
         (self.method, self.goal) = (Some(method), None);
-        self.lost = self.lost.or(plan.map(|plan| plan.lost).filter(|lost| !lost.is_nothing()));
+    }
+
+    /// The note for the data of the member that was examined last.
+    fn note_for(&self, plan: Replacement, writer: ServerId) -> Note {
+        let compared_with = self.survey.snapshot().state(writer).and_then(|state| state.promotion());
+        Note {
+            inventory: [plan.inventory(), self.inventory.clone()].concat(),
+            compared_with,
+            ..Note::default()
+        }
     }
 
     /// Finds a member with log that neither the leader nor the writer has. Only the leader is counted and saved.
@@ -140,7 +167,7 @@ impl Attempt<'_> {
             if !own.is_within(leaders).await.map_err(failed)?
                 && !own.is_within(writers).await.map_err(failed)?
             {
-                return Ok(Some(Turn::Wait(format!(
+                return Ok(Some(self.waiting(format!(
                     "{} may have commits that its leader lacks: save what you need, and run `patronictl reinit` for it",
                     self.name(id)
                 ))));
@@ -176,29 +203,37 @@ impl Attempt<'_> {
                     ));
                 }
                 let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
-                replace::check(self.directory(), Method::Copy, files).await.map_err(failed)
+                replace::check(self.directory(), Method::Copy, files, 0).await.map_err(failed)
             }
-            Some(Replacement { save: true, .. }) => self.check_backup(leader).await,
-            Some(_) | None => Ok(()),
+            Some(plan) => self.needs_backup(leader, plan).await.map(drop),
+            None => Ok(()),
         }
     }
 
-    async fn check_backup(&mut self, id: ServerId) -> CallResult<()> {
-        if self.log(id).await?.is_saved(&self.call.execution.0).await.map_err(failed)? {
-            return Ok(());
-        }
+    /// Whether a member's data is yet to be saved. Fails if it cannot be.
+    async fn needs_backup(&mut self, id: ServerId, plan: Replacement) -> CallResult<bool> {
         let files = facts::writer_files(self.survey.session(id)?, self.task).await.map_err(failed)?;
-        data::check_backup(self.directory(), files).map_err(failed)
+        // A backup cannot hold tablespaces, and their servers must still be able to rejoin after a planned move.
+        if (files.has_tablespaces && plan.inventory().is_empty())
+            || self.log(id).await?.is_saved(self.terms.execution()).await.map_err(failed)?
+        {
+            return Ok(false);
+        }
+        data::check_backup(self.directory(), files).await.map(|()| true).map_err(failed)
     }
 
-    /// Saves a member's data, if the plan demands it and no earlier step has.
-    async fn save(&mut self, id: ServerId, plan: Option<Replacement>) -> CallResult<()> {
-        let (log, execution) = (self.log(id).await?, &self.call.execution.0);
-        if plan.is_none_or(|plan| !plan.save) || log.is_saved(execution).await.map_err(failed)? {
+    /// Saves a member's data before a replacement, unless an earlier step has.
+    async fn save(
+        &mut self,
+        (id, writer): (ServerId, ServerId),
+        plan: Option<Replacement>,
+    ) -> CallResult<()> {
+        let Some(plan) = plan else { return Ok(()) };
+        if !self.needs_backup(id, plan).await? {
             return Ok(());
         }
-        self.check_backup(id).await?;
-        let saved = log.save(execution).await;
+        let note = self.note_for(plan, writer);
+        let saved = self.log(id).await?.save(self.terms.execution(), &note).await;
         self.directory().remove_scratch().await;
         saved.map_err(failed)
     }
@@ -216,21 +251,13 @@ impl Attempt<'_> {
     }
 
     async fn recheck_writer(&mut self, writer: ServerId) -> CallResult<()> {
-        let history = |attempt: &Self| {
-            attempt.survey.snapshot().state(writer).map(|it| (it.timeline(), it.promotion()))
-        };
-        let before = history(self);
-        self.survey.retry(Depth::State).await;
-        if self.writer()? != writer || history(self) != before {
-            return Err(not_applied("the writer has changed meanwhile", Retry::Backoff));
-        }
-        Ok(())
+        self.terms.recheck(&mut self.survey, &self.members, writer).await
     }
 
     /// Names the writer, and then the other servers of its region, so that the cluster follows a failover there.
     async fn attach(&self, writer: ServerId, cluster: &Cluster) -> CallResult<()> {
-        let (writer, port) = (&self.op.nodes[writer], self.op.nodes[writer].target.address.port);
-        let others = self.op.nodes.iter().filter(|node| {
+        let (writer, port) = (&self.terms.op.nodes[writer], self.terms.op.nodes[writer].target.address.port);
+        let others = self.terms.op.nodes.iter().filter(|node| {
             *node != writer && node.region == writer.region && node.target.address.port == port
         });
         let hosts: Vec<&str> =
@@ -239,24 +266,23 @@ impl Attempt<'_> {
         self.api.change(&cluster.attaching(&hosts, port, self.host.product.slot.as_deref())).await.map(drop)
     }
 
-    pub(super) async fn lead(&mut self, cluster: &Cluster) -> Turn {
+    pub(super) async fn lead(&mut self, cluster: &Cluster) -> Option<Turn> {
         let why = format!("{} has not become the standby leader", self.name(self.local));
         if self.has_asked_to_lead {
-            return Turn::Wait(format!("{why}: see Patroni's log"));
+            return Some(self.waiting(format!("{why}: see Patroni's log")));
         }
         match self.api.lead(cluster).await {
             Ok(()) => self.has_asked_to_lead = true,
-            Err(refusal) => return Turn::Wait(format!("{why}: {refusal}")),
+            Err(refusal) => return Some(self.waiting(format!("{why}: {refusal}"))),
         }
-        Turn::Again
+        None
     }
 
     /// Replaces the data of the agent's server, which is the leader. Patroni is paused for the exchange, so that it
     /// neither starts the server in the middle of it nor elects a member that has the old data.
     async fn copy(&mut self, plan: Replacement, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
-        let (writer, execution, copy) = (situation.writer, &self.call.execution.0, fastrand::u32(..));
-        let must_save =
-            plan.save && !self.log(self.local).await?.is_saved(execution).await.map_err(failed)?;
+        let (writer, execution, copy) = (situation.writer, self.terms.execution(), fastrand::u32(..));
+        let note = self.note_for(plan, writer);
         let new = replace::fetch(self.source(writer), Method::Copy).await.map_err(failed)?;
         data::prepare_copy(&new, copy).map_err(failed)?;
         self.recheck(situation, &[self.local]).await?;
@@ -267,7 +293,7 @@ impl Attempt<'_> {
             self.recheck_writer(writer).await?;
             // The saved data must not try to follow the writer's timeline when an operator starts it.
             replace::detach(&self.host.data).map_err(failed)?;
-            self.directory().install(&new, must_save.then_some(execution)).map_err(failed)
+            self.directory().install(&new, execution, &note).map_err(failed)
         };
         let exchanged = exchanged.await;
         if exchanged.is_ok() {
@@ -302,7 +328,7 @@ impl Attempt<'_> {
             self.api.reinitialize(*id, true).await?;
         }
         self.attach(situation.writer, cluster).await?;
-        self.note("copy", None);
+        self.note("copy");
         Ok(())
     }
 

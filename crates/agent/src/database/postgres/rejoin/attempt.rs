@@ -1,0 +1,309 @@
+//! Performs the steps of [`pointsman_promotion::rejoin::wal`] on the server of this host.
+
+use std::path::PathBuf;
+
+use pointsman_base::Mono;
+use pointsman_promotion::rejoin::wal::{self, Facts, Step};
+use pointsman_promotion::rejoin::{self, Comparison, Course, Installation, Method, Replacement, Turn};
+use pointsman_promotion::{Note, ServerId, Timelines, Unique, cannot_follow, log_is_intact};
+use pointsman_workflow::{Outcome, Retry};
+
+use super::directory::Directory;
+use super::facts::{self, Settings};
+use super::replace::{self, Connection};
+use super::tools::Source;
+use super::{Host, aside, inspect, inventory, is_local, lacks_privileges};
+use crate::database::driver::ended_by;
+use crate::database::host::{self, failed, log};
+use crate::database::postgres::node::Node;
+use crate::database::postgres::{profile, written};
+use crate::database::rejoin::{Procedure, Terms};
+use crate::database::server::Depth;
+use crate::database::survey::Survey;
+use crate::database::task::{Task, stopped};
+use crate::{CallResult, not_applied};
+
+pub(super) struct Attempt<'a> {
+    /// Observes the servers. Its call has no token, so that it never ends the session of a move.
+    task: Task<'a>,
+    terms: Terms<'a>,
+    host: &'a Host,
+    id: ServerId,
+    survey: Survey<'a, Node>,
+    /// The writer at the last observation.
+    writer: ServerId,
+    goal: Option<u64>,
+    /// The server process of the session that holds the server's lock.
+    locked_by: Option<i32>,
+    /// What the last comparison has found besides commits.
+    inventory: Vec<Unique>,
+    /// How the server will connect to the writer, and the writer's history.
+    connection: Option<(Connection, Timelines)>,
+    /// The new data, how it was made, and the control file of the old data at that time.
+    fetched: Option<(PathBuf, Method, Vec<u8>)>,
+    /// The attempt has stopped the server, and has not tried to start it since.
+    has_stopped: bool,
+}
+
+impl<'a> Attempt<'a> {
+    pub async fn open(task: Task<'a>, terms: Terms<'a>, host: &'a Host, id: ServerId) -> Self {
+        Self {
+            task,
+            terms,
+            host,
+            id,
+            survey: Survey::open(task, |other| other != id).await,
+            writer: id,
+            goal: None,
+            locked_by: None,
+            inventory: Vec::new(),
+            connection: None,
+            fetched: None,
+            has_stopped: false,
+        }
+    }
+
+    fn directory(&self) -> Directory<'a> {
+        Directory::of(self.host)
+    }
+
+    fn name(&self) -> String {
+        self.terms.name(self.id)
+    }
+
+    fn source(&self) -> Source<'a> {
+        let address = &self.task.op.nodes[self.writer].target.address;
+        Source { host: self.host, address, deadline: self.task.deadline }
+    }
+
+    /// Reads the settings of the answering server, and makes sure that it is the one on this host.
+    async fn settings(&mut self) -> CallResult<Settings> {
+        let settings = facts::settings(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
+        is_local(self.host, &settings).map_err(|why| not_applied(why, Retry::Backoff))?;
+        Ok(settings)
+    }
+
+    /// Whether the writer's commits wait for this server.
+    async fn is_awaited(&mut self, settings: &Settings) -> CallResult<bool> {
+        let unread = |error| stopped("cannot inspect the writer", &error);
+        let waits =
+            written::synchronous(self.survey.session(self.writer)?, self.task).await.map_err(unread)?;
+        let name = settings.standby_name(self.host);
+        Ok(waits.is_some_and(|waits| !waits.is_met() && waits.counts(&name)))
+    }
+
+    async fn lock(&mut self) -> CallResult<Option<Turn<Step>>> {
+        let backend = self.settings().await?.backend;
+        let is_locked = facts::try_lock(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
+        self.locked_by = is_locked.then_some(backend);
+        Ok((!is_locked).then(|| Turn::wait(format!("another stage is acting on {}", self.name()))))
+    }
+
+    async fn compare(&mut self, done: &[Step]) -> CallResult<Turn<Step>> {
+        let (task, servers, settings) = (self.task, (self.id, self.writer), self.settings().await?);
+        let (data, node) = (&self.host.data, self.survey.session(self.id)?);
+        let awaited = facts::awaited_record(data, node, settings.segment_size).map_err(failed)?;
+        log_is_intact(self.survey.snapshot(), &self.terms.request(), servers, awaited).map_err(ended_by)?;
+        let (source, timelines) = (self.source(), self.timelines().await?);
+        let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), self.id, self.writer);
+        let (counted, mut found) =
+            inspect(&mut self.survey, task, Some(self.host), servers, cut.as_ref()).await?;
+        if settings.archives_as_standby {
+            found.extend(inventory::gap(&inventory::unarchived(data).map_err(failed)?));
+        }
+        self.inventory = found;
+        let facts = &self.survey.session(self.id)?.facts;
+        let log = (facts.timeline, facts.received.into());
+        let is_detached =
+            facts.in_recovery && facts.receiver.is_none() && settings.primary_conninfo.is_empty();
+        let lineage =
+            facts::lineage(data, log, settings.segment_size, (source, &timelines)).await.map_err(failed)?;
+        let comparison = Comparison { lineage, counted, is_detached, can_rewind: settings.can_rewind };
+        Connection::keep(self.directory(), &settings).map_err(failed)?;
+        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        wal::after_comparison(snapshot, &request, servers, (comparison, self.terms.policy), done)
+            .map_err(ended_by)
+    }
+
+    async fn timelines(&mut self) -> CallResult<Timelines> {
+        let (source, timeline) = (self.source(), self.survey.session(self.writer)?.facts.timeline);
+        let statements = source.missing_privileges().await.map_err(failed)?;
+        if !statements.is_empty() {
+            return Err(not_applied(lacks_privileges(&statements), Retry::Backoff));
+        }
+        facts::writer_timelines(source, timeline).await.map_err(failed)
+    }
+
+    async fn check(&mut self, method: Option<Method>) -> CallResult<Option<Turn<Step>>> {
+        let (task, name, writer) = (self.task, self.name(), self.terms.name(self.writer));
+        let refuse = |why: String| Err(not_applied(why, Retry::Backoff));
+        let unread = |error| stopped("cannot compare the servers", &error);
+        let own = profile::limits(self.survey.session(self.id)?, task).await.map_err(unread)?;
+        let node = self.survey.session(self.writer)?;
+        let writers = profile::limits(node, task).await.map_err(unread)?;
+        if let Some(why) = cannot_follow((&name, &own), (&writer, &writers)) {
+            return refuse(format!("{}; on {name}: {}", why.what, why.fix.join(" ")));
+        }
+        // This server may be the way back from a promotion that has not been verified.
+        if node.record.as_ref().is_some_and(|record| !record.is_fence() && !record.notes.written)
+            && let Err(why) = written::prove_locally(node, task).await
+        {
+            return refuse(format!("{name} stays as it is, because {writer} cannot commit: {why}"));
+        }
+        if let Some(method) = method {
+            let files = facts::writer_files(node, task).await.map_err(failed)?;
+            let is_primary = !self.survey.session(self.id)?.facts.in_recovery;
+            let aside = if is_primary { aside::space(&self.host.data).map_err(failed)? } else { 0 };
+            replace::check(self.directory(), method, files, aside).await.map_err(failed)?;
+            if method == Method::Rewind
+                && !files.is_checkpointed
+                && !is_primary
+                && let Err(error) = self.source().checkpoint().await
+            {
+                let why = format!("a rewind needs a checkpoint on {writer}: run CHECKPOINT there ({error})");
+                return Ok(Some(Turn::wait(why)));
+            }
+        }
+        let timelines = self.timelines().await?;
+        self.connection = Some((Connection::to(self.source()).await.map_err(failed)?, timelines));
+        Ok(None)
+    }
+
+    async fn stop(&mut self) -> CallResult<()> {
+        // The preparations take time. The server may have restarted, which ends its lock, and become the writer.
+        self.terms.recheck(&mut self.survey, &[self.id], self.writer).await?;
+        if Some(self.settings().await?.backend) != self.locked_by {
+            return Err(not_applied("the session that held the server's lock has ended", Retry::Backoff));
+        }
+        host::stop(self.host, self.directory(), &self.name(), self.task.deadline).await?;
+        self.has_stopped = true;
+        Ok(())
+    }
+
+    /// Makes the data in a directory follow the writer.
+    fn connect(&self, data: &std::path::Path) -> CallResult<()> {
+        let untested = || not_applied("the connection to the writer was not tested", Retry::Backoff);
+        let (connection, timelines) = self.connection.as_ref().ok_or_else(untested)?;
+        connection.apply(data, timelines).map_err(failed)
+    }
+
+    async fn fetch(&mut self, method: Method) -> CallResult<()> {
+        let (source, control) = (self.source(), self.directory().control_file().map_err(failed)?);
+        let (method, new) = match (method, replace::fetch(source, method).await) {
+            (Method::Rewind, Err(error)) => {
+                pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
+                self.directory().remove_scratch().await;
+                (Method::Copy, replace::fetch(source, Method::Copy).await)
+            }
+            fetched => fetched,
+        };
+        let new = new.map_err(failed)?;
+        self.connect(&new)?;
+        self.fetched = Some((new, method, control));
+        Ok(())
+    }
+
+    async fn install(&mut self, plan: Replacement) -> CallResult<()> {
+        self.terms.recheck(&mut self.survey, &[self.id], self.writer).await?;
+        // Nothing holds the lock of a stopped server, so it may have been promoted and stopped again during a copy.
+        let now = self.directory().control_file().map_err(failed)?;
+        let Some((new, ..)) = self.fetched.as_ref().filter(|(.., control)| *control == now) else {
+            return Err(not_applied("the server was started meanwhile", Retry::Backoff));
+        };
+        let inventory = [plan.inventory(), self.inventory.clone()].concat();
+        let compared_with = self.survey.snapshot().state(self.writer).and_then(|state| state.promotion());
+        let note = Note { inventory, compared_with, ..Note::default() };
+        self.directory().install(new, self.terms.execution(), &note).map_err(failed)
+    }
+
+    async fn start(&mut self) -> CallResult<()> {
+        self.has_stopped = false;
+        start_as_standby(self.host, &self.name(), self.terms.execution(), self.task).await
+    }
+}
+
+/// Starts a server whose data directory makes it a standby.
+pub(super) async fn start_as_standby(
+    host: &Host,
+    name: &str,
+    execution: &str,
+    task: Task<'_>,
+) -> CallResult<()> {
+    aside::keep(Directory::of(host), execution, task.deadline).await.map_err(|error| {
+        stopped(&format!("{name} stays stopped, because what only it has cannot be set aside"), &error)
+    })?;
+    host::start(host, name, task.deadline).await
+}
+
+impl Procedure for Attempt<'_> {
+    type Step = Step;
+
+    async fn observe(&mut self) {
+        self.survey.retry(Depth::State).await;
+    }
+
+    async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
+        self.writer = self.terms.writer(self.survey.snapshot(), &[self.id])?;
+        let installation = self.directory().installation();
+        let mut facts = Facts { installation, is_locked: false, is_delayed: false, is_awaited: false };
+        if self.survey.snapshot().state(self.id).is_some() {
+            let settings = self.settings().await?;
+            facts.is_locked = self.locked_by == Some(settings.backend);
+            facts.is_delayed = settings.is_delaying && settings.has_source(self.source().address);
+            facts.is_awaited = self.is_awaited(&settings).await?;
+        }
+        let (snapshot, request) = (self.survey.snapshot(), self.terms.request());
+        Ok(wal::assess(snapshot, &request, (self.id, self.writer), facts, (course.done(), &mut self.goal)))
+    }
+
+    async fn perform(&mut self, step: Step, done: &[Step]) -> CallResult<Option<Turn<Step>>> {
+        match step {
+            Step::Lock => return self.lock().await,
+            Step::Compare => return self.compare(done).await.map(Some),
+            Step::Check(method) => return self.check(method).await,
+            Step::Stop => self.stop().await?,
+            Step::Detach => replace::detach(&self.host.data).map_err(failed)?,
+            Step::Repoint => self.connect(&self.host.data)?,
+            Step::Fetch(method) => self.fetch(method).await?,
+            Step::Install(plan) => self.install(plan).await?,
+            Step::Start => self.start().await?,
+        }
+        Ok(None)
+    }
+
+    fn explain(&self) -> String {
+        log::explanation(self.host)
+    }
+
+    /// The old data is intact, and is needed if the writer has failed.
+    async fn abandon(&mut self, _: &[Step]) -> CallResult<()> {
+        self.directory().remove_scratch().await;
+        match self.has_stopped && self.directory().installation() == Installation::StoppedStandby {
+            true => self.start().await,
+            false => Ok(()),
+        }
+    }
+
+    async fn finish(&mut self, done: &[Step]) -> CallResult<Outcome> {
+        let method = match &self.fetched {
+            Some((_, Method::Rewind, _)) => ("rewind", "was rewound, and follows"),
+            Some((_, Method::Copy, _)) => ("copy", "has a new copy of the data, and follows"),
+            None if done.contains(&Step::Repoint) => ("repoint", "was repointed, and follows"),
+            None => (self.terms.unchanged(), "follows"),
+        };
+        let mut summary = host::Summary::new(&self.name(), method, &self.terms.name(self.writer));
+        summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(self.writer))?;
+        if let Ok(node) = self.survey.session(self.id) {
+            if facts::settings(node, self.task).await.is_ok_and(|settings| settings.is_delaying) {
+                summary.say(
+                    "it delays its replay, and streams once it has replayed the log that it has".to_owned(),
+                );
+            }
+            if let Ok(Some(slots)) = facts::unused_slots(node, self.task).await {
+                summary
+                    .say(format!("its unused replication slots keep log files until you drop them: {slots}"));
+            }
+        }
+        Ok(summary.outcome())
+    }
+}

@@ -1,0 +1,124 @@
+//! Role `standby` for PostgreSQL without Patroni: the steps that follow from [`next`] and [`method`].
+
+use pointsman_workflow::{LostCommits, Retry};
+
+use super::course::{STALLED_AFTER, STARTED_WITHIN, Turn};
+use super::{Comparison, Installation, Method, Next, Replacement, await_answer, method, next};
+use crate::loss::lsn;
+use crate::request::{Case, Request};
+use crate::snapshot::{Log, ServerId, Snapshot};
+use crate::verdict::Verdict;
+
+/// One action on the server of the agent's host.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// Take the lock that a promotion of the server needs.
+    Lock,
+    /// Compare the server with the writer, and continue as [`after_comparison`] says.
+    Compare,
+    /// Test what would stop a repoint or this replacement halfway.
+    Check(Option<Method>),
+    /// Ask the rules again, and stop the server.
+    Stop,
+    /// Make the stopped server a standby of no server.
+    Detach,
+    /// Make the stopped server a standby of the writer.
+    Repoint,
+    /// Make the new data in the work directory.
+    Fetch(Method),
+    /// Ask the rules again, exchange the directories, and keep the old one.
+    Install(Replacement),
+    /// Start the server.
+    Start,
+}
+
+/// What is known of the server besides the snapshot.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts {
+    /// The state of its files and its process.
+    pub installation: Installation,
+    /// The attempt holds its lock.
+    pub is_locked: bool,
+    /// It delays its replay on purpose, is waiting for that, and has the writer as its source.
+    pub is_delayed: bool,
+    /// The writer's commits wait for it, and count only a standby that is connected directly.
+    pub is_awaited: bool,
+}
+
+/// The next steps. `goal` is the writer's position when the server was first seen to follow it.
+pub fn assess(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    (id, writer): (ServerId, ServerId),
+    facts: Facts,
+    (done, goal): (&[Step], &mut Option<u64>),
+) -> Turn<Step> {
+    let case = Case { snapshot, request };
+    let name = case.name(id);
+    let replayed = |id| match snapshot.state(id).map(|state| &state.log) {
+        Some(Log::Wal { replayed, .. }) => *replayed,
+        _ => 0,
+    };
+    let is_changed = done.iter().any(|step| matches!(step, Step::Repoint | Step::Install(_)));
+    let upstream = snapshot.state(id).and_then(|own| snapshot.upstream(own)).map(|(upstream, _)| upstream);
+    let next = match next(snapshot, id, writer, facts.installation) {
+        Next::CatchUp if facts.is_awaited && upstream != Some(writer) => Next::Compare,
+        next => next,
+    };
+    match next {
+        Next::CatchUp => {
+            let (progress, goal) = (replayed(id), *goal.get_or_insert(replayed(writer)));
+            if progress >= goal || facts.is_delayed {
+                return Turn::Done;
+            }
+            let why = format!(
+                "{name} follows the writer, but has replayed only {} of {}",
+                lsn(progress),
+                lsn(goal)
+            );
+            Turn::Wait { why, progress, limit: STALLED_AFTER }
+        }
+        // PostgreSQL connects only once it has replayed the log that it has, which takes as long as the delay.
+        Next::Compare if is_changed && facts.is_delayed => Turn::Done,
+        Next::Compare if is_changed => {
+            let why = format!("{name} does not replicate from {}", case.name(writer));
+            Turn::Wait { why, progress: replayed(id), limit: STALLED_AFTER }
+        }
+        Next::Compare => Turn::step(if facts.is_locked { Step::Compare } else { Step::Lock }),
+        Next::Start | Next::StartDetached if done.contains(&Step::Start) => {
+            Turn::wait(format!("{name} does not run although it was started"))
+        }
+        Next::Start => Turn::step(Step::Start),
+        Next::StartDetached => Turn::Steps(vec![Step::Detach, Step::Start]),
+        Next::AwaitAnswer | Next::Repoint | Next::Detach(_) | Next::Replace(_) => {
+            Turn::Wait { why: await_answer(case, id), progress: 0, limit: STARTED_WITHIN }
+        }
+    }
+}
+
+/// The steps for a server that runs and does not follow the writer.
+///
+/// # Errors
+/// An operator must approve the loss, or the server cannot be detached.
+pub fn after_comparison(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    (id, writer): (ServerId, ServerId),
+    (comparison, policy): (Comparison, LostCommits),
+    done: &[Step],
+) -> Result<Turn<Step>, Verdict> {
+    let name = Case { snapshot, request }.name(id);
+    let (method, changes) = match method(snapshot, request, (id, writer), comparison, policy)? {
+        Next::Repoint => (None, vec![Step::Repoint]),
+        Next::Detach(_) if done.contains(&Step::Detach) => {
+            let why = format!("{name} still has a source: remove `primary_conninfo` from its command line");
+            return Err(Verdict::refuse(why, Retry::Backoff));
+        }
+        Next::Detach(plan) => (Some(plan.method), vec![Step::Detach]),
+        Next::Replace(plan) => (Some(plan.method), vec![Step::Fetch(plan.method), Step::Install(plan)]),
+        Next::CatchUp | Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
+            return Ok(Turn::wait(format!("{name} or the writer has stopped answering")));
+        }
+    };
+    Ok(Turn::Steps([&[Step::Check(method), Step::Stop], &changes[..], &[Step::Start]].concat()))
+}
