@@ -340,6 +340,9 @@ clusters:
   invoices-db:
     postgres:                   # without Patroni
       across: {eu-west: ["host=10.1.0.19 user=pointsman"], us-east: ["host=10.2.0.19 user=pointsman"]}
+      without_synchronous_standby: ask  # if no synchronous standby can follow a new writer: ask (default)
+                                # refuses a planned move, and waits for approval in a failover · commit
+                                # empties synchronous_standby_names until a standby has caught up
   reports-db:
     postgres:                   # an independent primary in each region: monitored, but never moved by a
                                 # workflow

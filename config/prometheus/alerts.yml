@@ -251,6 +251,20 @@ groups:
           summary: "{{ $labels.cluster }} could not survive the loss of its writer's region"
           description: "No standby in another region is up to date. Run `pointsman status` for the cause and its duration."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
+      - alert: PointsmanDatabaseStandbysStranded
+        expr: max by (cluster) (pointsman_database_alert{kind="stranded_standbys"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Standbys of {{ $labels.cluster }} return old data: they do not follow the writer"
+          description: "Run `pointsman status` for the servers."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
+      - alert: PointsmanDatabaseDurabilityLowered
+        expr: max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} commits without a synchronous standby"
+          description: "Pointsman restores synchronous replication once a standby has caught up."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasedurabilitylowered"
       - alert: PointsmanClientsMisdirected
         expr: max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1
         labels: {severity: critical}

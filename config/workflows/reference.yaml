@@ -250,6 +250,7 @@ stages:                         # required; by name, or a list of stages that ea
     agent: database
     needs: [demote]
     runs_on: "in-${deactivate}" # required: an agent with `--database`, whose file names the server;
+                                # a final `*` names all agents whose names start with the rest.
                                 # Redis needs none, and rejoins all servers of the target region
     spec:
       cluster: invoices-db      # PostgreSQL, MySQL, MariaDB, Redis or Valkey

@@ -73,7 +73,7 @@ async fn serve(
     let address = listener.local_addr().unwrap_or(listen);
     sys::start_logging(log).map_err(Exit::Missing)?;
     info!(event = "agent.ready", %address, "the agent listens on {address}");
-    tokio::spawn(Arc::clone(&worker).tidy());
+    tokio::spawn(Arc::clone(&worker).tend());
     admin::serve_agent(listener, tls, worker, token).await;
     Ok(())
 }

@@ -133,7 +133,7 @@ async fn test(
 ) -> Result<Tried, Exit> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
     let reached = Reached::Http { url: url.to_owned(), token, ca: ca.clone() };
-    let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op) };
+    let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op), also: Vec::new() };
     let tested = Tested { agents: Agents::new(Net::new()), remote, run };
 
     // Any readable file that is not the token will do.

@@ -30,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn options(password: Option<SecretRef>) -> PostgresOptions {
     PostgresOptions {
+        without_synchronous_standby: Default::default(),
         password,
         ca: None,
         identity: None,

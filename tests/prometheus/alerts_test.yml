@@ -595,6 +595,31 @@ tests:
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
       - {eval_time: 7m, alertname: PointsmanDatabaseUnprotected, exp_alerts: []}
 
+  - name: stranded standbys and lowered durability are warnings
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_alert{cluster="db",kind="stranded_standbys"}', values: '0 1 0'}
+      - {series: 'pointsman_database_alert{cluster="db",kind="lowered_durability"}', values: '0 0 1'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PointsmanDatabaseStandbysStranded
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: db}
+            exp_annotations:
+              summary: "Standbys of db return old data: they do not follow the writer"
+              description: "Run `pointsman status` for the servers."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
+      - {eval_time: 2m, alertname: PointsmanDatabaseStandbysStranded, exp_alerts: []}
+      - {eval_time: 1m, alertname: PointsmanDatabaseDurabilityLowered, exp_alerts: []}
+      - eval_time: 2m
+        alertname: PointsmanDatabaseDurabilityLowered
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: db}
+            exp_annotations:
+              summary: "db commits without a synchronous standby"
+              description: "Pointsman restores synchronous replication once a standby has caught up."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasedurabilitylowered"
+
   - name: each problem of a database pages at once, and only while it lasts
     interval: 1m
     input_series:

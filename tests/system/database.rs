@@ -79,6 +79,8 @@ pub(crate) fn bare_op(
         maximum_lag: MaximumLag::default(),
         writer_log: None,
         refusing: Vec::new(),
+        rejoins: Vec::new(),
+        may_commit_alone: false,
         owed: None,
         promoted: None,
     }

@@ -65,6 +65,8 @@ impl Regions {
             maximum_lag: MaximumLag::default(),
             writer_log: None,
             refusing: Vec::new(),
+            rejoins: Vec::new(),
+            may_commit_alone: false,
             owed: None,
             promoted: None,
         }

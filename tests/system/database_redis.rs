@@ -218,6 +218,8 @@ async fn unsafe_servers_are_refused(program: &Path) {
         ("replica-read-only", "no", "yes"),
         ("replica-serve-stale-data", "no", "yes"),
         ("min-replicas-to-write", "1", "0"),
+        ("replica-priority", "0", "100"),
+        ("maxmemory", "100000", "0"),
     ] {
         servers[1].run(&format!("CONFIG SET {setting} {wrong}"));
         is_refused(&servers, &[&format!("CONFIG SET {setting} {right}")]).await;

@@ -112,7 +112,8 @@ async fn a_remote_agent_is_waited_for_while_it_undoes_a_fence() {
     std::fs::write(&token, "secret").unwrap();
     let local = Call { timeout, ..call(PROMOTE, bare_op("db", Vec::new(), DatabaseRole::Writer, "west")) };
     let reached = Reached::Http { url: agent.url(""), token: SecretRef::File(token), ca: None };
-    let remote = RemoteOp { agent: "far".to_owned(), reached, op: Box::new(local.op.clone()) };
+    let remote =
+        RemoteOp { agent: "far".to_owned(), reached, op: Box::new(local.op.clone()), also: Vec::new() };
     not_applied(perform(Call { op: Op::Remote(remote), ..local }).await, Retry::Backoff, "undone");
 }
 

@@ -123,7 +123,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
                 "petstore-db is protected: the standby in eu-west streams from the writer in us-east",
                 "eu-west was promoted, on timeline 3",
                 "us-east is fenced: a login as `app` is refused",
-                "us-east was rewound, and follows eu-west",
+                "us-east was repointed, and follows eu-west",
                 "petstore-db is protected: the standby in us-east streams from the writer in eu-west",
             ],
         );
@@ -167,7 +167,11 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
     assert_eq!(text.contains("simulated  in each region a web server, and the client"), real, "{text}");
     assert_eq!(text.contains("writes that were taken, eu-west has"), real, "{text}");
     let raw = std::fs::read_to_string(&demo.log).unwrap();
-    let long = raw.lines().find(|line| !line.starts_with("  files") && line.chars().count() > COLUMNS);
+    // A path stays in one piece, so that it can be copied.
+    let is_path = |line: &str| {
+        line.starts_with("  files") || (line.trim().starts_with('/') && !line.trim().contains(' '))
+    };
+    let long = raw.lines().find(|line| !is_path(line) && line.chars().count() > COLUMNS);
     assert_eq!(long, None, "too long to read");
 }
 

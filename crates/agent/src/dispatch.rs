@@ -1,5 +1,8 @@
 //! Hands a call to an agent on another machine, over HTTP or over Kafka, and checks what comes back.
 
+mod several;
+
+use futures_util::future::join_all;
 use pointsman_config::Reached;
 use pointsman_io::Deadline;
 use pointsman_workflow::{
@@ -10,6 +13,13 @@ use super::{Agents, bus, database, remote};
 
 impl Agents {
     pub(super) async fn dispatch(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
+        match op.also.is_empty() {
+            true => self.dispatch_to_one(call, op, deadline).await,
+            false => Box::pin(self.dispatch_to_all(call, op, deadline)).await,
+        }
+    }
+
+    async fn dispatch_to_one(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
         let net = &self.net;
         let guarded = async {
             let own = self.with_guards(op).await?;
@@ -36,6 +46,10 @@ impl Agents {
     }
 
     pub(super) async fn remote_ready(&self, op: &RemoteOp, deadline: Deadline) -> Vec<Finding> {
+        join_all(op.split().iter().map(|one| self.ready_at_one(one, deadline))).await.concat()
+    }
+
+    async fn ready_at_one(&self, op: &RemoteOp, deadline: Deadline) -> Vec<Finding> {
         let net = &self.net;
         match (self.with_guards(op).await, &op.reached) {
             (Err(why), _) => vec![Finding::stops(why)],
@@ -74,6 +88,10 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
         owed.map(|owed| *owed).into_iter().chain(also_owed).filter_map(|owed| Some((owed, op.database()?)))
     {
         let named = owed.fence().cloned().unwrap_or_default();
+        if let Some((_, lowered)) = named.restores {
+            fences.extend(op.restoration(lowered));
+            continue;
+        }
         let is_named = |node: &&DatabaseNode| match &named.server {
             Some(server) => node.target.address == *server,
             None => node.region == owed.region && node.region != op.region,

@@ -25,7 +25,7 @@ mod web;
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
-pub use remote::{Order, Worker};
+pub use remote::{HostAnswer, HostOrder, Order, Worker};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

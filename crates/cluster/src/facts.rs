@@ -278,6 +278,8 @@ pub struct DatabaseFacts {
     pub sender: Option<(String, u16)>,
     /// Standby: its replay is paused, delayed or filtered on purpose, so that it is a poor choice for a promotion.
     pub replays_late: bool,
+    /// Standby: an operator has marked it as not to be promoted.
+    pub no_failover: bool,
     /// Why the server cannot write or replicate; `None` if no problem is known.
     pub trouble: Option<String>,
     /// Standby: the end of the sender's log, as the sender last reported it.

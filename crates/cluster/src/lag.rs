@@ -248,6 +248,7 @@ mod tests {
     #[test]
     fn the_best_server_of_a_region_counts() {
         let options = PostgresOptions {
+            without_synchronous_standby: Default::default(),
             password: None,
             ca: None,
             identity: None,

@@ -33,7 +33,7 @@ fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
     let answering = own.iter().filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
     let best = answering.max_by_key(|(at, facts)| {
         let progress = if log_is_final { facts.received } else { u64::from(facts.streaming) };
-        (has_role(facts), facts.standby, !facts.replays_late, progress, Reverse(*at))
+        (has_role(facts), facts.standby, !facts.no_failover, !facts.replays_late, progress, Reverse(*at))
     });
     best.map(|(at, _)| at)
 }
@@ -65,6 +65,9 @@ mod tests {
         let late = || {
             view(DatabaseFacts { standby: true, received: 9, replays_late: true, ..DatabaseFacts::default() })
         };
+        let marked = || {
+            view(DatabaseFacts { standby: true, received: 9, no_failover: true, ..DatabaseFacts::default() })
+        };
         let gone = || NodeView::Silent(String::new());
         // A server elsewhere, then the region's two → which is promoted.
         let table = [
@@ -75,6 +78,7 @@ mod tests {
             // The second one follows the first.
             ([gone(), standby(7, false), standby(7, true)], Some(1)),
             ([gone(), late(), standby(5, false)], Some(2)),
+            ([gone(), marked(), standby(5, false)], Some(2)),
             // An earlier promotion has left the first one behind.
             ([gone(), primary(1), standby(5, false)], Some(2)),
             ([gone(), standby(99, true), primary(2)], Some(2)),

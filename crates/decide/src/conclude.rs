@@ -226,6 +226,7 @@ impl Daemon {
                                 self.positions.inform(op);
                                 op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 self.add_last_promotion(op);
+                                self.add_rejoins(op, Some(&call.execution));
                             }
                             Op::Rejoin(op) => self.add_last_promotion(&mut op.database),
                             _ => {}

@@ -390,8 +390,9 @@ impl Daemon {
 
     /// Records the outcome of a call to an agent.
     pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
-        if let (Op::Database(op), Outcome::Applied { .. }) = (call.op.inner(), &outcome)
+        if let Op::Database(op) = call.op.inner()
             && op.role == DatabaseRole::Writer
+            && (matches!(outcome, Outcome::Applied { .. }) || outcome.promoted().is_some())
         {
             self.writers.promoted(&op.cluster, &op.region);
         }

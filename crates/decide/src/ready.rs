@@ -39,7 +39,12 @@ impl Daemon {
         let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
         let uses = uses.filter(|(workflow, _)| wanted(&workflow.name) && self.postponed(workflow).is_none());
         let each = uses.map(|(workflow, use_)| {
-            let plans = self.plans(workflow, use_);
+            let mut plans = self.plans(workflow, use_);
+            plans
+                .iter_mut()
+                .flatten()
+                .flat_map(Plan::databases_mut)
+                .for_each(|op| self.add_rejoins(op, None));
             let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
             let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
             let objections = triggered.flat_map(|plan| self.view().admit(plan, Initiator::Inquiry, now));

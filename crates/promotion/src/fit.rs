@@ -1,6 +1,29 @@
 //! Compares servers that are not set up alike: can one hold the data of another, and follow it?
 
-use super::snapshot::{Concern, Defect};
+use pointsman_config::Lag;
+
+use super::request::Case;
+use super::snapshot::{Concern, Defect, Reachable, Role, State};
+use super::synchronous::Synchronous;
+
+/// The settings in which the servers of a cluster may differ, and what the agent on a server's host can do.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Profile {
+    /// PostgreSQL's limits.
+    pub limits: Vec<Limit>,
+    /// Redis's memory.
+    pub memory: Option<Memory>,
+    /// It is promoted only if its region has no other standby, because of its priority or its delay.
+    pub is_last_choice: bool,
+    /// PostgreSQL without Patroni: the standbys that its commits wait for.
+    pub synchronous: Option<Synchronous>,
+    /// The name under which it connects to a new writer once its current source is gone, because it lists several hosts.
+    pub reconnects_as: Option<String>,
+    /// The name under which a rejoin connects it to a new writer, even while that writer's commits wait.
+    pub rejoins_as: Option<String>,
+    /// Its agent can shut it down for a planned move, and a rejoin will follow.
+    pub can_retire: bool,
+}
 
 /// A PostgreSQL setting that must be at least as high on a standby as on its primary. Otherwise the standby refuses to
 /// start, or pauses its replay.
@@ -12,6 +35,15 @@ pub struct Limit {
     pub value: u64,
     /// The next start applies another value, which only a superuser can read.
     pub is_changing: bool,
+}
+
+/// The memory of a Redis server, in bytes. A replica ignores its limit until it is promoted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Memory {
+    /// What counts against the limit.
+    pub used: u64,
+    /// `maxmemory`; `None` if there is no limit.
+    pub limit: Option<u64>,
 }
 
 /// The defect if a server with the limits `own` cannot follow a writer with the limits `writers`.
@@ -33,4 +65,75 @@ pub fn cannot_follow((name, own): (&str, &[Limit]), (writer, writers): (&str, &[
     fix.push("SELECT pg_reload_conf();".to_owned());
     let what = format!("{name} cannot start as a standby of {writer}: {}", values.join(", "));
     (!values.is_empty()).then(|| Defect::new(Concern::Readiness, what).fix(fix))
+}
+
+/// The defect if a replica would evict keys or refuse writes as the writer, because its limit is lower than the writer's.
+fn cannot_hold(name: &str, own: Memory, writers: Option<Memory>) -> Option<Defect> {
+    let limit = own.limit?;
+    // A cache is always at its limit, so without the writer's limit only a clear excess shows a difference.
+    let (is_too_small, wanted) = match writers {
+        Some(writers) if writers.limit.is_some_and(|writers| writers <= limit) => return None,
+        Some(writers) => (own.used > limit - limit / 10, writers.limit.unwrap_or(0)),
+        None if own.used > limit.saturating_add(limit / 10) => (true, own.used.saturating_mul(2)),
+        None => return None,
+    };
+    let (used, limit) = (Lag::Bytes(own.used), Lag::Bytes(limit));
+    let defect = match is_too_small {
+        true => Defect::unfit(
+            "maxmemory",
+            format!(
+                "as the writer, {name} would evict keys or refuse writes: it holds {used}, and its maxmemory is {limit}"
+            ),
+        ),
+        false => Defect::new(Concern::Note, format!("{name} has a lower maxmemory than the writer: {limit}")),
+    };
+    Some(defect.fix([format!("CONFIG SET maxmemory {wanted};"), "CONFIG REWRITE;".to_owned()]))
+}
+
+impl Case<'_> {
+    /// The defects of a server that is to become the writer, including those that only a comparison shows.
+    pub(super) fn defects_as_writer(self, (id, own): Reachable<'_>) -> Vec<Defect> {
+        let is_source = |state: &State| state.role == Role::Writer || self.has_fenced_writer(state);
+        let writers =
+            self.others(id).find(|(_, state)| is_source(state)).and_then(|(_, it)| it.profile.memory);
+        let memory = own.profile.memory.filter(|_| own.role == Role::Standby);
+        own.defects
+            .iter()
+            .cloned()
+            .chain(memory.and_then(|own| cannot_hold(&self.name(id), own, writers)))
+            .collect()
+    }
+
+    /// The defect if `standby` could not follow `writer`.
+    pub(super) fn cannot_follow(self, standby: Reachable<'_>, writer: Reachable<'_>) -> Option<Defect> {
+        cannot_follow(
+            (&self.name(standby.0), &standby.1.profile.limits),
+            (&self.name(writer.0), &writer.1.profile.limits),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_limit_below_the_writers_is_an_obstacle() {
+        let memory = |used, limit| Memory { used, limit };
+        for (own, writers, concern) in [
+            (memory(200, Some(100)), Some(memory(200, Some(1000))), Some(Concern::Unfit)),
+            (memory(95, Some(100)), Some(memory(95, None)), Some(Concern::Unfit)),
+            (memory(50, Some(100)), Some(memory(50, Some(1000))), Some(Concern::Note)),
+            (memory(105, Some(100)), Some(memory(100, Some(100))), None),
+            (memory(900, None), Some(memory(900, Some(1000))), None),
+            (memory(105, Some(100)), None, None),
+            (memory(200, Some(100)), None, Some(Concern::Unfit)),
+        ] {
+            assert_eq!(
+                cannot_hold("b", own, writers).map(|defect| defect.concern),
+                concern,
+                "{own:?} {writers:?}"
+            );
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::history::{Surplus, by_history, by_promotion, surplus};
 use super::request::{Case, Request};
-use super::snapshot::{Role, ServerId, Snapshot};
+use super::snapshot::{Reachable, Role, ServerId, Snapshot};
 
 /// The servers whose applications this execution has shut out, and that no promotion has replaced.
 pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
@@ -50,4 +50,28 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
         }
     }
     Ok(id)
+}
+
+/// Whether the writer that this execution has shut down may start as a primary again. It stays fenced. The caller must
+/// hold the candidate's lock, and must have waited as for [`give_back`].
+///
+/// # Errors
+/// The reason why it must stay a standby.
+pub fn may_resume(snapshot: &Snapshot, request: &Request<'_>, retired: ServerId) -> Result<(), String> {
+    let case = Case { snapshot, request };
+    if let Some((id, _)) = snapshot.absent().find(|(id, _)| *id != retired) {
+        return Err(format!("{} does not answer, and may be the writer", case.name(id)));
+    }
+    let may_lead =
+        |(id, state): &Reachable<'_>| state.role == Role::Writer || (case.is_own(*id) && state.is_primary());
+    if let Some((id, _)) = case.others(retired).find(may_lead) {
+        return Err(format!("{} was promoted", case.name(id)));
+    }
+    let fence = case.candidate().ok().and_then(|(_, state)| state.record.as_ref());
+    match fence
+        .is_some_and(|fence| fence.is_fence() && case.wrote(fence) && fence.region == case.region(retired))
+    {
+        true => Ok(()),
+        false => Err("another execution has acted since the fence".to_owned()),
+    }
 }

@@ -16,6 +16,7 @@
 
 mod confirm;
 mod demote;
+mod durability;
 mod fit;
 mod give_back;
 mod history;
@@ -43,8 +44,9 @@ mod timelines;
 mod unseen;
 mod verdict;
 
-pub use fit::{Limit, cannot_follow};
-pub use give_back::{give_back, shut_out};
+pub use durability::{awaited_standby, hang};
+pub use fit::{Limit, Memory, Profile, cannot_follow};
+pub use give_back::{give_back, may_resume, shut_out};
 pub use kept::{Note, Unique};
 pub use loss::{Counted, Loss, amount, lsn};
 pub use members::{Members, is_true_in_python};
@@ -55,9 +57,9 @@ pub use request::Request;
 pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream};
 pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};
-pub use verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
+pub use verdict::{Admission, Awaited, Commits, How, Plan, Refusal, Step, Verdict};
 
-use pointsman_workflow::{Act, DatabaseRole, Retry};
+use pointsman_workflow::{Act, DatabaseRole, Promoted, Retry};
 use request::Case;
 
 /// Decides what an attempt does next.
@@ -99,4 +101,18 @@ pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<Verdict>
 /// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts its snapshot.
 pub fn candidate(snapshot: &Snapshot, request: &Request<'_>) -> Option<ServerId> {
     Case { snapshot, request }.candidate().ok().map(|(id, _)| id)
+}
+
+/// The promotion of this execution, as far as the candidate shows it.
+pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> {
+    let case = Case { snapshot, request };
+    let candidate @ (_, state) = case.candidate().ok()?;
+    let Some(record) = case.promotion_of(candidate) else {
+        // Only an attempt may decide which servers to fence, because it asks for the approvals.
+        return (request.act == Act::Observe && state.role == Role::Writer).then(Promoted::default);
+    };
+    let unfenced =
+        confirm::unfenced(case, state).into_iter().map(|id| request.op.nodes[id].target.address.clone());
+    let Notes { took_over, lowered, .. } = record.notes.clone();
+    Some(Promoted { token: record.promotion(), unfenced: unfenced.collect(), took_over, lowered })
 }

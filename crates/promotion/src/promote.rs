@@ -10,13 +10,14 @@ use pointsman_cluster::WriterLog;
 use pointsman_config::LagUnit;
 use pointsman_workflow::{DatabaseOp, Hazard, Retry};
 
+use super::durability::Forecast;
 use super::estimate::{Estimate, estimate};
 use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
 use super::question::{self, Prospect};
 use super::request::{Case, Request, none_of};
-use super::snapshot::{Concern, Log, Reachable, Role, ServerId, State};
+use super::snapshot::{Concern, Defect, Log, Reachable, Role, ServerId, State};
 use super::unseen::UnreachableRisks;
-use super::verdict::{Admission, Awaited, How, Plan, Refusal, Step, Verdict};
+use super::verdict::{Admission, Awaited, Commits, How, Plan, Refusal, Step, Verdict};
 use super::{amount, confirm, demote, describe};
 
 /// The reachable servers, as they relate to the candidate.
@@ -75,20 +76,31 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
         let by = if let (Surplus::Known(by), true) = (surplus, is_final) { Some(*by) } else { None };
         Hazard::Ahead { server: case.address(*id), by }
     }));
+    let (forecast, unfit) = lineup.fitness();
+    hazards.extend(forecast.hazard.clone());
+    let server = case.address(candidate.0);
+    hazards.extend(
+        unfit.iter().map(|it| Hazard::Unfit { server: server.clone(), setting: it.setting.to_owned() }),
+    );
     if case.needs_approval(&hazards) {
         // The question mentions connected standbys, so an approval also ends the wait for them.
         hazards.extend((!unseen.connected.is_empty()).then_some(Hazard::StillConnected));
         hazards.sort();
         hazards.dedup();
         return Err(Verdict::Ask {
-            question: question::promotion(case, candidate, &unseen, &lineup.ahead, |other| {
-                prospect(case, other)
-            }),
+            question: question::promotion(
+                case,
+                candidate,
+                &unseen,
+                &lineup.ahead,
+                (&forecast, &unfit),
+                |other| prospect(case, other),
+            ),
             hazards,
         });
     }
     unseen.outlast(case)?;
-    lineup.plan(&unseen)
+    lineup.plan(&unseen, forecast.commits)
 }
 
 /// Applies the rules to a new execution that would promote `other`.
@@ -294,9 +306,7 @@ impl<'a> Lineup<'a> {
 
     /// Whether this execution has promoted the candidate and recorded that.
     fn is_completed(&self) -> bool {
-        let own = self.candidate.1;
-        let record = own.record.as_ref().filter(|record| !record.is_fence() && self.case.wrote(record));
-        own.is_primary() && record.is_some_and(|record| record.region == self.case.op().region)
+        self.case.promotion_of(self.candidate).is_some()
     }
 
     /// The current writer, if it answers and is another server than the candidate.
@@ -354,6 +364,20 @@ impl<'a> Lineup<'a> {
         self.case.others(self.candidate.0).filter(|(_, state)| state.is_primary())
     }
 
+    /// The writer of a planned move: it works, and hands all of its commits over.
+    fn planned(&self) -> Option<Reachable<'a>> {
+        self.handover().filter(|source| self.case.is_current_writer(*source))
+    }
+
+    /// What happens to the candidate's commits, and what makes it unfit to be the writer.
+    fn fitness(&self) -> (Forecast, Vec<Defect>) {
+        let forecast = self.case.forecast(self.candidate, self.planned().is_some());
+        let mut defects = self.case.defects_as_writer(self.candidate);
+        defects.extend(forecast.obstacle.clone());
+        defects.retain(|defect| defect.concern == Concern::Unfit);
+        (forecast, defects)
+    }
+
     fn defects(&self) -> Vec<Refusal> {
         let case = self.case;
         let mut refusals = case.defects(self.candidate, &[Concern::Access, Concern::Promotion]);
@@ -364,7 +388,8 @@ impl<'a> Lineup<'a> {
             refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
         }
         // While the writer works, a move that cannot succeed is not worth the outage.
-        if let Some(writer) = self.handover().filter(|source| case.is_current_writer(*source)) {
+        if let Some(writer) = self.planned() {
+            refusals.extend(self.fitness().1.iter().map(|defect| case.refusal(self.candidate.0, defect)));
             refusals.extend(
                 [writer, self.candidate].into_iter().flat_map(|one| case.defects(one, &[Concern::Handover])),
             );
@@ -417,12 +442,13 @@ impl<'a> Lineup<'a> {
         }
     }
 
-    fn plan(&self, unseen: &UnreachableRisks<'_>) -> Result<Verdict, Verdict> {
+    fn plan(&self, unseen: &UnreachableRisks<'_>, commits: Commits) -> Result<Verdict, Verdict> {
         let (case, (id, own)) = (self.case, self.candidate);
         let preparation = self.preparation(unseen);
         let mut plan = Plan {
             writer: Some(id),
             how: self.how(),
+            commits,
             unfenced: unseen.owed(case),
             loss: unseen.estimate.and_then(|estimate| estimate.at_least),
             ..Plan::default()
@@ -448,11 +474,13 @@ impl<'a> Lineup<'a> {
         }
 
         let is_new = !self.is_completed() || !self.ahead.is_empty();
+        let retiring = self.retiring();
         if own.role != Role::Writer {
             plan.steps.push(Step::AllowWriter);
         }
         if !own.is_primary() {
-            plan.steps.extend([Step::Replay(id), Step::Promote]);
+            plan.steps.push(Step::Replay(id));
+            plan.steps.extend(retiring.map(Step::Retire).into_iter().chain([Step::Promote]));
         }
         let number =
             1 + case.snapshot.reachable().map(|(_, state)| state.timeline()).max().unwrap_or_default();
@@ -471,7 +499,7 @@ impl<'a> Lineup<'a> {
             plan.unfenced.retain(is_absent);
             plan.loss = own.record.as_ref().and_then(|record| record.notes.loss);
         }
-        for (other, state) in case.others(id) {
+        for (other, state) in case.others(id).filter(|(other, _)| retiring != Some(*other)) {
             if !is_new {
                 demote::rejoin(case, (other, state), Some(self.candidate), &mut plan);
             } else if self.is_ahead(other) || !matches!(state.log, Log::Wal { .. }) {
@@ -493,6 +521,13 @@ impl<'a> Lineup<'a> {
         Ok(if own.role == Role::Writer { Verdict::Already(plan.into()) } else { Verdict::Go(plan.into()) })
     }
 
+    /// The writer, if it is shut down before the promotion. The log of a server that keeps running leaves the new
+    /// writer's. With another server unreachable the shutdown could not be undone, and might wait for that standby.
+    fn retiring(&self) -> Option<ServerId> {
+        let writer = self.planned().filter(|(_, state)| state.profile.can_retire);
+        writer.filter(|_| self.ahead.is_empty() && self.case.all_answer()).map(|(id, _)| id)
+    }
+
     /// The steps before the last check. None if the candidate is the only possible writer already.
     fn preparation(&self, unseen: &UnreachableRisks<'_>) -> Vec<Step> {
         let (case, (id, own)) = (self.case, self.candidate);
@@ -501,6 +536,7 @@ impl<'a> Lineup<'a> {
         if own.role != Role::Writer {
             steps.push(Step::AllowWriter);
         }
+        steps.extend(self.retiring().filter(|writer| pending == Some(*writer)).map(Step::Checkpoint));
         // Once the writer is fenced, every second of catching up is a second without a writer.
         steps.extend(pending.map(Step::CatchUp).or((!own.is_primary()).then_some(Step::Replay(id))));
         steps.extend(self.primaries().map(|(server, state)| {

@@ -5,11 +5,12 @@ use std::time::Duration;
 use pointsman_base::show_span;
 
 use super::describe::{more, stream};
+use super::durability::Forecast;
 use super::estimate::{Doubt, Estimate};
 use super::history::Surplus;
 use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
-use super::snapshot::{Log, Reachable, Role, ServerId, State};
+use super::snapshot::{Defect, Log, Reachable, Role, ServerId, State};
 use super::unseen::UnreachableRisks;
 
 /// The question before a promotion. `ahead`: the reachable servers with commits that the candidate lacks.
@@ -18,6 +19,7 @@ pub(super) fn promotion(
     (id, candidate): Reachable<'_>,
     unseen: &UnreachableRisks<'_>,
     ahead: &[(Reachable<'_>, Surplus)],
+    (forecast, unfit): (&Forecast, &[Defect]),
     prospect: impl Fn(Reachable<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
@@ -34,6 +36,19 @@ pub(super) fn promotion(
     };
     let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
     text.extend(best.map(|(other, _)| alternative(case, other.0, prospect(*other))));
+    text.extend(unfit.iter().map(|defect| {
+        let why = case.refusal(id, defect).to_string();
+        format!(
+            "{new} is not fit to be the writer: {}. Fix that and retry, or accept it.",
+            why.trim_end_matches(';')
+        )
+    }));
+    if let (Some(obstacle), Some(_)) = (&forecast.obstacle, &forecast.hazard) {
+        text.push(format!(
+            "With an approval, {new} commits without a synchronous standby until one has caught up. Otherwise, {}.",
+            obstacle.what
+        ));
+    }
     text.push(standing(case, &new, candidate));
     text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
     text.join(" ")

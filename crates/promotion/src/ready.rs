@@ -88,6 +88,9 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
         if spans {
             continue;
         }
+        if !state.is_primary() {
+            found.compare(case, server, writer, stops);
+        }
         let concerns = [Concern::Promotion, Concern::Handover, Concern::Readiness];
         found.refusals(
             case.defects(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
@@ -129,7 +132,7 @@ fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
     let servers = case.snapshot.reachable().filter(|(id, _)| case.region(*id) == region);
     let rank = |(id, state): &Reachable<'_>| {
         let is_unfit = state.defects.iter().any(|defect| defect.concern == Concern::Promotion);
-        (state.is_primary(), is_unfit, state.stalled.is_some(), *id)
+        (state.is_primary(), is_unfit, state.profile.is_last_choice, state.stalled.is_some(), *id)
     };
     servers.min_by_key(rank).map(|(id, _)| id)
 }
@@ -157,6 +160,28 @@ fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<Str
     })
 }
 
+/// The finding if a standby would have no synchronous standby of its own after the loss of a region.
+fn without_region(case: Case<'_>, own @ (id, state): Reachable<'_>, lost: &str) -> Option<Finding> {
+    let (waits, op) = (state.profile.synchronous.as_ref()?, case.op());
+    let left = case.followers(own, false).into_iter().filter(|((other, _), _)| case.region(*other) != lost);
+    if waits.is_met_with(&left.map(|(_, name)| name).collect::<Vec<_>>()) {
+        return None;
+    }
+    let alone = format!("if {lost} is lost, {} has no synchronous standby", case.name(id));
+    if waits.can_change {
+        let what = format!("{alone}, and commits alone only after an approval (without_synchronous_standby)");
+        return (!op.may_commit_alone).then(|| Finding::advice(what));
+    }
+    let user = op.nodes[id].target.user.replace('"', "\"\"");
+    let what = format!("{alone}, and its commits wait until an operator changes synchronous_standby_names");
+    let defect = Defect::new(Concern::Note, what).fix_on_writer(format!(
+        "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO \"{user}\"; \
+         GRANT EXECUTE ON FUNCTION pg_reload_conf() TO \"{user}\";"
+    ));
+    let Refusal { what, fix, .. } = case.refusal(id, &defect);
+    Some(Finding { stops: op.may_commit_alone, ..Finding::advice(what).with_fix(fix) })
+}
+
 /// The standbys that a move leaves at the old writer.
 fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
     let (op, (writer, _)) = (case.op(), writer?);
@@ -166,6 +191,7 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
     let direct = case.others(writer).filter(|(_, state)| {
         !state.is_primary() && case.snapshot.upstream(state).is_none_or(|(upstream, _)| upstream == writer)
     });
+    let is_repointed = is_repointed || direct.clone().all(|(_, state)| state.profile.rejoins_as.is_some());
     let names: Vec<String> = direct.map(|(id, _)| case.name(id)).collect();
     (!is_repointed && names.len() > 1).then(|| {
         format!(
@@ -194,6 +220,36 @@ impl Findings {
     fn refusals(&mut self, refusals: Vec<Refusal>, stops: bool, to: Option<String>) {
         for Refusal { what, fix, .. } in refusals {
             self.add(Finding { stops, to: to.clone(), ..Finding::advice(what).with_fix(fix) });
+        }
+    }
+
+    /// What a comparison with the other servers finds about a standby as the next writer. `stops`: a move would choose it.
+    fn compare(
+        &mut self,
+        case: Case<'_>,
+        own @ (id, _): Reachable<'_>,
+        writer: Option<Reachable<'_>>,
+        stops: bool,
+    ) {
+        let to = Some(case.region(id).to_owned());
+        for defect in case.defects_as_writer(own) {
+            if matches!(defect.concern, Concern::Unfit | Concern::Note) {
+                let is_unfit = defect.concern == Concern::Unfit;
+                self.refusals(
+                    vec![case.refusal(id, &defect)],
+                    stops && is_unfit,
+                    to.clone().filter(|_| is_unfit),
+                );
+            }
+        }
+        if !stops {
+            return;
+        }
+        let unable =
+            case.others(id).filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));
+        self.refusals(unable.collect(), true, to.clone());
+        if let Some(finding) = writer.and_then(|(writer, _)| without_region(case, own, case.region(writer))) {
+            self.add(Finding { to, ..finding });
         }
     }
 

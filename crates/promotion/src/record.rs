@@ -2,7 +2,7 @@
 //! is replicated with the log, so a standby has it exactly if it has the changes that the record describes.
 
 use pointsman_base::{Timestamp, Token};
-use pointsman_workflow::TookOver;
+use pointsman_workflow::{Lowered, TookOver};
 use serde::{Deserialize, Serialize};
 
 use super::loss::Loss;
@@ -67,6 +67,12 @@ pub struct Notes {
     /// Writer: a commit with the applications' settings was acknowledged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub written: bool,
+    /// Writer: standbys were expected to rejoin before a commit would be acknowledged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_standby: bool,
+    /// Writer: the setting that is emptied so that it can commit. This is recorded before the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lowered: Option<Lowered>,
     /// Writer: the estimated loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
@@ -99,6 +105,8 @@ impl Notes {
         Self {
             was_writer: self.was_writer.or(earlier.was_writer),
             written: self.written || earlier.written,
+            awaits_standby: self.awaits_standby || earlier.awaits_standby,
+            lowered: self.lowered.or(earlier.lowered),
             loss: self.loss.or(earlier.loss),
             took_over: self.took_over.or(earlier.took_over),
             unfenced: self.unfenced.or(earlier.unfenced),

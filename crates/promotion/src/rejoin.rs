@@ -127,7 +127,11 @@ pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
     if is_replaced {
         return refuse(format!("{writer_name} accepts writes, but a later promotion has replaced it"));
     }
-    if state.busy || state.has_unfinished_fence() {
+    // The attempt that has waited for a synchronous standby locks the writer as soon as that standby streams.
+    let is_verifying =
+        state.record.as_ref().is_some_and(|record| !record.is_fence() && record.notes.awaits_standby)
+            && own.and_then(|own| snapshot.upstream(own)).is_some_and(|(upstream, _)| upstream == writer);
+    if (state.busy && !is_verifying) || state.has_unfinished_fence() {
         return refuse(format!("the writer is being moved away from {writer_name}"));
     }
     if own.is_some_and(|own| system(own) != system(state)) {

@@ -130,7 +130,8 @@ impl<'a> Case<'a> {
         defects.map(|defect| self.refusal(id, defect)).collect()
     }
 
-    fn refusal(self, id: ServerId, defect: &Defect) -> Refusal {
+    /// A defect of a server, with the server on which to fix it.
+    pub fn refusal(self, id: ServerId, defect: &Defect) -> Refusal {
         let op = self.op();
         let writer = super::history::newest_primary(self.snapshot).filter(|_| defect.fix_on_writer);
         let at = &op.nodes[writer.map_or(id, |(writer, _)| writer)];

@@ -6,6 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, Offsets};
 use pointsman_workflow::{Retry, TookOver};
 
+use super::fit::Profile;
 use super::members::Members;
 use super::record::{Record, Stage};
 
@@ -95,6 +96,8 @@ pub struct State {
     pub backlog_from: Option<u64>,
     /// What is wrong with its privileges, settings and sessions.
     pub defects: Vec<Defect>,
+    /// What is compared with the other servers. It is read together with the defects.
+    pub profile: Profile,
 }
 
 /// The log of a server.
@@ -148,6 +151,8 @@ pub struct Defect {
     pub concern: Concern,
     /// What is wrong, for operators.
     pub what: String,
+    /// [`Concern::Unfit`]: the setting, to which an approval is limited.
+    pub setting: &'static str,
     /// The SQL statements that fix it.
     pub fix: Vec<String>,
     /// The statements are run on the writer, and reach this server by replication.
@@ -169,6 +174,9 @@ pub enum Concern {
     Promotion,
     /// A planned move from or to this server would lose commits, or leave the cluster without a writer.
     Handover,
+    /// As the writer, the server would destroy data or accept no writes. A planned move is refused, and a failover needs
+    /// an approval.
+    Unfit,
     /// A move is possible, but the cluster is not ready for a failure.
     Readiness,
     /// It is only reported.
@@ -178,7 +186,12 @@ pub enum Concern {
 impl Defect {
     /// A defect that an operator can fix while the stage retries.
     pub fn new(concern: Concern, what: String) -> Self {
-        Self { concern, what, fix: Vec::new(), fix_on_writer: false, retry: Retry::Backoff }
+        Self { concern, what, setting: "", fix: Vec::new(), fix_on_writer: false, retry: Retry::Backoff }
+    }
+
+    /// A defect with [`Concern::Unfit`].
+    pub fn unfit(setting: &'static str, what: String) -> Self {
+        Self { setting, ..Self::new(Concern::Unfit, what) }
     }
 
     /// Adds statements that fix it on this server.
@@ -263,6 +276,7 @@ impl State {
             chosen: false,
             backlog_from: None,
             defects: Vec::new(),
+            profile: Profile::default(),
         }
     }
 
@@ -320,6 +334,11 @@ impl State {
 }
 
 impl Log {
+    /// A write-ahead log of which only the end is known.
+    pub fn wal_until(end: u64) -> Self {
+        Self::Wal { system: 0, timeline: 0, received: end, replayed: end, forked_at: None }
+    }
+
     /// How far the server has the log, in bytes or transactions.
     pub fn position(&self) -> u64 {
         match self {

@@ -7,6 +7,10 @@ pub struct Synchronous {
     pub setting: String,
     /// The `application_name`s of the standbys that are connected to the server.
     pub connected: Vec<String>,
+    /// Pointsman's role may change the setting.
+    pub can_change: bool,
+    /// `ALTER SYSTEM` has set it, as far as that is visible.
+    pub was_altered: bool,
 }
 
 impl Synchronous {
@@ -78,7 +82,8 @@ mod tests {
             ("\"w (b)\"", &["w (b)"], true),
         ] {
             let connected: Vec<String> = connected.iter().map(|name| (*name).to_owned()).collect();
-            let waits = Synchronous { setting: setting.to_owned(), connected };
+            let waits =
+                Synchronous { setting: setting.to_owned(), connected, can_change: true, was_altered: true };
             assert_eq!(waits.is_met(), met, "{waits:?}");
         }
     }

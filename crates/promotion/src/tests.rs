@@ -1,5 +1,6 @@
 //! One case for each rule. `sim::database` combines them at random.
 
+mod fitness;
 mod redis;
 mod rejoin;
 mod rejoin_gtids;
@@ -51,6 +52,8 @@ fn op(regions: &str) -> DatabaseOp {
         maximum_lag: MaximumLag::default(),
         writer_log: None,
         refusing: Vec::new(),
+        rejoins: Vec::new(),
+        may_commit_alone: false,
         promoted: None,
         owed: None,
     }

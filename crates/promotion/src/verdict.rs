@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::Token;
-use pointsman_workflow::{Hazard, Retry, Statement, TookOver};
+use pointsman_workflow::{Hazard, Lowered, Retry, Statement, TookOver};
 
 use super::loss::Loss;
 use super::snapshot::ServerId;
@@ -69,6 +69,8 @@ pub struct Refusal {
 pub enum Step {
     /// Make sure that no guard would stop the new writer.
     AllowWriter,
+    /// Have this server write its changed pages now, so that it shuts down sooner. A failure is ignored.
+    Checkpoint(ServerId),
     /// Wait briefly until the new writer has replayed what this server has now. Nothing is fenced yet.
     CatchUp(ServerId),
     /// Make sure that no application can write at a server.
@@ -95,6 +97,9 @@ pub enum Step {
     },
     /// Observe all servers and assess them again.
     Recheck,
+    /// Make the fenced writer unable to start as a primary, shut it down, and let the new writer replay its last record.
+    /// If that fails, the move continues, and the server needs a rewind.
+    Retire(ServerId),
     /// End the new writer's replication.
     Promote,
     /// Record the promotion, let applications write, and prove that they can.
@@ -138,6 +143,18 @@ pub enum How {
     Unchanged,
 }
 
+/// How the commits of a new writer come to be acknowledged.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Commits {
+    /// Nothing is known to keep them waiting.
+    #[default]
+    Acknowledged,
+    /// They wait until a standby has rejoined. The attempt ends with this reason, and the next one verifies them.
+    Awaited(String),
+    /// The promotion empties this setting.
+    Alone(Lowered),
+}
+
 /// The steps of an attempt, and what the attempt reports.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Plan {
@@ -149,6 +166,8 @@ pub struct Plan {
     pub how: How,
     /// Unreachable servers that may be writers. Each gets an obligation to be fenced.
     pub unfenced: Vec<ServerId>,
+    /// What [`Step::Admit`] does about synchronous standbys.
+    pub commits: Commits,
     /// The estimated loss.
     pub loss: Option<Loss>,
     /// Sentences for the report.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, ApprovalOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence};
+use super::{Approval, ApprovalOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, Promoted};
 
 pub use pointsman_base::Token;
 
@@ -200,6 +200,11 @@ impl Outcome {
         }
     }
 
+    /// The promotion that an unfinished attempt has seen.
+    pub fn promoted(&self) -> Option<&Promoted> {
+        self.shut()?.promoted.as_ref()
+    }
+
     /// The kind of outcome (a metric label), and its text.
     pub fn kind_and_text(&self) -> (&'static str, &str) {
         match self {
@@ -265,6 +270,9 @@ pub struct Shut {
     /// prove that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lifted: bool,
+    /// The new writer is promoted, and the attempt could not verify it. The other fields then mean nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<Promoted>,
 }
 
 impl DatabaseOp {
@@ -275,8 +283,7 @@ impl DatabaseOp {
     /// server in the new writer's region is given a region of its own, named after the server.
     pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
         let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
-        let mut op =
-            Self { role: DatabaseRole::Reader, writer_log: None, refusing: Vec::new(), ..self.clone() };
+        let mut op = Self { role: DatabaseRole::Reader, ..self.planned() };
         fence.server = self.patroni.is_none().then(|| node.target.address.clone());
         fence.within = (node.region == self.region).then(|| node.region.clone());
         op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };

@@ -264,6 +264,7 @@ impl Execution {
         lost: bool,
         context: &mut Context<'_>,
     ) -> Record {
+        let outcome = stage.without_repeats(outcome);
         let then = stage.judge(act, &outcome, lost, context.now, context.rng);
         Record::Answer(Box::new(Answer { of: self.subject(stage), intent, outcome, then, lost }))
     }

@@ -43,6 +43,15 @@ pub enum Hazard {
         /// How many. `None` if that is unknown.
         commits: Option<u64>,
     },
+    /// A setting of the new writer may destroy data, or keep applications from writing.
+    Unfit {
+        /// The server.
+        server: String,
+        /// The name of the setting.
+        setting: String,
+    },
+    /// The new writer acknowledges commits without the synchronous standby that its settings ask for.
+    LowersDurability,
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -83,7 +92,8 @@ impl Hazard {
                 Self::Discards { server: other, commits: now },
             ) => server == other && within(*approved, *now),
             (Self::UnknownLoss, Self::Loss { .. }) | (Self::WriterAlive, Self::StillConnected) => true,
-            (Self::Other, _) => false,
+            // This is how a daemon that predates these kinds sends them back.
+            (Self::Other, other) => matches!(other, Self::Unfit { .. } | Self::LowersDurability),
             _ => self == other,
         }
     }
@@ -99,6 +109,8 @@ pub mod text {
     const LOSS: &str = "That is more than may be lost without asking";
     const UNKNOWN_LOSS: &str = "How much would be lost nobody can say";
     const AHEAD: &str = "more of the log than";
+    const UNFIT: &str = "is not fit to be the writer";
+    const ALONE: &str = "commits without a synchronous standby";
 
     fn phrases(hazard: &Hazard) -> &'static [&'static str] {
         match hazard {
@@ -107,6 +119,8 @@ pub mod text {
             Hazard::Loss { .. } => &[LOSS],
             Hazard::UnknownLoss => &[UNKNOWN_LOSS],
             Hazard::Ahead { .. } => &[AHEAD],
+            Hazard::Unfit { .. } => &[UNFIT],
+            Hazard::LowersDurability => &[ALONE],
             Hazard::Unfenced { .. } | Hazard::Bootstrap { .. } | Hazard::Discards { .. } | Hazard::Other => {
                 &[]
             }
@@ -167,6 +181,8 @@ mod tests {
             (ahead("a", None), ahead("b", Some(1)), false),
             (Hazard::StillConnected, Hazard::WriterAlive, false),
             (Hazard::Other, Hazard::Other, false),
+            (Hazard::Other, Hazard::LowersDurability, true),
+            (Hazard::UnknownLoss, Hazard::LowersDurability, false),
         ] {
             let approved = [approved];
             assert_eq!(Approval::Hazards(&approved).covers(&now), covered, "{approved:?} {now:?}");

@@ -240,6 +240,8 @@ mod tests {
             maximum_lag: Default::default(),
             writer_log: None,
             refusing: Vec::new(),
+            rejoins: Vec::new(),
+            may_commit_alone: false,
             owed: None,
             promoted: None,
         })

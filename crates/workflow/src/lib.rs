@@ -35,11 +35,13 @@ mod part;
 mod plan;
 mod planner;
 mod progress;
+mod promoted;
 mod prompt;
 mod question;
 mod ready;
 mod reason;
 mod record;
+mod rejoins;
 mod returned;
 mod seen;
 mod show;
@@ -70,19 +72,21 @@ pub use moves::{Move, Moved, Promotion};
 pub use op::{
     ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityNeed, CapacityOp,
     Collector, DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve,
-    HttpOp, LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, Provider, Receiver,
-    RejoinOp, RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey, UpdateOp, WaitOp, Weights, Workloads,
-    ZoneHost,
+    HttpOp, LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, PlannedRejoin,
+    Provider, Receiver, RejoinOp, RemoteAgent, RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey,
+    UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
 };
 pub use outputs::{ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, STOPPED_BY_GUARD};
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::{Unplannable, databases};
+pub use promoted::{Lowered, Promoted};
 pub use prompt::{quoted, with_options};
 pub use question::QuestionId;
 pub use ready::{Finding, KeptCopy, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
 };
+pub use rejoins::triggered_rejoins;
 pub use returned::Return;
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};

@@ -40,10 +40,16 @@ impl Shut {
         if let Outcome::Applied { outputs, .. } = outcome {
             let fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
             let region = Some(database.region.clone());
-            return fenced.then(|| Self { since: at, region, way_back: String::new(), lifted: false });
+            return fenced.then(|| Self {
+                since: at,
+                region,
+                way_back: String::new(),
+                lifted: false,
+                promoted: None,
+            });
         }
         match outcome.shut() {
-            Some(shut) => Some(shut.clone()),
+            Some(shut) => shut.promoted.is_none().then(|| shut.clone()),
             None => Self::from_text(database, description, at),
         }
     }
@@ -62,7 +68,7 @@ impl Shut {
         };
         let regions = database.nodes.iter().map(|node| node.region.as_str());
         let region = regions.into_iter().find(named).map(str::to_owned);
-        (!way_back.is_empty()).then_some(Self { since: at, region, way_back, lifted: false })
+        (!way_back.is_empty()).then_some(Self { since: at, region, way_back, lifted: false, promoted: None })
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_config::{
-    ClusterKind, Config, DatabaseTarget, Endpoint, HeaderValue, Kubernetes, PostgresTls, is_workload,
-    parse_url,
+    ClusterKind, Config, DatabaseTarget, Endpoint, HeaderValue, Kubernetes, PostgresTls, WithoutStandby,
+    is_workload, parse_url,
 };
 
 use super::ends::{Ends, Wish, other};
@@ -13,8 +13,8 @@ use super::file::template;
 use super::plan::{Plan, PlannedStage, Undo};
 use super::{
     ApplicationOp, BootstrapOp, CapacityHook, CapacityOp, DatabaseNode, DatabaseOp, DatabaseRole, DialOp,
-    LostCommits, MysqlOp, OnFailure, Op, Provider, RejoinOp, RemoteOp, Shares, Side, Spec, Stage,
-    StagePolicy, Target, Text, Until, Workflow, Workloads,
+    LostCommits, MysqlOp, OnFailure, Op, Provider, RejoinOp, RemoteAgent, RemoteOp, Shares, Side, Spec,
+    Stage, StagePolicy, Target, Text, Until, Workflow, Workloads,
 };
 
 /// Why no plan can be made.
@@ -198,14 +198,26 @@ impl Workflow {
             return Ok(op);
         };
         let agent = template::fill(agent, &value);
-        let Some(place) = config.agents.get(&agent) else {
+        let mut agents = named_agents(config, &agent);
+        let Some(RemoteAgent { name, reached }) = agents.next() else {
             let names: Vec<&str> = config.agents.keys().map(String::as_str).collect();
             let there_are = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
             return Err(Unplannable::new(format!("there is no agent `{agent}`"))
                 .help(format!("`agents` in the configuration lists them; there are {there_are}")));
         };
-        Ok(Op::Remote(RemoteOp { agent, reached: place.reached.clone(), op: Box::new(op) }))
+        Ok(Op::Remote(RemoteOp { agent: name, reached, op: Box::new(op), also: agents.collect() }))
     }
+}
+
+/// The agents that a value of `runs_on` names: one, or with a final `*` all whose names start with the rest.
+pub(super) fn named_agents<'a>(
+    config: &'a Config,
+    pattern: &'a str,
+) -> impl Iterator<Item = RemoteAgent> + 'a {
+    let matches =
+        move |name: &str| pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start));
+    let named = config.agents.iter().filter(move |(name, _)| matches(name));
+    named.map(|(name, place)| RemoteAgent { name: name.clone(), reached: place.reached.clone() })
 }
 
 impl Side {
@@ -393,6 +405,8 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
         maximum_lag: failover.maximum_lag,
         writer_log: None,
         refusing: Vec::new(),
+        rejoins: Vec::new(),
+        may_commit_alone: false,
         owed: None,
         promoted: None,
     };
@@ -402,6 +416,7 @@ fn database(config: &Config, id: ClusterId, role: DatabaseRole, region: RegionId
             ca: own.ca.as_deref().map(Box::from),
             identity: own.identity.clone().map(Box::new),
             patroni: own.patroni.clone().map(Box::new),
+            may_commit_alone: own.without_synchronous_standby == WithoutStandby::Commit,
             application: ApplicationOp {
                 roles: own.application.roles.clone(),
                 proof: own.application.proof.clone(),

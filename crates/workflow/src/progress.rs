@@ -10,13 +10,14 @@ use super::stage::{Phase, Settled, Stage};
 use super::{DatabaseRole, ExecutionView, Moved, Op, PROMOTION, Token};
 
 impl Execution {
-    /// The promotions that it has completed, in order, each with its cluster.
+    /// Its promotions that are completed or recorded in the database, in order, each with its cluster.
     pub(super) fn promotions(&self) -> Vec<(&str, Promotion)> {
-        let done =
-            self.main().filter(|it| matches!(it.phase, Phase::Settled(Settled::Applied | Settled::Vouched)));
+        let done = self.main().filter(|it| {
+            it.promotion.is_some() || matches!(it.phase, Phase::Settled(Settled::Applied | Settled::Vouched))
+        });
         let mut done: Vec<_> = done.filter_map(|stage| Some((stage, stage.plan.op.database()?))).collect();
         done.retain(|(_, op)| op.role == DatabaseRole::Writer);
-        done.sort_by_key(|(stage, _)| stage.ended);
+        done.sort_by_key(|(stage, _)| stage.ended.unwrap_or(Timestamp::MAX));
         let each = done.into_iter().map(|(stage, op)| {
             let promotion = Promotion {
                 execution: self.id.clone(),
@@ -26,7 +27,7 @@ impl Execution {
                     .candidate()
                     .filter(|_| op.patroni.is_none())
                     .map(|node| node.target.address.clone()),
-                token: stage.outputs.get(PROMOTION).and_then(|token| Token::parse(token)),
+                token: stage.outputs.get(PROMOTION).and_then(|token| Token::parse(token)).or(stage.promotion),
             };
             (op.cluster.as_str(), promotion)
         });
@@ -117,7 +118,7 @@ impl Move {
             (earlier, later) => earlier.or(later),
         };
         // The promotion lets applications in at the new writer.
-        if self.done.is_some() {
+        if self.done.is_some() || stage.is_promoted {
             self.shut = None;
         }
     }

@@ -86,6 +86,9 @@ impl Execution {
     }
 
     fn automatic_order(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
+        if let Some(order) = self.checks_again(seen) {
+            return Some(order);
+        }
         if self.ending.is_some() {
             return self.not_done(seen, now);
         }
@@ -212,6 +215,21 @@ impl Execution {
         self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
             (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(AutomaticOrder::AsksAgain(position, why))
+        })
+    }
+
+    /// Checks a promotion with an unknown outcome again, because its server has become a primary that answers. Nothing
+    /// fences the old writer until that is known.
+    fn checks_again(&self, seen: &Seen) -> Option<AutomaticOrder> {
+        self.stages.iter().enumerate().find_map(|(position, stage)| {
+            let op = stage.plan.op.database().filter(|op| op.role == DatabaseRole::Writer)?;
+            let node = seen.databases.get(&op.cluster)?.nodes.get(&op.region)?;
+            let is_back = node.role.is_primary() && node.since > stage.waits_since?;
+            (matches!(stage.phase, Phase::Unresolved { .. }) && is_back).then(|| {
+                let why =
+                    format!("the database in {} has been a primary since {}", op.region, moment(node.since));
+                AutomaticOrder::AsksAgain(position, why)
+            })
         })
     }
 

@@ -32,7 +32,9 @@ use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::outputs::has_fenced;
 use super::record::{Answer, Order, Record, Subject, Then};
-use super::{Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, StageState, Token};
+use super::{
+    Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, Retry, StageState, Token,
+};
 
 /// The state of a stage.
 #[derive(Clone, PartialEq, Debug)]
@@ -122,6 +124,12 @@ pub(super) struct Stage {
     pub outputs: BTreeMap<String, String>,
     /// Obligations that the stage has left and that have no record of their own yet.
     pub unfenced: Vec<Owed>,
+    /// All obligations that the stage has left so far.
+    pub owed: Vec<Owed>,
+    /// An attempt has seen the server promoted, and could not verify it.
+    pub is_promoted: bool,
+    /// The token under which the database records that promotion.
+    pub promotion: Option<Token>,
     /// Some attempt has changed something, or may have.
     pub touched: bool,
     /// The region whose old writer a promotion could not fence.
@@ -160,6 +168,9 @@ impl Stage {
             description: String::new(),
             outputs: BTreeMap::new(),
             unfenced: Vec::new(),
+            owed: Vec::new(),
+            is_promoted: false,
+            promotion: None,
             touched: false,
             left_unfenced: None,
             shut: None,
@@ -202,7 +213,7 @@ impl Stage {
     /// For a stage that changes roles of a database: whether another server may be its writer now, or none.
     pub fn may_have_moved_a_writer(&self) -> bool {
         let done = matches!(self.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
-        (done && self.touched) || self.is_open() || self.doubtful || self.shut.is_some()
+        (done && self.touched) || self.is_promoted || self.is_open() || self.doubtful || self.shut.is_some()
     }
 
     /// Whether the whole execution starts nothing new until an operator decides.
@@ -247,6 +258,11 @@ impl Stage {
 
     /// Decides what follows from an outcome.
     pub fn judge(&self, act: Act, outcome: &Outcome, lost: bool, now: Mono, rng: &mut fastrand::Rng) -> Then {
+        // The attempt has ended early, so that obligations and rejoins need not wait for the verification.
+        let may_continue = matches!(outcome, Outcome::NotApplied { retry, .. } if *retry != Retry::Never);
+        if may_continue && outcome.promoted().is_some() && !self.is_promoted {
+            return Then::Again { after: Duration::ZERO };
+        }
         let elapsed = self.clock.map_or(Duration::ZERO, |clock| now.since(clock));
         let case = Case {
             op: &self.plan.op,
@@ -402,8 +418,10 @@ impl Stage {
             self.unfenced.clone_from(also_owed);
             self.outputs.clone_from(outputs);
             let mut all = owed.as_deref().into_iter().chain(also_owed);
-            self.left_unfenced = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
+            let region = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
+            self.left_unfenced = region.or(self.left_unfenced.take());
         }
+        self.note_promotion(&answer.outcome);
         self.touched = match (&answer.outcome, self.plan.op.inner()) {
             // A node that already was a reader has not changed, unless it was fenced.
             (Outcome::Applied { outputs, .. }, Op::Database(op)) if op.role == DatabaseRole::Reader => {
@@ -453,6 +471,47 @@ impl Stage {
         }
         self.in_flight.clear(answer.intent, act);
         Ok(())
+    }
+
+    /// Takes over the promotion that an unfinished attempt has seen, and its obligations.
+    fn note_promotion(&mut self, outcome: &Outcome) {
+        let writer = self.plan.op.database().filter(|op| op.role == DatabaseRole::Writer);
+        let Some((op, promoted)) = writer.zip(outcome.promoted()) else { return };
+        (self.is_promoted, self.promotion) = (true, promoted.token.or(self.promotion));
+        for owed in op.obligations(promoted) {
+            if !self.has_left(&owed) {
+                if owed.within().is_none() {
+                    self.left_unfenced.get_or_insert_with(|| owed.region.clone());
+                }
+                self.unfenced.push(owed.clone());
+                self.owed.push(owed);
+            }
+        }
+    }
+
+    fn has_left(&self, owed: &Owed) -> bool {
+        self.owed.iter().any(|earlier| earlier.repeats(owed))
+    }
+
+    /// The outcome without the obligations that an earlier attempt has left.
+    pub fn without_repeats(&self, outcome: Outcome) -> Outcome {
+        match outcome {
+            Outcome::Applied { detail, outputs, owed, also_owed } if !self.owed.is_empty() => {
+                let all = owed.map(|owed| *owed).into_iter().chain(also_owed);
+                Outcome::applied_owing(detail, outputs, all.filter(|owed| !self.has_left(owed)).collect())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Whether a call is in flight, or is due. `held`: the execution starts no new attempts.
+    pub fn is_calling(&self, held: bool, now: Mono) -> bool {
+        match self.phase {
+            Phase::Running { .. } | Phase::Checking { .. } => true,
+            Phase::Uncertain { until, .. } => until <= now,
+            Phase::Backoff { until } => until <= now && !held,
+            _ => false,
+        }
     }
 
     /// Whether the stage can time out now: between two attempts, or while an approval stage asks.

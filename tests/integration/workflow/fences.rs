@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_workflow::{
-    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Record, Retry, Shut, Token,
+    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Promoted, Record, Retry, Shut, Token,
 };
 
 use crate::workflow::flows::{RIVAL, by, plan};
@@ -89,6 +89,7 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
         region: Some("region-b".to_owned()),
         way_back: String::new(),
         lifted: false,
+        promoted: None,
     };
     let mut answer = |outcome| {
         let call = run.calls.remove(0);
@@ -110,4 +111,43 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
     assert!(answer(Outcome::Unreachable { reason: "no answer".to_owned(), shut: None }));
     assert!(answer(failed(None)));
     assert!(!answer(failed(Some(Box::new(Shut { lifted: true, ..shut })))));
+}
+
+#[test]
+fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
+    for crashes in [false, true] {
+        let mut run = begun(RIVAL);
+        let call = run.calls.remove(0);
+        let op = call.op.database().unwrap().clone();
+        let old = op.nodes.iter().find(|node| node.region != op.region).unwrap();
+        let promoted = Promoted {
+            token: Some(TOKEN),
+            unfenced: vec![old.target.address.clone()],
+            ..Promoted::default()
+        };
+        let (since, way_back) = (run.now.wall, String::new());
+        let shut = Shut { since, region: None, way_back, lifted: false, promoted: Some(promoted.clone()) };
+        let failed = |retry| Outcome::NotApplied {
+            reason: "no".to_owned(),
+            retry,
+            shut: Some(Box::new(shut.clone())),
+        };
+        run.answer(call, failed(Retry::Never));
+        if crashes {
+            run.advance();
+            run.stored();
+            run.crash(0, |_| Fate::Honest);
+        }
+        settle(&mut run);
+        assert!(run.engine.owes(&old.region));
+        assert_eq!(run.engine.last_promotion("petstore").and_then(|last| last.token), Some(TOKEN));
+
+        let stage = of(&run, "promote");
+        say(&mut run, stage, OrderVerb::Retry);
+        settle(&mut run);
+        let call = run.calls.remove(run.calls.iter().position(|call| call.stage == "promote").unwrap());
+        run.answer(call, Outcome::applied_owing(String::new(), BTreeMap::new(), op.obligations(&promoted)));
+        settle(&mut run);
+        assert_eq!(run.engine.obligations(run.now).count(), 1);
+    }
 }

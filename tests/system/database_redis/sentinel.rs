@@ -360,6 +360,10 @@ async fn unattended_cycles(program: &Path) {
         regions.sentinels[from].iter_mut().for_each(Sentinel::kill);
         regions.servers[from * 2..][..2].iter_mut().for_each(Server::kill);
         let (written, new) = (old.stop(), regions.servers[to * 2].writer());
+        // The checks choose the most advanced replica only once they have seen the writer fail.
+        until("the region to be lost", PATIENCE, || {
+            !matches!(&*daemon.health(REGIONS[from]), "healthy" | "degraded")
+        });
         let run =
             ["workflow", "run", "move", "--from", REGIONS[from], "--to", REGIONS[to], "--reason", "test"];
         until("the move to be admitted", PATIENCE, || daemon.cli(&run).succeeded());

@@ -154,7 +154,10 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     if restarts_daemon {
         world.restart_as(tested());
     }
-    world.order(&["workflow", "retry"]);
+    // The first attempt after a promotion starts by itself. If a probe has seen the new writer before, it asks again.
+    if question(&world.settled()).is_none() {
+        world.order(&["workflow", "retry"]);
+    }
     if question(&world.settled()).is_some() {
         world.order(&["workflow", "approve"]);
     }

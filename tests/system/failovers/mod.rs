@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 mod afterwards;
+mod kept;
 mod losses;
 mod notes;
 mod obstacles;
@@ -14,4 +15,6 @@ mod rejoin_mysql;
 mod rejoin_patroni;
 pub mod returns;
 mod stuck;
+mod synchronous;
+mod unequal;
 pub mod world;

@@ -1,6 +1,9 @@
 //! Writers that a fence would not stop, and replicas that lack data: `workflow ready` exits with 1, and a
 //! planned move is refused before the fence. Both name the obstacle.
 
+use std::io::Write;
+use std::process::Stdio;
+
 use super::world::{PATIENCE, Setup, World, insert, is_standby, names, orders, postgres, question};
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
@@ -145,4 +148,39 @@ fn a_filtered_replica() {
     assert!(ams.notes().is_empty());
     let world = World::mariadb(&[&fra, &ams], Setup::default());
     mariadb_refuses(&world, [&fra, &ams], "orders");
+}
+
+/// Half of such a statement stays on the writer, and its replicas stop at it.
+#[test]
+fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
+    let Some(kind) = Kind::mariadb() else { return };
+    let [fra, ams] = Server::pair(&kind);
+    fra.sql("CREATE TABLE shop.prices ENGINE = MyISAM SELECT seq AS id, 0 AS cents FROM shop.seq_1_to_40");
+    let world = World::mariadb(&[&fra, &ams], Setup::default());
+    let login = |sql: &str| {
+        let mut client = kind.program("mariadb", "mysql");
+        client.args([
+            "--no-defaults",
+            "-h127.0.0.1",
+            &format!("-P{}", fra.address().port),
+            "-ushop",
+            "-papples",
+        ]);
+        client.arg(format!("--ssl-ca={}", fra.ca().display()));
+        // The session lasts until its input is closed.
+        let session = client.stdin(Stdio::piped()).spawn().unwrap();
+        writeln!(session.stdin.as_ref().unwrap(), "{sql};").unwrap();
+        session
+    };
+    fra.sql("GRANT UPDATE, SELECT, LOCK TABLES ON shop.* TO shop");
+    let mut idle = login("LOCK TABLES shop.orders WRITE");
+    until("the lock", PATIENCE, || !fra.sql("SHOW OPEN TABLES FROM shop WHERE In_use > 0").is_empty());
+    let mut update = login("UPDATE shop.prices SET cents = cents + 1 + SLEEP(0.1)");
+    until("the update", PATIENCE, || {
+        fra.sql("SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'UPDATE shop%'") == "1"
+    });
+    world.move_to_ams();
+    assert!(update.wait().unwrap().success());
+    assert_eq!([&fra, &ams].map(|server| server.sql("SELECT sum(cents) FROM shop.prices")), ["40", "40"]);
+    idle.kill().and_then(|()| idle.wait()).unwrap();
 }

@@ -29,11 +29,11 @@ pub(super) fn rejoin_stage(more: &str) -> String {
 }
 
 /// A daemon with the workflows `failover` and `rejoin`, and an agent for each server.
-fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [DatabaseHost; N]) {
+pub(super) fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [DatabaseHost; N]) {
     start_when(servers, "", stage)
 }
 
-fn start_when<const N: usize>(
+pub(super) fn start_when<const N: usize>(
     servers: &[Postgres; N],
     when: &str,
     stage: &str,
@@ -74,7 +74,7 @@ pub(super) fn approve(world: &World) -> Value {
 }
 
 #[track_caller]
-fn assert_follows(standby: &Postgres, writer: &Postgres) {
+pub(super) fn assert_follows(standby: &Postgres, writer: &Postgres) {
     const CONTENT: &str = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders";
     insert(writer, 1).unwrap();
     writer.wait_for(standby);
@@ -101,7 +101,7 @@ fn return_fenced(world: &World, fra: &mut Postgres) {
 }
 
 /// Queries a saved data directory, as the manual describes.
-fn read_saved(host: &DatabaseHost, saved: &Path, sql: &str) -> String {
+pub(super) fn read_saved(host: &DatabaseHost, saved: &Path, sql: &str) -> String {
     let port = ports::free();
     assert!(host.control(saved, &["start", "-o", &format!("-p {port}")]));
     let rows = query(&format!("host=127.0.0.1 port={port} user=postgres"), sql).unwrap();
@@ -132,7 +132,7 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
         let execution = world.settled();
         assert_eq!(world.answer(), REGIONS[new]);
-        assert_eq!((output(&execution, "method"), hosts[old].kept()), ("rewind", vec![]));
+        assert_eq!((output(&execution, "method"), hosts[old].kept()), ("repoint", vec![]));
         acknowledged +=
             world.runtime.block_on(async { before.stop().await.len() + after.stop().await.len() });
         assert_follows(&servers[old], &servers[new]);
@@ -349,7 +349,9 @@ fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
     world.move_to_ams();
     fra.sql("ANALYZE orders");
     fra.sql("VACUUM ANALYZE");
-    assert_eq!((output(&rejoin(&world, "fra", "ams"), "method"), hosts[0].kept()), ("rewind", vec![]));
+    let execution = rejoin(&world, "fra", "ams");
+    assert_eq!([output(&execution, "method"), output(&execution, "only_there")], ["rewind", ""]);
+    assert_eq!(saved_orders(&hosts[0]), "50|t");
 
     world.until_seen_as_writer(ams);
     until("fra to be healthy", PATIENCE, || world.daemon.health("fra") == "healthy");

@@ -1,19 +1,21 @@
 //! Performs one attempt: observes, asks the rules, and performs their steps, until there is an outcome.
 
+mod undo;
+
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use pointsman_io::{Clock, Deadline, Late};
 use pointsman_promotion::{
-    self as promotion, Admission, Awaited, Notes, Plan, Request, ServerId, State, Step, Verdict,
+    self as promotion, Admission, Awaited, Commits, Notes, Plan, Request, ServerId, State, Step, Verdict,
 };
-use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, Retry, TookOver, with_phrases};
+use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, Promoted, Retry, TookOver, with_phrases};
 
 use super::patroni;
 use super::report::Report;
 use super::server::{Depth, Entry, Fencing, Server};
 use super::survey::Survey;
-use super::task::{Task, pause};
+use super::task::Task;
 use crate::{not_applied, unknown};
 
 /// How long after its deadline an attempt is aborted if a step overruns.
@@ -25,8 +27,8 @@ const OBSERVE_EVERY: Duration = Duration::from_millis(150);
 const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 /// Part of the time limit that a wait leaves for the outcome.
 const RESERVE: Duration = Duration::from_secs(2);
-/// How long a server may take to notice that a session was closed, and to release the session's lock.
-const UNLOCKS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a promotion waits for the old writer to shut down. Applications have no writer meanwhile.
+const RETIRES_WITHIN: Duration = Duration::from_secs(15);
 
 const UNDO_TIMED_OUT: &str = "the time to undo the fence has run out";
 
@@ -65,6 +67,12 @@ pub(super) fn ended_by(verdict: Verdict) -> Outcome {
         Verdict::Wait { why, .. } => not_applied(why, Retry::Backoff),
         Verdict::Go(_) | Verdict::Already(_) => not_applied("the plan was not performed", Retry::Backoff),
     }
+}
+
+/// A promotion by this plan that has no record yet.
+fn fact(task: Task<'_>, plan: &Plan, took_over: Option<&TookOver>) -> Promoted {
+    let unfenced = plan.unfenced.iter().map(|id| task.op.nodes[*id].target.address.clone()).collect();
+    Promoted { token: None, unfenced, took_over: took_over.cloned(), lowered: None }
 }
 
 struct Attempt<'a, S> {
@@ -121,7 +129,13 @@ impl<'a, S: Server> Attempt<'a, S> {
     }
 
     async fn run(&mut self) -> crate::CallResult<Outcome> {
+        let op = self.task.op;
+        if op.role == DatabaseRole::Writer && op.spanning_patroni().is_none() {
+            self.report.fact = promotion::promoted(self.survey.snapshot(), &self.request());
+        }
         if self.promotes() {
+            self.await_standby().await?;
+            self.resume_after_earlier_attempt().await;
             let snapshot = self.survey.snapshot();
             for id in promotion::shut_out(snapshot, &self.request()) {
                 self.report.found_shut(id, snapshot.state(id));
@@ -129,6 +143,20 @@ impl<'a, S: Server> Attempt<'a, S> {
             self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
         }
         self.converge().await
+    }
+
+    /// Waits until a writer that an earlier attempt has promoted has the synchronous standbys that are being rejoined.
+    async fn await_standby(&mut self) -> crate::CallResult<()> {
+        if self.report.fact.is_none() || !self.task.op.is_plain_postgres() {
+            return Ok(());
+        }
+        let until = self.task.deadline.less((RESERVE * 3).min(self.task.call.timeout / 2));
+        self.survey.refresh(Depth::Defects).await;
+        while let Some(why) = promotion::awaited_standby(self.survey.snapshot(), &self.request()) {
+            until.sleep(OBSERVE_EVERY).await.map_err(|Late| not_applied(why, Retry::Backoff))?;
+            self.survey.retry(Depth::Defects).await;
+        }
+        Ok(())
     }
 
     /// Whether the attempt ends with a fence of this execution, and without a promotion that could take effect.
@@ -228,6 +256,11 @@ impl<'a, S: Server> Attempt<'a, S> {
         let writer = || plan.writer.ok_or_else(|| not_applied("the plan has no writer", Retry::Backoff));
         match step {
             Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
+            Step::Checkpoint(id) => {
+                self.survey.hosts.checkpoint(task, *id, task.catch_up()).await;
+                Ok(())
+            }
+            Step::Retire(id) => self.retire(*id, writer()?).await,
             Step::CatchUp(of) => self.replay(writer()?, *of, task.catch_up()).await,
             Step::Replay(of) => self.replay(writer()?, *of, task.before_promotion()).await,
             Step::Fence { server, record, was_writer } => {
@@ -255,6 +288,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 pointsman_log::info!(region = region(&id), "promoting");
                 let cut = self.survey.locked(id).await?.promote(task, &mut self.report.requested).await?;
                 self.report.took_over(&cut);
+                self.report.fact = Some(fact(task, plan, Some(&cut)));
                 self.took_over = Some(cut);
                 Ok(())
             }
@@ -277,15 +311,44 @@ impl<'a, S: Server> Attempt<'a, S> {
     async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::CallResult<()> {
         let (task, mut shut) = (self.task, None);
         let session = self.survey.locked(id).await?;
+        let began = Clock.now().wall;
         let fenced = session.fence(task, fencing, &mut shut).await;
         // Applications lose nothing by the fence of a server that is not their writer.
         if let Some(roles) = shut.filter(|_| fencing.was_writer || !self.promotes()) {
-            self.report.shut_out(id, roles);
+            self.report.shut_out(id, roles, began);
         }
         let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
         let state = self.survey.read_state(id).await?;
         self.report.fenced(id, fence, state);
         self.fenced.push((id, state.clone()));
+        Ok(())
+    }
+
+    async fn retire(&mut self, id: ServerId, successor: ServerId) -> crate::CallResult<()> {
+        let task = self.task;
+        // The request may take effect even if this future is dropped.
+        self.report.retired = Some(id);
+        let until = task.before_promotion().within(RETIRES_WITHIN);
+        let name = task.op.name_of(&task.op.nodes[id]);
+        let remark = match self.survey.hosts.retire(task, id, until).await {
+            Ok(last_record) => {
+                let end = promotion::Log::wal_until(last_record + 1);
+                match self.survey.session(successor)?.replay(task, &end, until.within(SETTLES_WITHIN)).await {
+                    Ok(()) => format!("{name} was shut down cleanly, and follows without a rewind"),
+                    Err(_) => format!(
+                        "{name} was shut down, but its last record has not arrived, so it needs a rewind"
+                    ),
+                }
+            }
+            Err(failure) => {
+                self.report.retired = failure.may_take_effect.then_some(id);
+                format!(
+                    "{name} was not shut down before the promotion, so it needs a rewind ({})",
+                    failure.why
+                )
+            }
+        };
+        self.report.retirement = Some(remark);
         Ok(())
     }
 
@@ -296,6 +359,11 @@ impl<'a, S: Server> Attempt<'a, S> {
         let unfenced = Some(nodes().map(|node| node.target.address.to_string()).collect());
         let mut entry =
             Entry { number: None, owed, notes: Notes { loss: plan.loss, unfenced, ..Notes::default() } };
+        match &plan.commits {
+            Commits::Acknowledged => {}
+            Commits::Awaited(_) => entry.notes.awaits_standby = true,
+            Commits::Alone(lowered) => entry.notes.lowered = Some(lowered.clone()),
+        }
         let accepted_writes = self.survey.snapshot().state(id).is_some_and(State::may_have_own_commits);
         let session = self.survey.locked(id).await?;
         if let Admission::New { number, after } = admission {
@@ -311,7 +379,17 @@ impl<'a, S: Server> Attempt<'a, S> {
             (entry.notes.promoted, entry.notes.took_over) = (Some(task.call.token), self.took_over.clone());
         }
         (self.report.requested, self.report.promoted) = (true, true);
+        let fact = self.report.fact.get_or_insert_with(|| fact(task, plan, self.took_over.as_ref()));
         let roles = session.admit(task, &entry).await?;
+        let Notes { promoted, took_over, lowered, .. } = entry.notes.clone();
+        (fact.token, fact.took_over) = (promoted.or(fact.token), took_over.or(fact.took_over.take()));
+        fact.lowered = lowered.or(fact.lowered.take());
+        for node in nodes().filter(|node| !fact.unfenced.contains(&node.target.address)).collect::<Vec<_>>() {
+            fact.unfenced.push(node.target.address.clone());
+        }
+        if let Commits::Awaited(why) = &plan.commits {
+            return Err(not_applied(why, Retry::Backoff));
+        }
         let proof = session.prove(task, &entry).await?;
         self.report.admitted(&roles, proof);
         self.survey.read_state(id).await.map(drop)
@@ -358,48 +436,5 @@ impl<'a, S: Server> Attempt<'a, S> {
             Err(outcome) => Some(outcome.kind_and_text().1.to_owned()),
         };
         self.report.remarks.extend(said);
-    }
-
-    /// Lets applications write at the old writer again. Returns it with its roles, or why the fence stays.
-    async fn give_back(&mut self, task: Task<'a>) -> Result<(ServerId, Vec<String>), String> {
-        let reason = |outcome: Outcome| outcome.kind_and_text().1.to_owned();
-        // The deadline may have interrupted a statement or a transaction, so the sessions cannot be used any more.
-        let was_interrupted = self.task.deadline.over();
-        match was_interrupted {
-            true => self.survey.reopen(task).await,
-            false => self.survey.continue_as(task).await,
-        }
-        promotion::give_back(self.survey.snapshot(), &self.request())?;
-        let servers: Vec<ServerId> = self.survey.snapshot().reachable().map(|(id, _)| id).collect();
-        let has_held_all_locks = servers.iter().all(|id| self.survey.is_locked(*id));
-        let unlocked = task.deadline.within(UNLOCKS_WITHIN);
-        for id in &servers {
-            while let Err(outcome) = self.survey.locked(*id).await {
-                let may_be_own_lock = was_interrupted && matches!(outcome, Outcome::NotApplied { .. });
-                if !may_be_own_lock || !pause(unlocked).await {
-                    return Err(reason(outcome));
-                }
-            }
-        }
-        if task.call.attempt > 1 || servers.len() > 2 || !has_held_all_locks {
-            task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|Late| UNDO_TIMED_OUT)?;
-        }
-        self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
-        let id = promotion::give_back(self.survey.snapshot(), &self.request())?;
-        if !servers.iter().all(|id| self.survey.is_locked(*id)) {
-            return Err("a session has ended meanwhile".to_owned());
-        }
-        let entry = Entry { number: None, owed: None, notes: Notes::default() };
-        let roles = self.survey.session(id).map_err(reason)?.admit(task, &entry).await.map_err(reason)?;
-        self.report.unreplicated = self.resume_replication(task).await.err().map(reason);
-        Ok((id, roles))
-    }
-
-    /// The promotion may have stopped the candidate's replication, and had no time left to start it again.
-    async fn resume_replication(&mut self, task: Task<'a>) -> crate::CallResult<()> {
-        match promotion::candidate(self.survey.snapshot(), &self.request()) {
-            Some(id) => self.survey.session(id)?.reconnect(task).await,
-            None => Ok(()),
-        }
     }
 }

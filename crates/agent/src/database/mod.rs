@@ -9,6 +9,7 @@
 mod bootstrap;
 mod driver;
 mod host;
+mod hosts;
 mod mysql;
 mod patroni;
 mod postgres;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
+pub(super) use postgres::rejoin::retire::{serve as serve_host, tend as tend_retired};
 pub(super) use pulse::Pulses;
 pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
 
@@ -46,6 +48,11 @@ use super::Agents;
 
 pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadline: Deadline) -> Outcome {
     let task = Task { agents, call, op, deadline };
+    if let Some((server, lowered)) = op.owed.as_ref().and_then(|owed| owed.restores.as_ref()) {
+        return Box::pin(postgres::durability::restore(task, server, lowered))
+            .await
+            .unwrap_or_else(|ended| ended);
+    }
     match op.mysql {
         Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
         None if op.redis => Box::pin(redis::perform(task)).await,

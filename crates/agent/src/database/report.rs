@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use pointsman_base::{Timestamp, show_span};
 use pointsman_io::{Clock, show};
-use pointsman_promotion::{Counted, How, Log, Plan, ServerId, Snapshot, State, lsn};
+use pointsman_promotion::{Counted, How, Log, Notes, Plan, ServerId, Snapshot, State, lsn};
 use pointsman_workflow::{
-    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, OwedFence, PROMOTION, Retry,
+    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, PROMOTION, Promoted, Retry,
     STOPPED_BY_GUARD, Shut, TookOver,
 };
 
@@ -26,6 +26,12 @@ pub(super) struct Report<'a> {
     pub requested: bool,
     /// The server is no standby any more.
     pub promoted: bool,
+    /// What is known of a promotion by this execution.
+    pub fact: Option<Promoted>,
+    /// The old writer, if it may have been shut down and starts only as a standby.
+    pub retired: Option<ServerId>,
+    /// How its shutdown went.
+    pub retirement: Option<String>,
     /// The regions that may not have the writer any more, and whether guards stop their servers.
     barred: BTreeMap<&'a str, bool>,
     /// Every server has answered, so `shut` is complete.
@@ -49,6 +55,9 @@ impl<'a> Report<'a> {
             since: None,
             requested: false,
             promoted: false,
+            fact: None,
+            retired: None,
+            retirement: None,
             barred: BTreeMap::new(),
             saw_all: false,
             given_back: None,
@@ -72,11 +81,11 @@ impl<'a> Report<'a> {
     /// Notes a fence of an earlier attempt or stage.
     pub fn found_shut(&mut self, id: ServerId, state: Option<&State>) {
         self.since = state.and_then(|state| state.record.as_ref()).map(|record| record.since);
-        self.shut_out(id, state.map(|state| state.shut_out.clone()).unwrap_or_default());
+        self.shut_out(id, state.map(|state| state.shut_out.clone()).unwrap_or_default(), Clock.now().wall);
     }
 
-    pub fn shut_out(&mut self, id: ServerId, roles: Vec<String>) {
-        self.since.get_or_insert_with(|| Clock.now().wall);
+    pub fn shut_out(&mut self, id: ServerId, roles: Vec<String>, since: Timestamp) {
+        self.since.get_or_insert(since);
         self.shut.insert(id, roles);
     }
 
@@ -94,7 +103,10 @@ impl<'a> Report<'a> {
     /// Adds a workaround to the failure of a fence, because a reachable writer that cannot be fenced blocks every
     /// attempt.
     pub fn unfenceable(&self, id: ServerId, outcome: Outcome) -> Outcome {
-        let (Outcome::NotApplied { reason, retry, .. }, DatabaseRole::Writer) = (&outcome, self.task.op.role)
+        let (
+            Outcome::NotApplied { reason, retry: retry @ (Retry::Backoff | Retry::Never), .. },
+            DatabaseRole::Writer,
+        ) = (&outcome, self.task.op.role)
         else {
             return outcome;
         };
@@ -191,6 +203,7 @@ impl<'a> Report<'a> {
         text.extend(self.proof.take());
         text.extend(plan.remarks.iter().cloned());
         text.append(&mut self.remarks);
+        text.extend(self.retirement.take());
         let Some(writer) = writer else {
             return match snapshot.absent().find(|(id, _)| plan.unfenced.contains(id)) {
                 Some((id, absence)) => {
@@ -218,10 +231,14 @@ impl<'a> Report<'a> {
                 text.push(format!("{name} could not be fenced: {why}"));
             }
         }
-        let took_over = writer.record.as_ref().and_then(|record| record.notes.took_over.clone());
-        let fence = OwedFence { promotion: writer.promotion(), took_over, ..OwedFence::default() };
-        let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], fence.clone()));
-        Ok(self.applied(&text, owed.collect()))
+        let Notes { took_over, lowered, .. } =
+            writer.record.clone().map(|record| record.notes).unwrap_or_default();
+        if lowered.is_some() {
+            text.push(format!("{} commits without a synchronous standby until one has caught up", op.region));
+        }
+        let unfenced = plan.unfenced.iter().map(|id| op.nodes[*id].target.address.clone()).collect();
+        let owed = op.obligations(&Promoted { token: writer.promotion(), unfenced, took_over, lowered });
+        Ok(self.applied(&text, owed))
     }
 
     fn headline(&mut self, plan: &Plan, writer: &State) -> String {
@@ -252,7 +269,12 @@ impl<'a> Report<'a> {
     pub fn unfinished(&self, outcome: Outcome) -> Outcome {
         let op = self.task.op;
         if self.task.call.act == Act::Observe {
-            return outcome;
+            return match (outcome, self.fact.is_some()) {
+                (Outcome::NotApplied { reason, retry, .. }, true) => {
+                    Outcome::NotApplied { reason, retry, shut: self.still_shut().map(Box::new) }
+                }
+                (outcome, _) => outcome,
+            };
         }
         let outcome = match outcome {
             Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }
@@ -266,8 +288,20 @@ impl<'a> Report<'a> {
             let cluster = &op.cluster;
             format!("The server in {region} may not be the writer any more; `pointsman guard {cluster} {region} --forget` allows it again")
         });
-        let more: Vec<String> =
-            self.state(&outcome).into_iter().chain(self.unreplicated.clone()).chain(barred).collect();
+        let retired = self.retired.filter(|_| !self.promoted).map(|id| {
+            format!(
+                "{} was shut down for this move, and starts only as a standby: if no other server was promoted, \
+                 remove standby.signal from its data directory to start it as a primary",
+                self.name(id)
+            )
+        });
+        let more: Vec<String> = self
+            .state(&outcome)
+            .into_iter()
+            .chain(retired)
+            .chain(self.unreplicated.clone())
+            .chain(barred)
+            .collect();
         let shut = self.still_shut().map(Box::new);
         let add = |reason: String| match more.as_slice() {
             [] => reason,
@@ -290,22 +324,23 @@ impl<'a> Report<'a> {
 
     /// The fence that the attempt leaves, or that it leaves none. `None` if that is not known.
     fn still_shut(&self) -> Option<Shut> {
-        if self.promoted {
-            return None;
-        }
         let since = self.since.unwrap_or_else(|| Clock.now().wall);
+        let nothing = Shut { since, region: None, way_back: String::new(), lifted: false, promoted: None };
+        if self.promoted || self.fact.is_some() {
+            return self.fact.is_some().then(|| Shut { promoted: self.fact.clone(), ..nothing });
+        }
         let Some((id, roles)) = self.shut.first_key_value() else {
             let lifted = self.saw_all || matches!(self.given_back, Some(Ok(_)));
-            return lifted.then_some(Shut { since, region: None, way_back: String::new(), lifted });
+            return lifted.then_some(Shut { lifted, ..nothing });
         };
         let region = Some(self.task.op.nodes[*id].region.clone());
-        Some(Shut { since, region, way_back: (self.unfence)(roles), lifted: false })
+        Some(Shut { region, way_back: (self.unfence)(roles), ..nothing })
     }
 
     /// Where applications can write, as far as this execution has changed that.
     fn state(&self, outcome: &Outcome) -> Option<String> {
         let op = self.task.op;
-        if self.promoted {
+        if self.promoted || self.fact.is_some() {
             return Some(format!("{} is promoted; the next attempt does what is left", op.region));
         }
         let span = self.without_writer().map(|span| show_span(Duration::from_secs(span.as_secs())));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_io::{Deadline, Failure};
-use pointsman_promotion::{Counted, Defect, Log, Notes, Record, State};
+use pointsman_promotion::{Counted, Defect, Log, Notes, Profile, Record, State};
 use pointsman_workflow::{DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
@@ -24,6 +24,11 @@ pub(super) trait Server: Sized {
     /// Finds problems with privileges, settings and sessions. `state` is the result of [`Server::read_state`].
     async fn inspect(&mut self, task: Task<'_>, state: &State, depth: Depth)
     -> Result<Vec<Defect>, NoAnswer>;
+
+    /// Reads the settings that are compared with those of the other servers.
+    async fn profile(&mut self, _task: Task<'_>) -> Result<Profile, NoAnswer> {
+        Ok(Profile::default())
+    }
 
     /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.
     async fn lock(&mut self, task: Task<'_>) -> CallResult<()>;
@@ -59,7 +64,7 @@ pub(super) trait Server: Sized {
     /// Records that the server is the writer, and lets applications write. Returns the roles that may log in again.
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>>;
 
-    /// Proves that a commit is acknowledged, and records that. Returns a description.
+    /// Proves that a commit is acknowledged, and records that. It first lowers durability if `entry` notes that. Returns a description.
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String>;
 
     /// Counts the server's commits beyond `cut`.

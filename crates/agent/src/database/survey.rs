@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_io::{Class, Clock, Failure};
-use pointsman_promotion::{self as promotion, Absence, Concern, Defect, Role, ServerId, Snapshot, State};
+use pointsman_promotion::{
+    self as promotion, Absence, Concern, Defect, Profile, Role, ServerId, Snapshot, State,
+};
 use pointsman_workflow::Retry;
 
+use super::hosts::Hosts;
 use super::patroni::{self, Leadership};
 use super::pulse::Pulse;
 use super::server::{Depth, NoAnswer, Server};
@@ -27,6 +30,7 @@ pub(super) struct Survey<'a, S> {
     task: Task<'a>,
     slots: Vec<Slot<S>>,
     snapshot: Snapshot,
+    pub hosts: Hosts,
 }
 
 /// One configured server.
@@ -51,7 +55,12 @@ impl<'a, S: Server> Survey<'a, S> {
             pulse: None,
         };
         let slots = task.op.nodes.iter().map(closed).collect();
-        let mut survey = Self { task, slots, snapshot: Snapshot::new(Vec::new(), Clock.now().wall) };
+        let mut survey = Self {
+            task,
+            slots,
+            snapshot: Snapshot::new(Vec::new(), Clock.now().wall),
+            hosts: Hosts::default(),
+        };
         let patient: Vec<bool> = (0..task.op.nodes.len()).map(patient).collect();
         survey.reach(&patient, Depth::State).await;
         survey
@@ -66,7 +75,7 @@ impl<'a, S: Server> Survey<'a, S> {
     /// Ends all sessions, which releases their locks, and opens new ones within the time limits of another task.
     pub async fn reopen(&mut self, task: Task<'a>) {
         self.slots.clear();
-        *self = Self::open(task, |_| true).await;
+        *self = Self { hosts: std::mem::take(&mut self.hosts), ..Self::open(task, |_| true).await };
     }
 
     pub fn snapshot(&self) -> &Snapshot {
@@ -163,13 +172,14 @@ impl<'a, S: Server> Survey<'a, S> {
         }
     }
 
-    /// Adds what Patroni and the guards know.
+    /// Adds what Patroni, the guards and the agents on the servers' hosts know.
     async fn ask_others(&mut self, depth: Depth) {
         let task = self.task;
         if depth == Depth::State {
             return;
         }
         patroni::complete(task, &mut self.snapshot, depth).await;
+        self.hosts.complete(task, &mut self.snapshot).await;
         let Snapshot { servers, leaderless, .. } = &mut self.snapshot;
         let silent = servers.iter_mut().enumerate().filter_map(|(id, server)| match server {
             promotion::Server::Absent(absence) => Some((id, absence)),
@@ -218,7 +228,7 @@ impl<S: Server> Slot<S> {
         }
     }
 
-    /// Reads the server's state, and keeps the defects that were found before.
+    /// Reads the server's state, and keeps the defects and the profile that were found before.
     async fn read_state(&mut self, task: Task<'_>, id: ServerId) {
         for is_last in [false, true] {
             let Some(session) = &mut self.session else { return };
@@ -226,8 +236,10 @@ impl<S: Server> Slot<S> {
             let within = task.deadline.within((task.call.timeout / 4).min(PATIENCE_MAX));
             match session.read_state(Task { deadline: within, ..task }).await {
                 Ok((mut state, pulse)) => {
-                    state.defects =
-                        self.seen.as_mut().map(|seen| std::mem::take(&mut seen.defects)).unwrap_or_default();
+                    if let Ok(seen) = &mut self.seen {
+                        state.defects = std::mem::take(&mut seen.defects);
+                        state.profile = std::mem::take(&mut seen.profile);
+                    }
                     return (self.seen, self.pulse) = (Ok(state), pulse);
                 }
                 Err(error) => (self.session, self.locked, self.seen) = (None, false, Err(error.failure)),
@@ -253,7 +265,10 @@ impl<S: Server> Slot<S> {
             );
             vec![Defect::new(if state.role == Role::Fenced { Concern::Fence } else { Concern::Access }, what)]
         };
-        state.defects = session.inspect(task, state, depth).await.unwrap_or_else(failed);
+        let inspected =
+            async { Ok((session.inspect(task, state, depth).await?, session.profile(task).await?)) };
+        (state.defects, state.profile) =
+            inspected.await.unwrap_or_else(|error| (failed(error), Profile::default()));
     }
 }
 

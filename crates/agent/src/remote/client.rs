@@ -1,12 +1,14 @@
 //! The daemon's side: hands a call to an agent.
 
 use pointsman_base::SecretRef;
+use pointsman_config::Reached;
 use pointsman_io::web::{Answer, NoAnswer, Request, send_trusting};
 use pointsman_io::{Deadline, Net, read_secret};
-use pointsman_workflow::{Act, Call, Finding, Outcome, RemoteOp, Retry};
+use pointsman_workflow::{Act, Call, Finding, Outcome, RemoteAgent, RemoteOp, Retry};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
+use super::host::{HostAnswer, HostFailure, HostOrder};
 use super::wire::{Order, serialize_op};
 use crate::web::{unexpected, url};
 use crate::{CallResult, not_applied, unknown};
@@ -27,7 +29,7 @@ pub(crate) async fn perform(
     deadline: Deadline,
 ) -> Outcome {
     let order = serde_json::json!(Order::of(call, &op.op));
-    match ask(net, op, place, "v1/calls", &order, deadline).await {
+    match ask(net, &op.agent, place, "v1/calls", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
             Ok(outcome) => outcome,
             Err(why) => unknown(format!("agent `{}` sent an invalid response: {why}", op.agent)),
@@ -51,7 +53,7 @@ fn settled(outcome: Outcome, act: Act) -> Outcome {
 pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: Deadline) -> Vec<Finding> {
     let order = serialize_op(&op.op, serde_json::value::Serializer).expect("an operation is valid JSON");
     let stops = |why: &str| vec![Finding::stops(format!("agent `{}`: {why}", op.agent))];
-    match ask(net, op, place, "v1/ready", &order, deadline).await {
+    match ask(net, &op.agent, place, "v1/ready", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => {
             match serde_json::from_str::<Vec<Finding>>(&answer.body) {
                 Ok(found) => found,
@@ -68,9 +70,37 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, place: Place<'_>, deadline: 
     }
 }
 
+/// Sends a request about its server to the agent on a database's host.
+pub(crate) async fn ask_host(
+    net: &Net,
+    agent: &RemoteAgent,
+    order: &HostOrder,
+    deadline: Deadline,
+) -> Result<HostAnswer, HostFailure> {
+    let failure = |why: &str, may_take_effect| HostFailure { why: why.to_owned(), may_take_effect };
+    let Reached::Http { url, token, ca } = &agent.reached else {
+        return Err(failure("its agent takes calls only over Kafka", false));
+    };
+    let place = Place { url, token, ca: ca.as_deref() };
+    match ask(net, &agent.name, place, "v1/host", &serde_json::json!(order), deadline).await {
+        Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
+            Ok(HostAnswer::Failed(failure)) => Err(failure),
+            Ok(answer) => Ok(answer),
+            Err(why) => {
+                Err(failure(&format!("agent `{}` sent an invalid response: {why}", agent.name), true))
+            }
+        },
+        // Earlier releases and custom agents do not have this endpoint.
+        Ok(answer) => {
+            Err(failure(unexpected(&answer, 1).kind_and_text().1, !answer.status.is_client_error()))
+        }
+        Err(outcome) => Err(failure(outcome.kind_and_text().1, matches!(outcome, Outcome::Unknown { .. }))),
+    }
+}
+
 async fn ask(
     net: &Net,
-    op: &RemoteOp,
+    agent: &str,
     place: Place<'_>,
     path: &str,
     body: &serde_json::Value,
@@ -89,10 +119,9 @@ async fn ask(
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);
     let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
     send_trusting(net, request, place.ca, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(failure) => Outcome::Unreachable {
-            reason: format!("agent `{}`: {}", op.agent, failure.description),
-            shut: None,
-        },
-        NoAnswer::Lost(failure) => unknown(format!("agent `{}`: {}", op.agent, failure.description)),
+        NoAnswer::NotSent(failure) => {
+            Outcome::Unreachable { reason: format!("agent `{agent}`: {}", failure.description), shut: None }
+        }
+        NoAnswer::Lost(failure) => unknown(format!("agent `{agent}`: {}", failure.description)),
     })
 }

@@ -10,10 +10,12 @@
 //! learns the outcome of a call whose answer was lost, and a call that arrives after such a check is refused.
 
 mod client;
+pub(crate) mod host;
 mod ledger;
 mod wire;
 mod worker;
 
-pub(super) use client::{Place, perform, ready};
+pub(super) use client::{Place, ask_host, perform, ready};
+pub use host::{HostAnswer, HostOrder};
 pub use wire::Order;
 pub use worker::Worker;

@@ -10,8 +10,9 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_config::DatabaseHost;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, Finding, Op, Outcome, Recovery, Retry, recovery};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 
+use super::host::{HostAnswer, HostFailure, HostOrder};
 use super::ledger::{Entry, Ledger, Next, State, next};
 use super::wire::Order;
 use crate::{Agents, database};
@@ -28,6 +29,8 @@ pub struct Worker {
     leaves_orphans: bool,
     /// The running stages, each with the channel for its outcome.
     under_way: Mutex<BTreeMap<String, watch::Receiver<Option<Outcome>>>>,
+    /// A request may have shut the database server down.
+    host_changed: Notify,
 }
 
 impl Worker {
@@ -38,15 +41,44 @@ impl Worker {
     pub fn open(directory: &Path, host: Option<DatabaseHost>) -> io::Result<Arc<Self>> {
         let (agents, ledger) = (Agents::new(Net::new()).on_host(host), Ledger::open(directory)?);
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
-        Ok(Arc::new(Self { agents, ledger, leaves_orphans, under_way: Mutex::default() }))
+        Ok(Arc::new(Self {
+            agents,
+            ledger,
+            leaves_orphans,
+            under_way: Mutex::default(),
+            host_changed: Notify::new(),
+        }))
     }
 
-    /// Removes the spare copies of the database server's old data when they are due. Ends only if there is no such server.
-    pub async fn tidy(self: Arc<Self>) {
-        while let Some(host) = &self.agents.host {
-            database::tidy(host).await;
-            tokio::time::sleep(TIDY_EVERY).await;
-        }
+    /// Removes the spare copies of the database server's old data when they are due, and starts the server as a standby
+    /// after a move has shut it down. Ends only if there is no such server.
+    pub async fn tend(self: Arc<Self>) {
+        let Some(host) = &self.agents.host else { return };
+        let tidying = async {
+            loop {
+                database::tidy(host).await;
+                tokio::time::sleep(TIDY_EVERY).await;
+            }
+        };
+        let starting = async {
+            loop {
+                let pause = Box::pin(database::tend_retired(&self.agents)).await.unwrap_or(TIDY_EVERY);
+                let _ = tokio::time::timeout(pause, self.host_changed.notified()).await;
+            }
+        };
+        tokio::join!(tidying, starting);
+    }
+
+    /// Performs a request about the database server. It continues if the caller disconnects.
+    pub async fn take_host_order(self: &Arc<Self>, order: HostOrder) -> HostAnswer {
+        let worker = Arc::clone(self);
+        let answer = tokio::spawn(async move {
+            let answer = Box::pin(database::serve_host(&worker.agents, &order)).await;
+            worker.host_changed.notify_one();
+            answer
+        });
+        let stopping = |_| HostFailure { why: "the agent is stopping".to_owned(), may_take_effect: true };
+        answer.await.map_err(stopping).and_then(|answer| answer).unwrap_or_else(HostAnswer::Failed)
     }
 
     /// The problems that would stop an operation.

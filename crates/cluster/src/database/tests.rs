@@ -29,6 +29,7 @@ impl Bench {
             }),
         });
         let options = PostgresOptions {
+            without_synchronous_standby: Default::default(),
             password: None,
             ca: None,
             identity: None,

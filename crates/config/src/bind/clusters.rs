@@ -148,7 +148,16 @@ impl Binder<'_> {
                 .error(&spans.place, "in a cluster that spans regions, only Patroni replaces a lost writer")
                 .help("leave out `unreachable_writer` and the `maximum_lag_…` keys; set `maximum_lag_on_failover` by `patronictl edit-config`");
         }
+        if let Some(key) = own.without_synchronous_standby.as_ref().filter(|_| own.patroni.is_some()) {
+            self.diagnostics
+                .error(&key.place, "Patroni manages the synchronous standbys of this cluster")
+                .help("leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`");
+        }
         let options = PostgresOptions {
+            without_synchronous_standby: own
+                .without_synchronous_standby
+                .map(|key| key.value)
+                .unwrap_or_default(),
             password: own.password.map(|secret| self.secret(secret)),
             ca: own.ca.map(|path| self.path(&path)),
             identity: self.client_certificate(own.cert, own.key),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::Span;
 use crate::model::{
     CanaryMethod, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism, NatsTls, SilentMeans,
-    UnreachableWriter,
+    UnreachableWriter, WithoutStandby,
 };
 use crate::read::{Beside, Entries, Placed};
 use crate::yaml::Node;
@@ -187,6 +187,7 @@ pub struct Postgres {
     pub unreachable_writer: UnreachableWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
+    pub without_synchronous_standby: Option<Placed<WithoutStandby>>,
     #[serde(default)]
     pub application: Application,
 }

@@ -27,6 +27,10 @@ pub enum AlertKind {
     MisdirectedClients,
     /// A server in the writer's region is unreachable and not fenced.
     UnfencedServers,
+    /// Standbys do not get the writer's log.
+    StrandedStandbys,
+    /// The writer commits without its synchronous standby.
+    LoweredDurability,
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -34,12 +38,14 @@ pub enum AlertKind {
 
 impl AlertKind {
     /// All kinds that this release raises.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::NoWriter,
         Self::SeveralWriters,
         Self::ReplacedWriter,
         Self::MisdirectedClients,
         Self::UnfencedServers,
+        Self::StrandedStandbys,
+        Self::LoweredDurability,
     ];
 
     /// Its name in metrics, logs and JSON.
@@ -50,6 +56,8 @@ impl AlertKind {
             Self::ReplacedWriter => "replaced_writer",
             Self::MisdirectedClients => "misdirected_clients",
             Self::UnfencedServers => "unfenced_servers",
+            Self::StrandedStandbys => "stranded_standbys",
+            Self::LoweredDurability => "lowered_durability",
             Self::Other => "other",
         }
     }
@@ -61,6 +69,8 @@ impl AlertKind {
             Problem::ReplacedWriter(_) => Self::ReplacedWriter,
             Problem::MisdirectedClients(_) => Self::MisdirectedClients,
             Problem::UnfencedServers(_) => Self::UnfencedServers,
+            Problem::StrandedStandbys(_) => Self::StrandedStandbys,
+            Problem::LoweredDurability(_) => Self::LoweredDurability,
         }
     }
 }

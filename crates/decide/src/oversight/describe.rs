@@ -39,6 +39,15 @@ pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             "`{cluster}` may have a second writer: Pointsman cannot reach {} to fence it, and keeps trying.",
             names(database, servers.iter().copied())
         ),
+        Problem::StrandedStandbys(servers) => format!(
+            "Reads from `{cluster}` in {} return old data: nothing arrives there from the writer in {}.",
+            names(database, servers.iter().copied()),
+            names(database, database.having(NodeRole::Writer))
+        ),
+        Problem::LoweredDurability(server) => format!(
+            "Writes to `{cluster}` can be lost with one server: {} commits without a synchronous standby.",
+            database.name_of(*server)
+        ),
     }
 }
 

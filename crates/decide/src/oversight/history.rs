@@ -43,8 +43,12 @@ impl History {
     }
 
     fn unstored<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
-        let is_new =
-            |last: &&Promotion| self.0.get(cluster).is_none_or(|entry| last.follows(&entry.promotion));
+        // A later attempt of the same stage may record its promotion again.
+        let is_new = |last: &&Promotion| {
+            self.0.get(cluster).map(|entry| &entry.promotion).is_none_or(|stored| {
+                last.follows(stored) || (last.execution == stored.execution && last.token > stored.token)
+            })
+        };
         engine.last_promotion(cluster).filter(is_new)
     }
 

@@ -120,6 +120,15 @@ impl Daemon {
                     },
                 };
             }
+            Problem::StrandedStandbys(_) => {
+                return Remedy::none(
+                    "Run a `role: standby` stage for each of them, or rebuild them.".to_owned(),
+                );
+            }
+            Problem::LoweredDurability(_) => {
+                let advice = "Pointsman restores synchronous_standby_names once a standby has caught up.";
+                return Remedy::none(advice.to_owned());
+            }
             Problem::UnfencedServers(servers) => {
                 let owed = servers
                     .iter()

@@ -77,6 +77,30 @@ impl<'a> Replication<'a> {
         }
     }
 
+    /// The only server that lets applications in, if its commits wait for a synchronous standby.
+    pub(super) fn waiting_writer(self) -> Option<usize> {
+        let [server] = self.unfenced()[..] else { return None };
+        facts(&self.views[server]).is_some_and(|it| it.commits_wait && !it.read_only).then_some(server)
+    }
+
+    /// Whether a standby is known to stream from another server than the writer.
+    pub(super) fn cascades(self, server: usize, writer: usize) -> bool {
+        facts(&self.views[server])
+            .and_then(|standby| self.sender(standby))
+            .is_some_and(|sender| sender != writer)
+    }
+
+    /// The standbys that answer and do not get the only writer's log. A delayed standby connects only once it has
+    /// replayed the log that it has, so it is never among them.
+    pub(super) fn stranded(self) -> Vec<usize> {
+        let Some(writer) = self.only_writer() else { return Vec::new() };
+        let is_stranded = |at: &usize| {
+            facts(&self.views[*at]).is_some_and(|it| it.standby && !it.replays_late)
+                && !self.follows(*at, writer)
+        };
+        self.servers().filter(is_stranded).collect()
+    }
+
     /// Whether a server is a standby that streams from the writer, directly or through other standbys.
     pub(super) fn follows(self, server: usize, writer: usize) -> bool {
         let Some(own) = facts(&self.views[writer]) else { return false };

@@ -1,6 +1,6 @@
 //! Determines whether a region is reachable after a promotion elsewhere, and still has to follow the new writer.
 
-use pointsman_workflow::{NodeRole, ObligationId, Plan, Return};
+use pointsman_workflow::{DatabaseOp, ExecutionId, NodeRole, ObligationId, Plan, Return, triggered_rejoins};
 
 use crate::Daemon;
 
@@ -16,6 +16,8 @@ pub(crate) enum AfterPromotion {
         writer: String,
         /// An obligation to fence one of its servers that may run.
         unfenced: Option<ObligationId>,
+        /// The writer's commits wait for a synchronous standby.
+        is_awaited: bool,
     },
 }
 
@@ -27,6 +29,14 @@ impl Daemon {
         let last = self.engine.last_promotion(&cluster).or(self.oversight.history.stored(&cluster));
         let promotion = last.and_then(|last| last.execution.number()).unwrap_or_default();
         Some(Return { cluster, region: plan.activate.clone(), promotion })
+    }
+
+    /// Adds to an operation the rejoins that will follow a promotion: by triggers, or as stages of this execution.
+    pub(crate) fn add_rejoins(&self, op: &mut DatabaseOp, execution: Option<&ExecutionId>) {
+        if op.is_plain_postgres() && op.owed.is_none() {
+            op.rejoins = triggered_rejoins(&self.setup.config, &self.setup.workflows, op);
+            op.rejoins.extend(execution.into_iter().flat_map(|id| self.engine.rejoins_of(id, &op.cluster)));
+        }
     }
 
     /// Whether the newest round shows the only writer of a database in this region.
@@ -49,10 +59,14 @@ impl Daemon {
         let database = self.oversight.databases.get(cluster)?;
         let last = self.oversight.history.last(&self.engine, cluster).filter(|last| last.region != region)?;
         let round = database.replication();
-        let writer = round.only_writer().filter(|writer| round.region(*writer) == last.region)?;
+        let waiting = round.waiting_writer();
+        let writer = round.only_writer().or(waiting).filter(|writer| round.region(*writer) == last.region)?;
         let promotion = last.execution.number()?;
         let returned = Return { cluster: cluster.to_owned(), region: region.to_owned(), promotion };
-        let detached: Vec<usize> = round.in_region(region).filter(|at| !round.follows(*at, writer)).collect();
+        // Only a standby that is connected directly can confirm commits.
+        let needs_direct = waiting.is_some() && self.engine.awaits_standbys(cluster);
+        let follows = |at: usize| round.follows(at, writer) && !(needs_direct && round.cascades(at, writer));
+        let detached: Vec<usize> = round.in_region(region).filter(|at| !follows(*at)).collect();
         if detached.is_empty() {
             return Some(AfterPromotion::Follows(returned));
         }
@@ -65,6 +79,7 @@ impl Daemon {
         let has_returned = has(NodeRole::Fenced)
             || (has(NodeRole::Standby) && unfenced.is_none())
             || detached.iter().any(counts_as_back);
-        has_returned.then(|| AfterPromotion::Returned { returned, writer: last.region.clone(), unfenced })
+        let (writer, is_awaited) = (last.region.clone(), waiting.is_some());
+        has_returned.then_some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited })
     }
 }

@@ -15,6 +15,10 @@ pub struct Snapshot {
     pub routes: Vec<Route>,
     /// A standby streams from a server that does not answer our probes, so that server may still accept writes.
     pub hidden_writer: bool,
+    /// The standbys that do not get the writer's log, and that no rejoin is about to repair.
+    pub stranded: Vec<usize>,
+    /// The server whose synchronous replication a promotion has switched off.
+    pub commits_alone: Option<usize>,
     /// One Patroni cluster spans the regions, and moves the writer without Pointsman.
     pub spanning_patroni: bool,
     /// An execution is changing roles in this cluster right now.
@@ -67,6 +71,10 @@ pub enum Problem {
     MisdirectedClients(Vec<Route>),
     /// These servers in the successor's region do not answer, may be writers, and are not fenced yet.
     UnfencedServers(Vec<usize>),
+    /// These standbys do not get the writer's log.
+    StrandedStandbys(Vec<usize>),
+    /// This server acknowledges commits without its synchronous standby.
+    LoweredDurability(usize),
 }
 
 /// The result of [`assess`].
@@ -134,6 +142,10 @@ pub fn assess(snapshot: &Snapshot) -> Assessment {
     if !owed.is_empty() {
         problems.push(Problem::UnfencedServers(owed));
     }
+    if !snapshot.stranded.is_empty() {
+        problems.push(Problem::StrandedStandbys(snapshot.stranded.clone()));
+    }
+    problems.extend(snapshot.commits_alone.map(Problem::LoweredDurability));
 
     let may_restore = successor.is_some_and(|successor| successor.has_token)
         && promoted.iter().any(|at| role(at) == NodeRole::Writer)

@@ -18,6 +18,8 @@ const UNFENCED_GRACE: Duration = Duration::from_secs(5);
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 /// The same while a move is under way or about to start. A promotion may wait 60 s for a standby's timeout.
 const MOVE_GRACE: Duration = Duration::from_secs(120);
+/// How long a standby may be without the writer's log, which leaves time to restart it or to copy a small Redis server.
+const STRANDED_GRACE: Duration = Duration::from_secs(30);
 
 impl Daemon {
     /// Processes a round of probes, and retries the fences of servers that answer again.
@@ -33,6 +35,9 @@ impl Daemon {
         let Some(news) = database.take_round(round, now.mono) else { return };
         oversight.role_changes += u64::from(news.changed);
         oversight.probed.insert(name.to_owned());
+        if news.changed {
+            self.engine.retry_restorations(name);
+        }
         for server in news.returned {
             self.engine.retry_fences(name, &database.scope.op.nodes[server]);
         }
@@ -125,7 +130,14 @@ impl Daemon {
             fence_owed: self.engine.owes_fence(&op.cluster, node),
         });
         let last = self.oversight.history.last(&self.engine, &op.cluster);
+        let mut stranded = database.replication().stranded();
+        // Before any move, the operator may have set standbys up in ways that the probes cannot follow.
+        let has_moved = last.is_some() || op.sentinels.is_some();
+        stranded.retain(|at| has_moved && !self.is_rejoining(&op.cluster, database.region_of(*at)));
+        let lowered = self.engine.restoration(&op.cluster).map(|(_, server)| server);
         Snapshot {
+            stranded,
+            commits_alone: op.nodes.iter().position(|node| Some(&node.target.address) == lowered),
             servers: servers.collect(),
             successor: last.map(|last| database.successor(last)),
             routes: self.routes(database),
@@ -184,6 +196,9 @@ impl Daemon {
                 Duration::ZERO
             }
             AlertKind::MisdirectedClients | AlertKind::ReplacedWriter => OUTAGE_GRACE,
+            AlertKind::StrandedStandbys if is_moving() => MOVE_GRACE,
+            AlertKind::StrandedStandbys => STRANDED_GRACE,
+            AlertKind::LoweredDurability => Duration::ZERO,
             AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => UNFENCED_GRACE,
         }
     }

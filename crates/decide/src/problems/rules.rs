@@ -138,12 +138,17 @@ fn databases(status: &Status) -> Vec<Problem> {
             AlertKind::ReplacedWriter => "accepts writes on a replaced server",
             AlertKind::MisdirectedClients => "cannot be written where DNS points",
             AlertKind::UnfencedServers => "has unfenced servers",
+            AlertKind::StrandedStandbys => "has standbys that do not follow the writer",
+            AlertKind::LoweredDurability => "commits without a synchronous standby",
             AlertKind::Other => "has an alert",
         };
         let (about, summary) =
             (Subject::Cluster(alert.cluster.clone()), format!("`{}` {what}", alert.cluster));
-        let problem = Problem::new(Kind::DatabaseAlert, Critical, about, summary).because(&alert.what);
-        problem.waiting_for(alert.command.clone()).affecting_clients(alert.kind != AlertKind::UnfencedServers)
+        let is_risk = matches!(alert.kind, AlertKind::StrandedStandbys | AlertKind::LoweredDurability);
+        let problem =
+            Problem::new(Kind::DatabaseAlert, if is_risk { Warning } else { Critical }, about, summary);
+        let affects_clients = !is_risk && alert.kind != AlertKind::UnfencedServers;
+        problem.because(&alert.what).waiting_for(alert.command.clone()).affecting_clients(affects_clients)
     });
     let unprotected = status.protection.iter().filter(|view| view.protected == Some(false)).map(|view| {
         let span = view.since.map(|since| format!(" for {}", ago(since, status.at))).unwrap_or_default();

@@ -57,6 +57,7 @@ impl Daemon {
             triggers: if leads { self.trigger_report() } else { BTreeMap::new() },
             held: if leads { self.automation().because } else { Vec::new() },
             reads_set_keys: true,
+            reads_parallel_returns: true,
             reads_strict_orders: true,
             anycast: Some(self.anycast.current.cause),
             eligible: self.is_eligible() && !self.is_retiring(),

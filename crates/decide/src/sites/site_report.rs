@@ -40,6 +40,9 @@ pub struct SiteReport {
     /// Whether its release reads updated record sets from keys of their own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_set_keys: bool,
+    /// Whether its release reads a journal in which one workflow runs for the returns of several regions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reads_parallel_returns: bool,
     /// Whether its release honours idempotency keys, questions and credentials in the orders of other sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_strict_orders: bool,

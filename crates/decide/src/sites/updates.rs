@@ -96,6 +96,12 @@ impl Sites {
         sites.iter().all(is_known) && self.outdated_sites().is_empty()
     }
 
+    /// Whether all of these sites are connected, and read a journal with parallel returns.
+    pub(crate) fn all_read_parallel_returns(&self, sites: &[String]) -> bool {
+        let reads = |site: &String| self.peers.reports.get(site).is_some_and(|it| it.reads_parallel_returns);
+        sites.iter().all(|site| *site == self.name || reads(site))
+    }
+
     /// The serial of the newest version of a zone that the sites count together.
     pub(crate) fn counted_serial(&self, apex: &Name) -> Option<Serial> {
         self.current().get(StateKey::Zone(&apex.to_string())).map(|version: SharedVersion| version.serial)

@@ -146,7 +146,9 @@ impl Daemon {
             let mut watch = self.triggers.returns.watches.remove(&key).unwrap_or_default();
             let state = match self.step_return(workflow, trigger, &key, &mut watch.seen, now) {
                 // The execution restarts the server.
-                State::Idle if watch.state == State::Started && self.engine.runs(&workflow.name) => {
+                State::Idle
+                    if watch.state == State::Started && self.engine.runs_for(&workflow.name, &key.region) =>
+                {
                     State::Started
                 }
                 state => state,
@@ -173,19 +175,21 @@ impl Daemon {
         now: Now,
     ) -> State {
         let before = seen.take();
-        let (returned, writer, unfenced) =
+        let (returned, writer, unfenced, is_awaited) =
             match self.after_promotion(&key.cluster, &key.region, trigger.even_if_stopped) {
                 None => return State::Idle,
                 Some(AfterPromotion::Follows(returned)) => {
                     self.skip_return(&workflow.name, &returned);
                     return State::Idle;
                 }
-                Some(AfterPromotion::Returned { returned, writer, unfenced }) => (returned, writer, unfenced),
+                Some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited }) => {
+                    (returned, writer, unfenced, is_awaited)
+                }
             };
         let before = before.filter(|(promotion, _)| *promotion == returned.promotion);
         let (_, since) = *seen.insert(before.unwrap_or((returned.promotion, now.mono)));
         if self.engine.has_handled(&workflow.name, &returned) {
-            if self.engine.runs(&workflow.name) {
+            if self.engine.runs_for(&workflow.name, &key.region) {
                 return State::Started;
             }
             let run = OrderKind::Run {
@@ -197,8 +201,8 @@ impl Daemon {
             };
             return State::Spent(command(&run, "rejoin", now.wall));
         }
-        // The leader starts the workflow, and reports what prevents it.
-        if now.mono.since(since) < trigger.hold || !self.decides() {
+        // The leader starts the workflow, and reports what prevents it. While commits wait, a hold-down is an outage.
+        if (now.mono.since(since) < trigger.hold && !is_awaited) || !self.decides() {
             return State::Holding;
         }
         if let Some(obligation) = unfenced {
@@ -227,6 +231,9 @@ impl Daemon {
         };
         let plan = workflow.plan(&self.setup.config, ends).map_err(|why| Refusal::Unfit(why.to_string()))?;
         let (plan, gate) = (self.informed(plan), self.view().gate());
+        let sites = &self.setup.config.sites;
+        self.engine
+            .allow_parallel_returns(self.sites.as_ref().is_none_or(|it| it.all_read_parallel_returns(sites)));
         self.engine.start_for_return(plan, returned, &gate, &mut self.rng)
     }
 
@@ -268,6 +275,14 @@ impl Daemon {
             let key = Key::of(&self.setup.workflows[workflow], trigger, config);
             let state = self.triggers.returns.watches.get(&key).map_or(&State::Idle, |watch| &watch.state);
             (state.as_str().to_owned(), state.describe(&key))
+        })
+    }
+
+    /// Whether a trigger has started a workflow for the return of a region, or is about to.
+    pub(crate) fn is_rejoining(&self, cluster: &str, region: &str) -> bool {
+        self.triggers.returns.watches.iter().any(|(key, watch)| {
+            (key.cluster.as_str(), key.region.as_str()) == (cluster, region)
+                && matches!(watch.state, State::Holding | State::Queued(_) | State::Started)
         })
     }
 

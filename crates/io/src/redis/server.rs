@@ -83,6 +83,14 @@ pub struct ServerState {
     pub lacks_replicas: bool,
     /// The lowest offset that its backlog covers with half of the backlog to spare; `None` if it has no backlog.
     pub backlog_from: Option<u64>,
+    /// It is a replica with `replica-priority 0`.
+    pub no_failover: bool,
+    /// The bytes that count against its `maxmemory`.
+    pub used_memory: u64,
+    /// Its `maxmemory`; zero: there is no limit.
+    pub maxmemory: u64,
+    /// It has evicted keys since it started.
+    pub has_evicted: bool,
     /// It was started with a configuration file.
     pub has_config_file: bool,
     /// The fence record, as JSON.
@@ -152,6 +160,7 @@ impl<'a> Info<'a> {
             (true, false) => ServerRole::Fenced,
             (true, true) => ServerRole::Replica,
         };
+        let count = |name| self.number(name).unwrap_or_default();
         Some(ServerState {
             run_id: self.text("run_id")?.to_owned(),
             role,
@@ -160,6 +169,10 @@ impl<'a> Info<'a> {
             replicas: self.number("connected_slaves")?,
             lacks_replicas: !is_replica && self.number("min_slaves_good_slaves") == Some(0),
             backlog_from: self.backlog_from(),
+            no_failover: self.number("slave_priority") == Some(0),
+            used_memory: count("used_memory").saturating_sub(count("mem_not_counted_for_evict")),
+            maxmemory: count("maxmemory"),
+            has_evicted: count("evicted_keys") > 0,
             has_config_file: self.text("config_file").is_some_and(|path| !path.is_empty()),
             record,
         })

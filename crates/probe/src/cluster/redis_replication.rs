@@ -36,6 +36,7 @@ fn facts(state: ServerState) -> DatabaseFacts {
         standby,
         fenced: state.role == ServerRole::Fenced,
         read_only: state.lacks_replicas,
+        no_failover: state.no_failover,
         timeline: state.promotions(),
         received: end.offset,
         replayed: end.offset,

@@ -69,7 +69,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
         let known = Known { sources: &[None, Some(0), Some(0), None], saved: &[], ..Known::default() };
         step(servers, known, Approval::None, LostCommits::Save)
     };
-    assert_eq!(of("old:90", "old:100"), Ok(Next::Change(0, Change::Repoint)));
+    assert_eq!(of("old:90", "old:100"), Ok(Next::Change(0, Change::SetAside)));
     assert_eq!(of("old:130", "old:90"), Ok(Next::Change(1, Change::Detach)));
     assert!(matches!(of("old:90", "old:130"), Err(Verdict::Refuse(_))));
 
@@ -85,7 +85,7 @@ fn sentinels_monitor_only_the_undisputed_writer() {
     let (op, later) = (op("bba"), DatabaseOp { promoted: Some(token(6)), ..op("bba") });
     let (writer, standby) = (|region, n| Some(promoted(Role::Writer, region, n)), Role::Standby);
     // The servers → the master, and whether b's Sentinels stop while b is unfenced, and once it is fenced.
-    for (op, servers, expected) in [
+    let cases = vec![
         (&op, [None, None, writer("a", 5)], (Some(2), true, true)),
         (&op, [None, Some(promoted(standby, "b", 4)), writer("a", 5)], (Some(2), true, true)),
         (&op, [writer("b", 4), None, writer("a", 5)], (None, false, false)),
@@ -94,7 +94,8 @@ fn sentinels_monitor_only_the_undisputed_writer() {
         (&later, [writer("b", 6), None, None], (Some(0), false, false)),
         // The writer is back in b, whose Sentinels are replacing it.
         (&later, [None, Some(promoted(standby, "b", 6)), None], (None, false, false)),
-    ] {
+    ];
+    for (op, servers, expected) in cases {
         let servers = snapshot(servers);
         let found = (master(&servers, op), must_stop(&servers, op, false), must_stop(&servers, op, true));
         assert_eq!(found, expected, "{servers:?}");

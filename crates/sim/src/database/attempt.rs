@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use pointsman_base::Token;
 use pointsman_promotion::{
-    self as promotion, Awaited, How, Plan, Request, Server, ServerId, Snapshot, State, Step, Verdict,
+    self as promotion, Awaited, How, Plan, Profile, Request, Server, ServerId, Snapshot, State, Step, Verdict,
 };
 use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, OwedFence, TookOver};
 
 use super::World;
 use super::log::Product;
 use super::observe::{server_of, wall};
-use super::server::Holder;
+use super::server::{Holder, Power};
 use super::truth::Sight;
 
 /// For how many seconds an attempt waits for a sign of life or for standbys to disconnect.
@@ -47,6 +47,8 @@ pub(super) struct Attempt {
     /// The servers that this attempt has fenced, as they were afterwards.
     pub fenced: Vec<(ServerId, State)>,
     pub took_over: Option<TookOver>,
+    /// The writer that this attempt has shut down.
+    pub retired: Option<ServerId>,
     /// This execution has shut applications out of their writer.
     pub has_shut_out: bool,
     pub has_promoted: bool,
@@ -67,6 +69,7 @@ impl Attempt {
             done: Vec::new(),
             fenced: Vec::new(),
             took_over: None,
+            retired: None,
             has_shut_out: false,
             has_promoted: false,
             began: world.cluster.now,
@@ -110,7 +113,12 @@ impl Attempt {
         let end = self.converge(world).unwrap_or_else(|end| end);
         let has_failed = matches!(end, End::NotApplied | End::Asked(_));
         if has_failed && self.promotes() && self.has_shut_out && !self.has_promoted {
+            self.resume(world);
             self.give_back(world);
+        }
+        // The agent starts the server once it sees another writer.
+        if let Some(id) = self.retired.filter(|_| self.has_promoted) {
+            world.cluster.start(self.server(id));
         }
         end
     }
@@ -182,7 +190,14 @@ impl Attempt {
             cluster.answers(at) && (retry || self.sight.servers[at].answers)
         });
         let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
-            true => Server::Answers(cluster.state(at)),
+            true => {
+                // Every other server has an agent.
+                let can_retire = cluster.product == Product::Postgres && at % 2 == 1;
+                Server::Answers(State {
+                    profile: Profile { can_retire, ..Profile::default() },
+                    ..cluster.state(at)
+                })
+            }
             false => cluster.absent(),
         });
         self.snapshot = Snapshot::new(servers.collect(), wall(cluster.now));
@@ -244,6 +259,24 @@ impl Attempt {
         End::Applied {
             promotion: writer.promotion().map(|token| (self.server(id), token)),
             owed: owed.collect(),
+        }
+    }
+
+    /// Starts the writer that this attempt has shut down as a primary again, if the rules allow that.
+    fn resume(&mut self, world: &mut World) {
+        let Some(id) = self.retired else { return };
+        self.fenced.clear();
+        self.observe(world, true);
+        let is_locked = promotion::candidate(&self.snapshot, &self.request())
+            .is_some_and(|it| self.lock(world, it).is_ok());
+        let at = self.server(id);
+        let is_untouched =
+            world.cluster.servers[at].is_detached && world.cluster.servers[at].power != Power::Dead;
+        if is_locked && is_untouched && promotion::may_resume(&self.snapshot, &self.request(), id).is_ok() {
+            world.cluster.servers[at].stop(Power::Stopped);
+            world.cluster.servers[at].is_detached = false;
+            world.cluster.start(at);
+            self.observe(world, true);
         }
     }
 

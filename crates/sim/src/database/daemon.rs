@@ -105,6 +105,8 @@ impl Daemon {
             },
             writer_log: None,
             refusing: Vec::new(),
+            rejoins: Vec::new(),
+            may_commit_alone: false,
             promoted: None,
             owed: None,
         };

@@ -55,9 +55,24 @@ impl Attempt {
                 }
             }
             Step::Follow(server) => self.follow(world, plan, *server),
+            Step::Checkpoint(_) => {}
+            Step::Retire(id) => self.retire(world, *id),
             Step::Switchover { .. } => return Err(End::NotApplied),
         }
         Ok(())
+    }
+
+    /// Shuts the fenced writer down, after which it can only start as a standby.
+    fn retire(&mut self, world: &mut World, id: ServerId) {
+        let Ok(at) = self.session(world, id) else { return };
+        if world.cluster.servers[at].role() == Role::Fenced {
+            world.reach("move: the writer is shut down");
+            world.pass(1);
+            let server = &mut world.cluster.servers[at];
+            server.stop(server::Power::Stopped);
+            server.is_detached = true;
+            self.retired = Some(id);
+        }
     }
 
     /// The server, if the session of the last snapshot is still open.

@@ -1,11 +1,14 @@
 //! What the engine knows about each database, and the fences that the daemon asks it to restore.
 
+use pointsman_config::HostPort;
+
 use super::observe::Due;
 use super::{Claim, Claimed, Engine};
 use crate::execution::Execution;
+use crate::obligation::Obligation;
 use crate::record::{Owes, Subject};
 use crate::stage::Phase;
-use crate::{DatabaseNode, ExecutionId, ObligationId, OrderVerb, Owed, Promotion, Token};
+use crate::{DatabaseNode, ExecutionId, ObligationId, OrderVerb, Owed, PlannedRejoin, Promotion, Token};
 
 /// The open execution that holds a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +66,34 @@ impl Engine {
             is_for_return,
             may_be_cancelled,
         })
+    }
+
+    /// Whether the execution that holds a cluster has promoted a PostgreSQL server, and has yet to verify it.
+    pub fn awaits_standbys(&self, cluster: &str) -> bool {
+        let holder = self.holder(cluster).and_then(|holder| self.executions.get(&holder.id.number()?));
+        holder.into_iter().flat_map(|execution| &execution.stages).any(|stage| {
+            let is_own =
+                stage.plan.op.database().is_some_and(|op| op.cluster == cluster && op.is_plain_postgres());
+            is_own && stage.promotion.is_some() && !stage.is_settled()
+        })
+    }
+
+    /// The rejoins that are stages of an open execution.
+    pub fn rejoins_of(&self, execution: &ExecutionId, cluster: &str) -> Vec<PlannedRejoin> {
+        let execution = execution.number().and_then(|number| self.executions.get(&number));
+        execution.map(|execution| execution.plan.rejoins(cluster)).unwrap_or_default()
+    }
+
+    /// The open obligation that restores synchronous replication in a cluster, and its server.
+    pub fn restoration(&self, cluster: &str) -> Option<(ObligationId, &HostPort)> {
+        let mut own = self.obligations.values().filter(|open| is_of(&open.owed, cluster));
+        own.find_map(|open| Some((open.id, &open.owed.restores()?.0)))
+    }
+
+    /// Retries those obligations now, because replication has changed.
+    pub fn retry_restorations(&mut self, cluster: &str) {
+        let own = self.obligations.values_mut().filter(|open| is_of(&open.owed, cluster));
+        own.filter(|open| open.owed.restores().is_some()).for_each(Obligation::nudge);
     }
 
     /// Whether role changes are armed.
@@ -126,6 +157,10 @@ impl Engine {
 /// The cluster in which an obligation restores a fence that was undone.
 fn restores_in(owed: &Owed) -> Option<&str> {
     owed.fence().filter(|fence| fence.undone).and(owed.op.database()).map(|op| op.cluster.as_str())
+}
+
+fn is_of(owed: &Owed, cluster: &str) -> bool {
+    owed.op.database().is_some_and(|op| op.cluster == cluster)
 }
 
 fn covers(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {

@@ -4,6 +4,7 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::terms::mark_of;
 use super::{Claim, Engine, Mark, SETTLED_MAX, claimed};
+use crate::ObligationId;
 use crate::execution::Execution;
 use crate::obligation::Obligation;
 use crate::record::{Record, Stamp, Subject};
@@ -43,7 +44,7 @@ impl Engine {
                     self.mark(mark);
                 }
                 let execution = Execution::new(*started, stamp, now);
-                for what in claimed(&execution.plan) {
+                for what in claimed(&execution.plan, execution.returned.as_ref()) {
                     let claim = Claim::Execution(execution.id.clone());
                     if let Some(Claim::Execution(other)) = self.claims.insert(what, claim) {
                         return Err(format!("`{}` began while `{other}` was not over", execution.id));
@@ -59,7 +60,7 @@ impl Engine {
                     return Err(format!("there is no obligation {id}"));
                 };
                 if obligation.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())? {
-                    self.obligations.remove(&id);
+                    self.close(id);
                 }
                 Ok(())
             }
@@ -87,13 +88,24 @@ impl Engine {
         }
     }
 
+    /// Removes an obligation that is met. A promotion that is not verified yet then stops warning of that region.
+    fn close(&mut self, id: ObligationId) {
+        let Some(met) = self.obligations.remove(&id).filter(|met| !self.owes(&met.owed.region)) else {
+            return;
+        };
+        let execution = met.execution.number().and_then(|number| self.executions.get_mut(&number));
+        for stage in execution.into_iter().flat_map(|it| &mut it.stages).filter(|stage| stage.is_promoted) {
+            stage.left_unfenced.take_if(|region| *region == met.owed.region);
+        }
+    }
+
     fn settle(&mut self, mut view: ExecutionView, at: Timestamp) -> Result<(), String> {
         let number = view.id.number().ok_or_else(|| format!("`{}` is not an id", view.id))?;
         if let Some(execution) = self.executions.remove(&number) {
             if !execution.is_over() {
                 return Err(format!("`{}` is not over", execution.id));
             }
-            for what in claimed(&execution.plan) {
+            for what in claimed(&execution.plan, execution.returned.as_ref()) {
                 self.claims.remove(&what);
             }
         }

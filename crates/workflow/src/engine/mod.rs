@@ -66,6 +66,8 @@ pub struct Engine {
     promotions: BTreeMap<String, Promotion>,
     /// For each cluster, the promotion whose undone fences may be restored; see [`Engine::allow_restoring`].
     restorable: BTreeMap<String, Option<Token>>,
+    /// A workflow may run for the returns of several regions at once.
+    parallel_returns: bool,
     /// Numbers of the executions that are compared with observations.
     watched: BTreeSet<u64>,
     seen: Seen,
@@ -138,6 +140,7 @@ impl Engine {
             claims: BTreeMap::new(),
             promotions: BTreeMap::new(),
             restorable: BTreeMap::new(),
+            parallel_returns: false,
             watched: BTreeSet::new(),
             seen: Seen::default(),
             disarmed: None,
@@ -239,7 +242,7 @@ impl Engine {
         if self.executions.len() + self.starting >= EXECUTIONS_MAX {
             return Err(Refusal::Full);
         }
-        for what in claimed(&plan) {
+        for what in claimed(&plan, returned.as_ref()) {
             self.claims.insert(what, Claim::Starting(plan.workflow.clone()));
         }
         self.starting += 1;
@@ -353,9 +356,8 @@ impl Engine {
 
     /// Marks the executions that block a plan, so that they can give way to the failover of `region`.
     fn mark_blocking(&mut self, plan: &Plan, region: &str) {
-        for what in claimed(plan) {
-            let Some(Claim::Execution(id)) = self.claims.get(&what) else { continue };
-            if let Some(execution) = id.number().and_then(|number| self.executions.get_mut(&number)) {
+        for number in self.in_the_way_of(plan) {
+            if let Some(execution) = self.executions.get_mut(&number) {
                 execution.blocks = Some((plan.workflow.clone(), region.to_owned()));
             }
         }
@@ -364,7 +366,7 @@ impl Engine {
     /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster, and no obligation
     /// of a region that the plan uses.
     fn free(&self, plan: &Plan) -> Result<(), Refusal> {
-        self.unclaimed(claimed(plan))?;
+        self.unclaimed(claimed(plan, None))?;
         for region in plan.uses() {
             if let Some(open) = self.obligations.values().find(|open| open.owed.quarantines(region)) {
                 let (region, what) = (region.to_owned(), open.owed.what.clone());
@@ -374,10 +376,32 @@ impl Engine {
         Ok(())
     }
 
+    /// The claims that exclude this one. The returns of different regions share their workflow.
+    fn holders<'a>(&'a self, what: &'a Claimed) -> impl Iterator<Item = &'a Claim> {
+        let whole = match what {
+            Claimed::Return(workflow, _) => self.claims.get(&Claimed::Workflow(workflow.clone())),
+            Claimed::Workflow(_) | Claimed::Cluster(_) => None,
+        };
+        let name = if let Claimed::Workflow(name) = what { name.as_str() } else { "" };
+        let parts = self.claims.range(Claimed::Return(name.to_owned(), String::new())..);
+        let parts = parts.take_while(move |(part, _)| matches!(part, Claimed::Return(of, _) if of == name));
+        self.claims.get(what).into_iter().chain(whole).chain(parts.map(|(_, claim)| claim))
+    }
+
+    /// The numbers of the executions that keep a plan from starting.
+    fn in_the_way_of(&self, plan: &Plan) -> Vec<u64> {
+        let wanted = claimed(plan, None);
+        let numbers = wanted.iter().flat_map(|what| self.holders(what)).filter_map(|claim| match claim {
+            Claim::Execution(id) => id.number(),
+            Claim::Starting(_) => None,
+        });
+        numbers.collect()
+    }
+
     /// Checks that no execution holds any of these workflows and clusters.
     fn unclaimed(&self, wanted: impl IntoIterator<Item = Claimed>) -> Result<(), Refusal> {
         for what in wanted {
-            let (execution, number) = match self.claims.get(&what) {
+            let (execution, number) = match self.holders(&what).next() {
                 None => continue,
                 Some(Claim::Starting(workflow)) => (workflow.clone(), None),
                 Some(Claim::Execution(execution)) => (execution.to_string(), execution.number()),
@@ -394,10 +418,14 @@ impl Engine {
 const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 
 /// The workflow and the clusters that an execution of a plan holds until it ends.
-fn claimed(plan: &Plan) -> Vec<Claimed> {
+fn claimed(plan: &Plan, returned: Option<&Return>) -> Vec<Claimed> {
     let clusters: BTreeSet<&str> = plan.clusters().collect();
     let clusters = clusters.into_iter().map(|cluster| Claimed::Cluster(cluster.to_owned()));
-    std::iter::once(Claimed::Workflow(plan.workflow.clone())).chain(clusters).collect()
+    let workflow = match returned {
+        Some(returned) => Claimed::Return(plan.workflow.clone(), returned.region.clone()),
+        None => Claimed::Workflow(plan.workflow.clone()),
+    };
+    std::iter::once(workflow).chain(clusters).collect()
 }
 
 /// The execution or obligation that an order is about. Each gets at most one order per batch. `None` for other records.

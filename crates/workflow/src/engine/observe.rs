@@ -86,6 +86,15 @@ impl Engine {
             return due;
         }
         let Op::Database(fence) = &open.owed.op else { return Due::Now };
+        // An attempt fences the writers that it reaches. The obligation's newer token would make that attempt stale.
+        let execution = open.execution.number().and_then(|number| self.executions.get(&number));
+        if let Some(execution) = execution
+            && let Some(stage) = execution.position(&open.stage).map(|at| &execution.stages[at])
+            && stage.is_promoted
+            && stage.is_calling(execution.held() || execution.ending.is_some(), now)
+        {
+            return Due::Later;
+        }
         let Some(left) = self.left(open, &fence.cluster) else { return Due::Now };
         // Another region accepts writes, so the old writer must be fenced, regardless of who promoted the new one.
         let nodes = self.seen.databases.get(&fence.cluster);
@@ -109,7 +118,8 @@ impl Engine {
         if let Some(execution) = self.executions.get(&number) {
             let stage = &execution.stages[execution.position(&open.stage)?];
             let (promotion, to) = execution.promotion(cluster)?;
-            let moved = matches!(promotion.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
+            let moved = promotion.is_promoted
+                || matches!(promotion.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
             return (stage.phase == Phase::Settled(Settled::Deferred) && !moved).then(|| Left {
                 over: execution.is_over(),
                 may_have_moved: promotion.may_have_changed(),
@@ -120,7 +130,8 @@ impl Engine {
         let deferred =
             view.stages.iter().any(|stage| stage.name == open.stage && stage.state == StageState::Deferred);
         let moved = view.moves.iter().find(|each| each.what == Moved::Database(cluster.to_owned()))?;
-        let to = moved.to.first().filter(|_| deferred && moved.done.is_none())?;
+        let to =
+            moved.to.first().filter(|_| deferred && moved.done.is_none() && moved.promotion.is_none())?;
         Some(Left { over: true, may_have_moved: true, to: Some(to.clone()) })
     }
 }

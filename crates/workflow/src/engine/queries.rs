@@ -25,7 +25,8 @@ impl Engine {
 
     /// Whether a workflow has an open execution. A start that is not durable yet does not count.
     pub fn has_open(&self, workflow: &str) -> bool {
-        matches!(self.claims.get(&Claimed::Workflow(workflow.to_owned())), Some(Claim::Execution(_)))
+        self.holders(&Claimed::Workflow(workflow.to_owned()))
+            .any(|claim| matches!(claim, Claim::Execution(_)))
     }
 
     /// The open executions, oldest first.
@@ -93,7 +94,7 @@ impl Engine {
 
     /// Whether an execution of a workflow is open or starting.
     pub fn runs(&self, workflow: &str) -> bool {
-        self.claims.contains_key(&Claimed::Workflow(workflow.to_owned()))
+        self.holders(&Claimed::Workflow(workflow.to_owned())).next().is_some()
     }
 
     /// Open obligations, oldest first.

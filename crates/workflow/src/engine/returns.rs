@@ -1,6 +1,6 @@
 //! Starts the executions of returns, and makes them give way to failovers.
 
-use super::{Claim, Claimed, Engine, Gate, Receipt, Refusal, claimed};
+use super::{Claimed, Engine, Gate, Receipt, Refusal, claimed};
 use crate::returned::GivingWay;
 use crate::{By, Cause, Plan, Promotion, Return};
 
@@ -12,6 +12,17 @@ impl Engine {
     pub fn has_handled(&self, workflow: &str, returned: &Return) -> bool {
         let mark = returned.mark(workflow);
         self.ran(&mark.workflow, &mark.region).is_some_and(|ran| ran >= mark.generation)
+    }
+
+    /// Sets whether a workflow may run for the returns of several regions at once. Earlier releases refuse a journal in
+    /// which it does.
+    pub fn allow_parallel_returns(&mut self, allowed: bool) {
+        self.parallel_returns = allowed;
+    }
+
+    /// Whether a workflow has an execution that may concern the return of this region.
+    pub fn runs_for(&self, workflow: &str, region: &str) -> bool {
+        self.holders(&Claimed::Return(workflow.to_owned(), region.to_owned())).next().is_some()
     }
 
     /// Admits the execution of a return. Unlike [`Engine::start`] it ignores the region's quarantine, because the plan
@@ -34,7 +45,11 @@ impl Engine {
         if let Some(why) = self.closed(gate).or_else(|| self.disarmed.clone()) {
             return Err(Refusal::Closed(why));
         }
-        self.unclaimed(claimed(&plan).into_iter().chain([Claimed::Cluster(returned.cluster.clone())]))?;
+        self.unclaimed(claimed(&plan, Some(&returned).filter(|_| self.parallel_returns)))?;
+        // The promotion may be waiting for this very standby. The rejoin itself tests that the writer can commit.
+        if !self.awaits_standbys(&returned.cluster) {
+            self.unclaimed([Claimed::Cluster(returned.cluster.clone())])?;
+        }
         let Return { cluster, region, .. } = &returned;
         let why = format!("{region} does not follow the writer of `{cluster}` in {}", plan.deactivate);
         // Earlier releases could not read another kind of cause.
@@ -59,11 +74,8 @@ impl Engine {
 
     /// Ends the executions of returns that keep the failover of a lost region from starting.
     pub(super) fn make_way_for(&mut self, failover: &Plan, lost: &str) {
-        for what in claimed(failover) {
-            let Some(Claim::Execution(id)) = self.claims.get(&what) else { continue };
-            let Some(execution) = id.number().and_then(|number| self.executions.get_mut(&number)) else {
-                continue;
-            };
+        for number in self.in_the_way_of(failover) {
+            let Some(execution) = self.executions.get_mut(&number) else { continue };
             let why = format!("it gives way to `{}`, because {lost} is lost", failover.workflow);
             let awaits_calls = failover.uses().any(|region| region == execution.plan.activate);
             execution.give_way(GivingWay { why, awaits_calls });

@@ -127,6 +127,8 @@ pub struct Done {
 pub enum Claimed {
     /// The execution's workflow.
     Workflow(String),
+    /// The execution's workflow, only for the return of this region.
+    Return(String, String),
     /// A cluster whose roles the execution changes.
     Cluster(String),
 }
@@ -134,7 +136,7 @@ pub enum Claimed {
 impl fmt::Display for Claimed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Workflow(name) => write!(f, "workflow `{name}`"),
+            Self::Workflow(name) | Self::Return(name, _) => write!(f, "workflow `{name}`"),
             Self::Cluster(name) => write!(f, "cluster `{name}`"),
         }
     }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{self, Key, Node, Value};
-use pointsman_config::{Config, WorkflowUse};
+use pointsman_config::{ClusterKind, Config, WorkflowUse};
 
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};
@@ -356,7 +356,13 @@ impl Parser<'_> {
         let verify = stage.verify.as_ref();
         let verify = verify.and_then(|node| Some((reader.spec(Agent::Wait, Some(node), &node.place)?, node)));
         if let Some(name) = &stage.runs_on {
-            reader.runs_on(name, agent);
+            let is_of_one_host =
+                |cluster| !matches!(self.config.clusters[cluster].kind, ClusterKind::Redis(_));
+            reader.runs_on(
+                name,
+                agent,
+                matches!(spec, Some(Spec::Rejoin { cluster, .. }) if is_of_one_host(cluster)),
+            );
         }
         self.check_cleanup_stage(&stage.agent, stage.rollback.as_ref(), stage.on_failure.as_ref(), last);
         let limits = Limits {

@@ -19,6 +19,7 @@ use pointsman_config::{Alias, Channel, ClusterKind, Config, HeaderValue, Invalid
 use super::shape::{self, Agent};
 use super::template;
 use crate::model::StageRole;
+use crate::planner::named_agents;
 use crate::{
     ApprovalOp, CapacityOp, DatabaseRole, ExecOp, HttpObserve, HttpOp, Mailboxes, NotifyOp, Op,
     PagerdutyService, Receiver, Shares, Side, Spec, Text,
@@ -416,13 +417,20 @@ impl Reader<'_> {
     // ── texts ──
 
     /// Validates the agent that `runs_on` names.
-    pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent) {
+    pub(super) fn runs_on(&mut self, name: &Placed<String>, agent: Agent, is_rejoin: bool) {
         self.template(name);
         if matches!(agent, Agent::Approval | Agent::Dial) {
             self.diagnostics
                 .error(&name.place, "this kind of stage always runs in the daemon")
                 .help("`runs_on` is for capacity, database, exec, http, notify, update and wait");
-        } else if !name.value.contains("${") && !self.config.agents.contains_key(&name.value) {
+        } else if name.value.ends_with('*') && !is_rejoin {
+            self.diagnostics
+                .error(
+                    &name.place,
+                    "only a `role: standby` stage for PostgreSQL or MySQL runs on several agents",
+                )
+                .help("name one agent, without `*`");
+        } else if !name.value.contains("${") && named_agents(self.config, &name.value).next().is_none() {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));
             let help = near.map(|near| format!("did you mean `{near}`?"));
             self.diagnostics

@@ -9,6 +9,9 @@ use pointsman_config::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::PlannedRejoin;
+use crate::Lowered;
+
 /// Gives the writer role to one region's node, or takes it from one.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DatabaseOp {
@@ -46,6 +49,9 @@ pub struct DatabaseOp {
     /// How much of the old writer's log may be lost without asking.
     #[serde(default)]
     pub maximum_lag: MaximumLag,
+    /// PostgreSQL: a new writer without a synchronous standby may commit without one, even if nobody approves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_commit_alone: bool,
     /// The writer's last known log position when this was admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
@@ -53,6 +59,9 @@ pub struct DatabaseOp {
     /// call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusing: Vec<HostPort>,
+    /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rejoins: Vec<PlannedRejoin>,
     /// The token of the last promotion that the daemon has completed in this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted: Option<Token>,
@@ -80,6 +89,9 @@ pub struct OwedFence {
     /// The fence was up and has been undone. It is restored only if the promoted server accepts writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undone: bool,
+    /// The obligation fences nothing, and restores this setting on this server; see [`DatabaseOp::restoration`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restores: Option<(HostPort, Lowered)>,
 }
 
 /// The part of the old writer's log that a new writer had when it was promoted.
@@ -111,6 +123,17 @@ impl DatabaseOp {
     /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)
+    }
+
+    /// The operation without what the daemon knew at the time of one call.
+    #[must_use]
+    pub fn planned(&self) -> Self {
+        Self { writer_log: None, refusing: Vec::new(), rejoins: Vec::new(), ..self.clone() }
+    }
+
+    /// Whether the servers are PostgreSQL, and Patroni does not run them.
+    pub fn is_plain_postgres(&self) -> bool {
+        self.mysql.is_none() && !self.redis && self.patroni.is_none()
     }
 
     /// What to call a server: its region, with its address if the region has several.

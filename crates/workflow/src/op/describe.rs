@@ -60,7 +60,11 @@ impl Op {
             Self::Exec(op) => format!("runs {}", op.argv.join(" ")),
             Self::Http(op) => format!("sends {} to {}", op.method, without_query(&op.url)),
             Self::Notify(op) => format!("notifies `{}`: {}", op.channel, op.message),
-            Self::Remote(remote) => format!("{}, by agent `{}`", remote.op.describe(), remote.agent),
+            Self::Remote(remote) => {
+                let agents: Vec<String> =
+                    remote.agents().iter().map(|it| format!("agent `{}`", it.name)).collect();
+                format!("{}, by {}", remote.op.describe(), agents.join(" and "))
+            }
             Self::Update(op) => {
                 let records = op.records.get(&op.region).map_or(0, Vec::len);
                 format!("gives {} the records of {} ({records})", op.zone, op.region)

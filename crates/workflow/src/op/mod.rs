@@ -21,8 +21,8 @@ pub use self::bootstrap::BootstrapOp;
 pub use self::database::{
     ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, TookOver,
 };
-pub use self::rejoin::{LostCommits, RejoinOp};
-pub use self::remote::RemoteOp;
+pub use self::rejoin::{LostCommits, PlannedRejoin, RejoinOp};
+pub use self::remote::{RemoteAgent, RemoteOp};
 pub use self::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 
 /// What a stage does, by agent.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::DatabaseOp;
+use super::{DatabaseOp, RemoteAgent};
 
 /// Makes the server on an agent's host follow the writer. The agent's own configuration names the server.
 ///
@@ -24,4 +24,15 @@ pub enum LostCommits {
     Ask,
     /// Continue without approval.
     Save,
+}
+
+/// A rejoin that will follow a promotion.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PlannedRejoin {
+    /// The agent on the server's host.
+    pub agent: RemoteAgent,
+    /// The region whose trigger starts it; `None` if it is a stage of the promotion's own workflow.
+    pub region: Option<String>,
+    /// It starts even while the promotion waits for a synchronous standby.
+    pub is_immediate: bool,
 }

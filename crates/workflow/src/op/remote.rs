@@ -15,6 +15,37 @@ pub struct RemoteOp {
     pub reached: Reached,
     /// The operation that the agent performs.
     pub op: Box<Op>,
+    /// Further agents that perform the operation, each for its own server. Earlier releases ignore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also: Vec<RemoteAgent>,
+}
+
+/// An agent on another machine.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RemoteAgent {
+    /// Its name in the configuration.
+    pub name: String,
+    /// How it receives calls.
+    pub reached: Reached,
+}
+
+impl RemoteOp {
+    /// All agents that perform the operation.
+    pub fn agents(&self) -> Vec<RemoteAgent> {
+        let first = RemoteAgent { name: self.agent.clone(), reached: self.reached.clone() };
+        std::iter::once(first).chain(self.also.iter().cloned()).collect()
+    }
+
+    /// The operation of each of those agents alone.
+    pub fn split(&self) -> Vec<Self> {
+        let alone = |RemoteAgent { name, reached }| Self {
+            agent: name,
+            reached,
+            op: self.op.clone(),
+            also: Vec::new(),
+        };
+        self.agents().into_iter().map(alone).collect()
+    }
 }
 
 impl Op {

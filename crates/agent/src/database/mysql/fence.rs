@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  `fencing` is recorded, and replicates
-//!    └► read_only: waits for commits under way, then refuses all others; open transactions cannot end in a commit
+//!    └► read_only: waits for statements and commits under way, then refuses all others; open transactions cannot end in a commit
 //!         └► sessions are ended, so that applications look for the new writer
 //!              └► a write as an application is refused: proof
 //!                   └► `fenced` is recorded: everything that applications wrote lies before it
@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use pointsman_io::mysql::{MysqlFailure, Product, ServerRole};
-use pointsman_promotion::{Notes, Stage};
+use pointsman_promotion::{Concern, Defect, Notes, Stage};
 use pointsman_workflow::Retry;
 
 use super::node::Node;
@@ -34,8 +34,15 @@ const SESSIONS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The sessions of applications and people, without those of Pointsman, of standbys and of the server itself.
 const SESSIONS: &str = "SELECT id FROM information_schema.processlist \
     WHERE command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon') \
-      AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1)) \
-    ORDER BY id LIMIT 500";
+      AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1))";
+const SOME: &str = "ORDER BY id LIMIT 500";
+/// Sessions that may hold locks, and whose next statement has not begun to change anything.
+const BETWEEN_STATEMENTS: &str = "time >= 1 \
+    AND (command = 'Sleep' OR state IN ('Waiting for backup lock', 'Waiting for global read lock'))";
+/// How long the fence of the current writer waits for running statements. New writes wait meanwhile.
+const STATEMENTS_END_WITHIN: Duration = Duration::from_secs(8);
+const NOT_ENDED: &str =
+    "The fence does not end it, because changes to MyISAM, Aria or MEMORY tables cannot be rolled back";
 /// The session has already ended, or belongs to an administrator whose sessions this user may not kill.
 const LEFT_ALONE: [u16; 3] = [1094, 1095, 1227];
 
@@ -63,7 +70,10 @@ pub(super) async fn fence(
     }
     // From here on applications may be without a writer, even if Pointsman ends.
     *begun = wrote.then(Vec::new);
-    shut(node, task).await?;
+    match fencing.was_writer {
+        true => shut_between_statements(node, task).await?,
+        false => shut(node, task).await?,
+    }
     pointsman_log::info!(region, "the server refuses writes");
     end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
     let mut description = match proof::writes(node, task).await {
@@ -113,6 +123,67 @@ pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     node.change(task, "cannot keep the fence over restarts", "SET PERSIST super_read_only = ON").await
 }
 
+/// Lets running statements finish. One that changes a table without transactions cannot be rolled back, and its half
+/// would stop the replicas. Pointsman's user cannot see which tables a statement changes.
+async fn shut_between_statements(node: &mut Node, task: Task<'_>) -> CallResult<()> {
+    let region = node.region().to_owned();
+    let failed = |error: MysqlFailure| stopped(&format!("{region}: cannot refuse writes"), &error);
+    let spec = node.spec.clone();
+    let wait = STATEMENTS_END_WITHIN.min(task.deadline.left() / 2).as_secs().max(1);
+    node.change(task, "cannot fence", &format!("SET SESSION lock_wait_timeout = {wait}")).await?;
+    let end_idle_sessions = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut helper = Node::connect(task, &spec, task.statement().left()).await?;
+        loop {
+            let sessions = helper.sql(task, &format!("{SESSIONS} AND {BETWEEN_STATEMENTS} {SOME}")).await?;
+            for id in sessions.iter().flatten().flatten() {
+                kill(&mut helper, task, id).await?;
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    // The statement must end either way, because its session is used again.
+    let helping = async {
+        let ended: Result<(), MysqlFailure> = end_idle_sessions.await;
+        pointsman_log::warn!(region, ?ended, "idle sessions cannot be ended");
+        std::future::pending().await
+    };
+    let shut = tokio::select! {
+        shut = node.sql(task, "SET GLOBAL read_only = ON") => shut,
+        never = helping => never,
+    };
+    node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;
+    let Err(MysqlFailure { code: Some(LOCKED), .. }) = shut else { return shut.map(drop).map_err(failed) };
+    let running =
+        node.sql(task, &format!("{SESSIONS} AND command <> 'Sleep' AND time >= {wait} {SOME}")).await;
+    let running = running.map_err(failed)?.into_iter().flatten().flatten();
+    let ends: String = running.take(20).map(|id| format!(" KILL {id};")).collect();
+    let how = if ends.is_empty() { String::new() } else { format!(", or end it on {region}:{ends}") };
+    let why = format!(
+        "{region}: a statement still holds a write lock after {wait} s. {NOT_ENDED}. Wait for it{how}"
+    );
+    Err(not_applied(why, Retry::After(STATEMENTS_END_WITHIN)))
+}
+
+/// The defect if a write has been running for so long that a fence would probably stop all others in vain.
+pub(super) async fn long_write(
+    node: &mut Node,
+    task: Task<'_>,
+    name: &str,
+) -> Result<Option<Defect>, MysqlFailure> {
+    const WRITES: &str =
+        "info RLIKE '^[[:space:]]*(insert|update|delete|replace|load|alter|create|optimize|repair)'";
+    let seconds = STATEMENTS_END_WITHIN.as_secs();
+    let sessions = node.sql(task, &format!("{SESSIONS} AND time >= {seconds} AND {WRITES} {SOME}")).await?;
+    let ends: Vec<String> =
+        sessions.into_iter().flatten().flatten().take(20).map(|id| format!("KILL {id};")).collect();
+    let what = format!(
+        "a write has been running on {name} for more than {seconds} s. {NOT_ENDED}. Wait for it, or end it"
+    );
+    Ok((!ends.is_empty()).then(|| Defect::new(Concern::Handover, what).fix(ends)))
+}
+
+/// Ends the statements that hold locks. What a replaced server commits is lost anyway.
 async fn shut(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let region = node.region().to_owned();
     let until = task.deadline.within(SHUT_TIME_MAX);
@@ -131,12 +202,9 @@ async fn shut(node: &mut Node, task: Task<'_>) -> CallResult<()> {
 async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailure> {
     let until = task.deadline.within(SESSIONS_TIME_MAX);
     loop {
-        let sessions = node.sql(task, SESSIONS).await?;
+        let sessions = node.sql(task, &format!("{SESSIONS} {SOME}")).await?;
         for id in sessions.iter().flatten().flatten() {
-            match node.sql(task, &format!("KILL {id}")).await {
-                Err(MysqlFailure { code: Some(code), .. }) if LEFT_ALONE.contains(&code) => {}
-                killed => drop(killed?),
-            }
+            kill(node, task, id).await?;
             if until.over() {
                 return Ok(());
             }
@@ -144,6 +212,13 @@ async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailur
         if sessions.is_empty() || until.sleep(Duration::from_millis(50)).await.is_err() {
             return Ok(());
         }
+    }
+}
+
+async fn kill(node: &mut Node, task: Task<'_>, id: &str) -> Result<(), MysqlFailure> {
+    match node.sql(task, &format!("KILL {id}")).await {
+        Err(MysqlFailure { code: Some(code), .. }) if LEFT_ALONE.contains(&code) => Ok(()),
+        killed => killed.map(drop),
     }
 }
 

@@ -9,7 +9,7 @@ use pointsman_promotion::{Concern, Defect};
 
 use super::node::{Node, log_in};
 use super::settings::{Settings, starts_read_only};
-use super::writers;
+use super::{fence, writers};
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
@@ -41,7 +41,25 @@ pub(super) async fn defects(
         defects.push(Defect::new(Concern::Promotion, what.clone()));
         defects.push(Defect::new(Concern::Readiness, what));
     }
+    if let Some((setting, timeout)) = settings.would_hang() {
+        let what = format!(
+            "once {name} is the writer and no standby is there, each commit waits for {}: {setting}",
+            show_span(timeout)
+        );
+        let is_next = node.role() != ServerRole::Writer && !has_replica(node, task).await?;
+        let defect =
+            if is_next { Defect::unfit(setting, what) } else { Defect::new(Concern::Readiness, what) };
+        defects.push(defect.fix([format!("SET GLOBAL {setting} = 1000;")]));
+    }
+    if let Some(setting) = settings.read_only_by_default().filter(|_| node.role() != ServerRole::Writer) {
+        let what = format!("applications would get read-only transactions on {name}: {setting} is ON");
+        defects.push(Defect::unfit(setting, what).fix([format!("SET GLOBAL {setting} = OFF;")]));
+    }
     if node.role() == ServerRole::Writer {
+        // A readiness test is about lasting obstacles.
+        if depth == Depth::Defects {
+            defects.extend(fence::long_write(node, task, &name).await?);
+        }
         defects.extend(log_filters(node, task, &name).await);
         defects.extend(writers::outside_fence(node, task, &settings, depth).await?);
     }
@@ -49,6 +67,11 @@ pub(super) async fn defects(
         defects.extend(readiness(node, task, &name, &settings).await?);
     }
     Ok(defects)
+}
+
+async fn has_replica(node: &mut Node, task: Task<'_>) -> Result<bool, MysqlFailure> {
+    const REPLICAS: &str = "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
+    Ok(!node.sql(task, REPLICAS).await?.is_empty())
 }
 
 /// What is wrong with how a server replicates.
@@ -118,13 +141,6 @@ async fn readiness(
     if let Some(why) = super::follow::obstacle(node, task).await {
         let what = format!("{name} could not follow a new writer with the password of `replication`: {why}");
         defects.push(Defect::new(Concern::Readiness, what));
-    }
-    if let Some((setting, timeout)) = settings.would_hang() {
-        let what = format!(
-            "once {name} is the writer and no standby is there, each commit waits for {}: {setting}",
-            show_span(timeout)
-        );
-        defects.push(Defect::new(Concern::Readiness, what).fix([format!("SET GLOBAL {setting} = 1000;")]));
     }
     if settings.is("rpl_semi_sync_source_enabled", "ON") && node.role() == ServerRole::Writer {
         let what = format!(

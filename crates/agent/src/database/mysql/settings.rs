@@ -12,7 +12,7 @@ use crate::database::task::Task;
 const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'log_slave_updates', \
     'log_replica_updates', 'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
-    'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout')";
+    'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', 'transaction_read_only', 'tx_read_only')";
 /// A commit that waits longer than this for a missing standby counts as hanging.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -62,6 +62,11 @@ impl Settings {
             Product::Mariadb => "slave_net_timeout",
         };
         (name, Duration::from_secs(self.number("replica_net_timeout")))
+    }
+
+    /// The setting that makes transactions read-only by default, if it is on.
+    pub(super) fn read_only_by_default(&self) -> Option<&'static str> {
+        ["transaction_read_only", "tx_read_only"].into_iter().find(|setting| self.is(setting, "ON"))
     }
 
     /// The setting that limits how long commits wait for a missing standby, and its value; `None` if the wait is short.

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use pointsman_base::show_span;
 use pointsman_io::postgres::{Session, SqlFailure};
-use pointsman_promotion::{Concern, Defect, Role, State};
+use pointsman_promotion::{Concern, Defect, Role, State, hang};
 
 use super::node::Node;
 use super::privileges::ADMIN_OPTION_SINCE;
 use super::record;
-use super::{fence, notes, proof, writers, written};
+use super::{durability, fence, notes, proof, writers, written};
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
@@ -135,9 +135,25 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
     );
     let delayed = Defect::of_delay(name, delay, "recovery_min_apply_delay");
     defects.extend(delayed.map(|defect| defect.fix(set("recovery_min_apply_delay", "0"))));
-    let hangs = written::would_hang(node, task).await?;
-    defects.extend(
-        hangs.map(|what| Defect::new(Concern::Handover, what).fix(set("synchronous_standby_names", ""))),
-    );
+    // Patroni names the synchronous standbys of its own members.
+    if task.op.patroni.is_some() && task.op.nodes.len() <= 2 {
+        let waits = durability::synchronous(node, task).await?.filter(|waits| !waits.is_met());
+        defects.extend(waits.map(|waits| hang(name, &waits, &[])));
+    }
+    if written::is_read_only(node, task).await? {
+        let what = format!(
+            "applications would get read-only transactions on {name}: default_transaction_read_only is on"
+        );
+        let setting = "default_transaction_read_only";
+        defects.push(Defect::unfit(setting, what).fix(set(setting, "off")));
+    }
+    // A standby that has replayed a fence refuses the role until its promotion.
+    if let Some((role, _)) = &task.op.application.proof
+        && let Err(error) = proof::log_in(node, task, role).await
+        && error.state.as_ref().is_some_and(|state| state.code().starts_with("28"))
+        && !error.not_permitted_to_log_in()
+    {
+        defects.push(Defect::unfit("pg_hba.conf", format!("`{role}` cannot log in at {name}: {error}")));
+    }
     Ok(defects)
 }

@@ -2,6 +2,7 @@
 
 mod branch;
 mod commits;
+pub(super) mod durability;
 mod fence;
 mod inspect;
 mod lock;
@@ -25,7 +26,7 @@ pub(super) use node::Node;
 
 use pointsman_io::Deadline;
 use pointsman_io::postgres::SqlFailure;
-use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, lsn};
+use pointsman_promotion::{Counted, Defect, Log, Profile, Record, Role, State, lsn};
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
@@ -105,6 +106,10 @@ impl Server for Node {
         Ok(inspect::defects(self, task, state, depth).await?)
     }
 
+    async fn profile(&mut self, task: Task<'_>) -> Result<Profile, NoAnswer> {
+        Ok(profile::read(self, task).await?)
+    }
+
     async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {
         self.take_lock(task).await
     }
@@ -149,6 +154,9 @@ impl Server for Node {
     }
 
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+        if entry.notes.lowered.is_some() {
+            durability::lower(self, task).await?;
+        }
         takeover::prove(self, task, entry).await
     }
 

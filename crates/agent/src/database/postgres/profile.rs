@@ -2,10 +2,33 @@
 
 use pointsman_config::Conninfo;
 use pointsman_io::postgres::SqlFailure;
-use pointsman_promotion::Limit;
+use pointsman_promotion::{Limit, Profile};
 
+use super::durability;
 use super::node::Node;
 use crate::database::task::Task;
+
+pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<Profile, SqlFailure> {
+    // A setting that this role may not read is left out of `pg_settings`.
+    const STANDBY: &str = "
+        SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'primary_conninfo'), ''),
+               current_setting('cluster_name'), current_setting('recovery_min_apply_delay') <> '0'";
+    let row = node.session.row(STANDBY, &[], task.statement()).await?;
+    let has_several_hosts =
+        |conninfo: &Conninfo| conninfo.clone().take("host").is_some_and(|hosts| hosts.contains(','));
+    let conninfo = Conninfo::parse(row.get(0)).filter(|it| node.facts.in_recovery && has_several_hosts(it));
+    Ok(Profile {
+        limits: limits(node, task).await?,
+        is_last_choice: row.get(2),
+        synchronous: if task.op.patroni.is_none() {
+            durability::synchronous(node, task).await?
+        } else {
+            None
+        },
+        reconnects_as: conninfo.map(|conninfo| standby_name(conninfo, row.get(1))),
+        ..Profile::default()
+    })
+}
 
 /// The settings that PostgreSQL's `CheckRequiredParameterValues` compares with those of the primary.
 pub(super) async fn limits(node: &Node, task: Task<'_>) -> Result<Vec<Limit>, SqlFailure> {

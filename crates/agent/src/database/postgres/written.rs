@@ -4,12 +4,10 @@
 //! `synchronous_standby_names` a commit waits for a standby, and after a promotion there may be none. So a promotion is
 //! complete only once a commit was acknowledged, and one that hangs is reported at once, with the fix.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_io::Deadline;
 use pointsman_io::postgres::{Session, SqlFailure};
-use pointsman_promotion::Synchronous;
 
 use super::node::Node;
 use crate::database::task::Task;
@@ -137,35 +135,13 @@ pub(super) async fn write(node: &Node, task: Task<'_>, session: &Session) -> Res
     written.map(drop)
 }
 
-/// The standbys that commits of applications wait for; `None` if they wait for none.
-pub(super) async fn synchronous(node: &Node, task: Task<'_>) -> Result<Option<Synchronous>, SqlFailure> {
-    const CONNECTED: &str = "SELECT ARRAY(SELECT coalesce(application_name, '') FROM pg_stat_replication)";
+/// The value of `synchronous_standby_names`, if the commits of applications wait for standbys.
+pub(super) async fn awaited_standbys(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
-    if !settings.wait() {
-        return Ok(None);
-    }
-    let connected = node.session.row(CONNECTED, &[], task.statement()).await?.get(0);
-    Ok(Some(Synchronous { setting: settings.standbys, connected }))
+    Ok(settings.wait().then_some(settings.standbys))
 }
 
-/// Why commits of applications would hang if a standby were promoted now; `None` if they would not.
-pub(super) async fn would_hang(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
-    // A standby may start to follow it: Patroni arranges that, and a standby in a third region may list several hosts.
-    let regions: BTreeSet<&str> = task.op.nodes.iter().map(|node| node.region.as_str()).collect();
-    let may_be_followed = regions.len() > 2 || (task.op.patroni.is_some() && task.op.nodes.len() > 2);
-    let Some(waits) = synchronous(node, task).await?.filter(|waits| !may_be_followed && !waits.is_met())
-    else {
-        return Ok(None);
-    };
-    let followers = waits.connected.clone();
-    let followers = match followers.as_slice() {
-        [] => "nobody follows".to_owned(),
-        [one] => format!("only {one} follows"),
-        several => format!("only {} follow", several.join(", ")),
-    };
-    Ok(Some(format!(
-        "once {region} is the writer its commits wait for ever: synchronous_standby_names is {} there, and {followers} {region}",
-        waits.literal(),
-        region = task.op.name_of(&node.spec)
-    )))
+/// Whether applications get read-only transactions by default.
+pub(super) async fn is_read_only(node: &Node, task: Task<'_>) -> Result<bool, SqlFailure> {
+    Ok(Settings::of(node, task).await?.read_only)
 }

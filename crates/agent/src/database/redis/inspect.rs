@@ -24,6 +24,8 @@ const COMMANDS: [(&str, &[&str]); 11] = [
     ("bgsave", &["BGSAVE"]),
 ];
 
+const IGNORES_LIMIT: &str = "replica-ignore-maxmemory";
+
 pub(super) async fn defects(
     node: &mut Node,
     task: Task<'_>,
@@ -54,7 +56,22 @@ pub(super) async fn defects(
              of its own",
             node.state.replicas
         );
-        defects.push(Defect::new(Concern::Handover, what).fix(set("min-replicas-to-write 0")));
+        defects.push(Defect::unfit("min-replicas-to-write", what).fix(set("min-replicas-to-write 0")));
+    }
+    // With Sentinels, priority 0 is the usual way to keep them from promoting a replica in another region.
+    if state.role == Role::Standby && node.state.no_failover && task.op.sentinels.is_none() {
+        let what = format!("{name} is marked as not to be promoted: replica-priority is 0");
+        defects.push(Defect::unfit("replica-priority", what).fix(set("replica-priority 100")));
+    }
+    if state.role == Role::Standby
+        && node.state.has_evicted
+        && node.setting(task, IGNORES_LIMIT).await? == "no"
+    {
+        let what = format!(
+            "{name} has evicted keys that the writer may still have, because {IGNORES_LIMIT} is no: set it to yes, \
+             and let {name} copy the writer again"
+        );
+        defects.push(Defect::unfit(IGNORES_LIMIT, what));
     }
     if depth == Depth::Notes {
         defects.extend(notes(node, task, &name, state).await?);

@@ -34,7 +34,7 @@ pub(super) use node::Node;
 use pointsman_cluster::Offsets;
 use pointsman_io::redis::{ServerRole, Source};
 use pointsman_io::{Class, Deadline, Failure};
-use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, Stream};
+use pointsman_promotion::{Counted, Defect, Log, Memory, Profile, Record, Role, State, Stream};
 use pointsman_workflow::{Act, DatabaseNode, Outcome, TookOver};
 
 use super::driver;
@@ -128,6 +128,12 @@ impl Server for Node {
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
         inspect::defects(self, task, state, depth).await.map_err(no_answer)
+    }
+
+    async fn profile(&mut self, _: Task<'_>) -> Result<Profile, NoAnswer> {
+        let memory =
+            Memory { used: self.state.used_memory, limit: Some(self.state.maxmemory).filter(|it| *it > 0) };
+        Ok(Profile { memory: Some(memory), is_last_choice: self.state.no_failover, ..Profile::default() })
     }
 
     async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {

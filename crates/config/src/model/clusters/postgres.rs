@@ -23,6 +23,8 @@ pub struct PostgresOptions {
     pub unreachable_writer: UnreachableWriter,
     /// How much a promotion may lose without asking an operator.
     pub maximum_lag: MaximumLag,
+    /// What a promotion does if no synchronous standby can follow the new writer.
+    pub without_synchronous_standby: WithoutStandby,
     /// The roles that applications write as.
     pub application: Application,
 }
@@ -84,6 +86,17 @@ pub enum UnreachableWriter {
     Ask,
     /// Promotes: the operator who configures this accepts that two nodes may be writable for a while.
     Promote,
+}
+
+/// What a promotion does if the new writer's commits would wait for a synchronous standby, and none can follow it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WithoutStandby {
+    /// Refuses a planned move, and asks an operator in a failover.
+    #[default]
+    Ask,
+    /// Lets the writer commit alone until a standby has caught up.
+    Commit,
 }
 
 /// The roles that applications write as, which a fence shuts out.

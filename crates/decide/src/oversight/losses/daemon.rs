@@ -1,7 +1,7 @@
 //! Collects losses from the outcomes of calls, and reports them.
 
 use pointsman_base::Now;
-use pointsman_workflow::{Call, ExecutionView, Outcome};
+use pointsman_workflow::{ARCHIVE_GAP, Call, ExecutionView, ONLY_THERE, Op, Outcome};
 
 use super::{DETAIL_MAX, Heard, Notice};
 use crate::oversight::DatabaseEvent;
@@ -10,9 +10,17 @@ use crate::{Daemon, Event};
 impl Daemon {
     /// Records the outcome of a call, if it went to a database.
     pub(crate) fn oversee_outcome(&mut self, call: &Call, outcome: &Outcome) {
-        let Some(op) = call.op.database() else { return };
+        if let Some(op) = call.op.database().filter(|_| outcome.promoted().is_some()) {
+            self.oversight.called.insert(op.cluster.clone());
+        }
         let Outcome::Applied { detail, outputs, .. } = outcome else { return };
-        self.oversight.called.insert(op.cluster.clone());
+        match call.op.inner() {
+            Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
+                self.oversight.called.insert(op.cluster.clone());
+            }
+            Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
+            _ => return,
+        }
         if self.decides() {
             let (detail, outputs) = (detail.chars().take(DETAIL_MAX).collect(), outputs.clone());
             self.oversight.losses.heard.push(Heard { call: call.clone(), detail, outputs });
@@ -21,8 +29,12 @@ impl Daemon {
 
     pub(in crate::oversight) fn report_losses(&mut self, now: Now) {
         for heard in std::mem::take(&mut self.oversight.losses.heard) {
-            let Some(op) = heard.call.op.database() else { continue };
-            for Notice { incident, message, harmless } in self.oversight.losses.take(&heard, op, now.wall) {
+            let (op, notices) = match heard.call.op.inner() {
+                Op::Database(op) => (op, self.oversight.losses.take(&heard, op, now.wall)),
+                Op::Rejoin(op) => (&op.database, vec![kept(&heard, &op.database.cluster)]),
+                _ => continue,
+            };
+            for Notice { incident, message, harmless } in notices {
                 self.announce(&incident, "loss", &message, harmless);
                 let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
                 self.events.push(Event::Database { cluster, what, words: message });
@@ -33,5 +45,20 @@ impl Daemon {
     /// Adds the counted losses to the executions that they belong to.
     pub(crate) fn show_losses(&self, views: &mut [ExecutionView]) {
         self.oversight.losses.add_to(views);
+    }
+}
+
+/// The notice about a rejoin that has found data which the writer lacks.
+fn kept(Heard { call, detail, outputs }: &Heard, cluster: &str) -> Notice {
+    let gap = outputs.get(ARCHIVE_GAP);
+    let impact = match gap {
+        Some(gap) => format!("The WAL archive of `{cluster}` lacks {gap}"),
+        None => format!("A server of `{cluster}` had data that the writer lacks"),
+    };
+    Notice {
+        incident: format!("{}-kept-{}", call.execution, call.token.index),
+        message: format!("{impact}: {detail} ({})", call.execution),
+        // Lost commits have an incident of their own already.
+        harmless: gap.is_none(),
     }
 }

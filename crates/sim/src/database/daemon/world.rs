@@ -59,6 +59,7 @@ impl World {
                 || daemon.execution.as_ref().is_some_and(|it| it.asked.is_none()),
             armed: daemon.switches.0,
             automation: daemon.switches.1,
+            ..oversight::Snapshot::default()
         })
     }
 

@@ -19,6 +19,15 @@ const STATE: std::ops::Range<usize> = 16..20;
 const SHUT_DOWN: u32 = 1;
 const OF_STANDBY: [u32; 2] = [2, 5];
 
+/// Where `pg_control` has the position of the last checkpoint record.
+const CHECKPOINT: std::ops::Range<usize> = 32..40;
+
+/// The position of the last record of a primary that has shut down cleanly.
+pub(super) fn last_record(control: &[u8]) -> Option<u64> {
+    let state = u32::from_ne_bytes(control.get(STATE)?.try_into().ok()?);
+    Some(u64::from_ne_bytes(control.get(CHECKPOINT)?.try_into().ok()?)).filter(|_| state == SHUT_DOWN)
+}
+
 /// The disk space that [`keep`] would need after a clean shutdown.
 pub(super) fn space(data: &Path) -> io::Result<u64> {
     if unlogged_tables(data)? > 0 {

@@ -16,7 +16,7 @@ use super::{Host, aside, inspect, inventory, is_local, lacks_privileges};
 use crate::database::driver::ended_by;
 use crate::database::host::{self, failed, log};
 use crate::database::postgres::node::Node;
-use crate::database::postgres::{profile, written};
+use crate::database::postgres::{durability, profile, written};
 use crate::database::rejoin::{Procedure, Terms};
 use crate::database::server::Depth;
 use crate::database::survey::Survey;
@@ -87,7 +87,7 @@ impl<'a> Attempt<'a> {
     async fn is_awaited(&mut self, settings: &Settings) -> CallResult<bool> {
         let unread = |error| stopped("cannot inspect the writer", &error);
         let waits =
-            written::synchronous(self.survey.session(self.writer)?, self.task).await.map_err(unread)?;
+            durability::synchronous(self.survey.session(self.writer)?, self.task).await.map_err(unread)?;
         let name = settings.standby_name(self.host);
         Ok(waits.is_some_and(|waits| !waits.is_met() && waits.counts(&name)))
     }

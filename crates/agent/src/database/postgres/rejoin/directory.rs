@@ -84,6 +84,11 @@ fn is_in_use(data: &Path) -> bool {
 pub(super) fn make_standby(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
     // In this order, an interruption cannot leave a standby that follows a former source.
     configure(data, settings)?;
+    forbid_primary(data)
+}
+
+/// Makes a data directory start as a standby, and leaves its settings as they are.
+pub(super) fn forbid_primary(data: &Path) -> io::Result<()> {
     write(&data.join(STANDBY_SIGNAL), "")
 }
 

@@ -8,6 +8,7 @@ mod facts;
 mod inventory;
 mod patroni;
 mod replace;
+pub(in crate::database) mod retire;
 mod tools;
 
 use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
@@ -36,6 +37,7 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         if let Some(why) = obstacles(host, &op.database).into_iter().next() {
             return Err(not_applied(why, Retry::Backoff));
         }
+        retire::await_start(directory, deadline).await;
         let _alone = host::begin(directory, call)?;
         directory.remove_scratch().await;
         let deadline = deadline.less(RESERVE);

@@ -1,0 +1,98 @@
+//! Hands one call to the agents of several servers, and combines their outcomes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pointsman_io::Deadline;
+use pointsman_workflow::{Call, Outcome, RemoteOp, Retry};
+use tokio::sync::watch;
+
+use crate::{Agents, not_applied, unknown};
+
+/// How long the other agents wait for the first. A standby that replicates from the first server follows the writer
+/// through it afterwards, and is then left as it is.
+const HEAD_START: Duration = Duration::from_secs(30);
+
+impl Agents {
+    pub(super) async fn dispatch_to_all(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
+        let (ops, (first_ended, _)) = (op.split(), watch::channel(false));
+        let (first_ended, head_start) = (&first_ended, deadline.within(HEAD_START.min(call.timeout / 4)));
+        let each = ops.iter().enumerate().map(|(nth, one)| async move {
+            if nth > 0 {
+                let _ = head_start
+                    .bound(async { first_ended.subscribe().wait_for(|it| *it).await.is_ok() })
+                    .await;
+            }
+            let outcome =
+                self.dispatch_to_one(&Call { timeout: deadline.left(), ..call.clone() }, one, deadline).await;
+            first_ended.send_replace(true);
+            outcome
+        });
+        combined(join_all(each).await)
+    }
+}
+
+/// The outcome of the stage. An agent that has completed its part answers the next attempt from its ledger.
+fn combined(outcomes: Vec<Outcome>) -> Outcome {
+    let text =
+        outcomes.iter().map(|it| it.kind_and_text().1.trim_end_matches('.')).collect::<Vec<_>>().join(". ");
+    let (mut outputs, mut asked, mut retries, mut is_unknown) = (BTreeMap::new(), None, Vec::new(), false);
+    for outcome in outcomes {
+        match outcome {
+            Outcome::Applied { outputs: own, .. } => {
+                own.into_iter().for_each(|(name, value)| add(&mut outputs, name, value))
+            }
+            Outcome::Ask { hazards, .. } => asked.get_or_insert_with(Vec::new).extend(hazards),
+            Outcome::Stale { .. } => return Outcome::Stale { reason: text },
+            Outcome::Unknown { .. } => is_unknown = true,
+            Outcome::Unreachable { .. } => retries.push(Retry::Backoff),
+            Outcome::NotApplied { retry, .. } => retries.push(retry),
+        }
+    }
+    match asked {
+        Some(hazards) => Outcome::Ask { question: text, hazards, shut: None },
+        None if is_unknown => unknown(text),
+        None if retries.is_empty() => Outcome::applied_owing(text, outputs, Vec::new()),
+        None => not_applied(
+            text,
+            retries.into_iter().find(|retry| *retry != Retry::Never).unwrap_or(Retry::Never),
+        ),
+    }
+}
+
+/// Texts are listed. Of counts the highest stays, because the servers of a region have mostly the same commits.
+fn add(outputs: &mut BTreeMap<String, String>, name: String, value: String) {
+    let merged = match outputs.remove(&name).filter(|earlier| *earlier != value) {
+        None => value,
+        Some(earlier) => match (earlier.parse::<u64>(), value.parse::<u64>()) {
+            (Ok(earlier), Ok(value)) => earlier.max(value).to_string(),
+            _ => format!("{earlier}, {value}"),
+        },
+    };
+    outputs.insert(name, merged);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::applied;
+
+    #[test]
+    fn the_stage_is_done_only_if_every_agent_is() {
+        let ask = || Outcome::Ask { question: "b?".to_owned(), hazards: Vec::new(), shut: None };
+        let never = || not_applied("b", Retry::Never);
+        for (outcomes, expected) in [
+            (vec![applied("a"), applied("b")], applied("a. b")),
+            (vec![applied("a"), never()], not_applied("a. b", Retry::Never)),
+            (vec![not_applied("a", Retry::Backoff), never()], not_applied("a. b", Retry::Backoff)),
+            (vec![unknown("a"), never()], unknown("a. b")),
+            (
+                vec![unknown("a"), ask()],
+                Outcome::Ask { question: "a. b?".to_owned(), hazards: Vec::new(), shut: None },
+            ),
+        ] {
+            assert_eq!(combined(outcomes), expected);
+        }
+    }
+}

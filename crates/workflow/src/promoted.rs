@@ -1,0 +1,85 @@
+//! A promotion that has happened, whether or not its stage has completed, and the obligations that follow from it.
+
+use pointsman_base::Token;
+use pointsman_config::HostPort;
+use serde::{Deserialize, Serialize};
+
+use super::{DatabaseOp, DatabaseRole, Op, Owed, OwedFence, TookOver};
+
+/// What an attempt that has not completed reports about a server that it has seen promoted.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Promoted {
+    /// The token under which the database records the promotion; `None` if it has no record yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<Token>,
+    /// The servers that may be writers, and could not be fenced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unfenced: Vec<HostPort>,
+    /// Where the new writer took over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub took_over: Option<TookOver>,
+    /// The setting that was changed so that the new writer can commit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lowered: Option<Lowered>,
+}
+
+/// PostgreSQL's `synchronous_standby_names` as it was before a promotion emptied it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Lowered {
+    /// Its value.
+    pub setting: String,
+    /// `ALTER SYSTEM` had set that value. Otherwise it is in a configuration file.
+    pub was_altered: bool,
+}
+
+impl DatabaseOp {
+    /// The obligations that this promotion leaves. They are built from this operation, so an agent can only name servers.
+    pub fn obligations(&self, promoted: &Promoted) -> Vec<Owed> {
+        let fence = OwedFence {
+            promotion: promoted.token,
+            took_over: promoted.took_over.clone(),
+            ..OwedFence::default()
+        };
+        let unfenced = self.nodes.iter().filter(|node| promoted.unfenced.contains(&node.target.address));
+        let fences = unfenced.map(|node| self.fence_of(node, fence.clone()));
+        fences.chain(promoted.lowered.clone().and_then(|lowered| self.restoration(lowered))).collect()
+    }
+
+    /// The obligation to restore the durability that this promotion has lowered.
+    ///
+    /// Earlier releases read it as the fence of a region that has no server, so they keep it open and change nothing.
+    pub fn restoration(&self, lowered: Lowered) -> Option<Owed> {
+        let node = self.candidate()?;
+        let (name, region) = (self.name_of(node), format!("{} (durability)", self.region));
+        let owed = OwedFence {
+            within: Some(self.region.clone()),
+            restores: Some((node.target.address.clone(), lowered)),
+            ..OwedFence::default()
+        };
+        let op = Self {
+            role: DatabaseRole::Reader,
+            region: region.clone(),
+            owed: Some(owed.into()),
+            ..self.planned()
+        };
+        let what = format!(
+            "restore synchronous replication of `{}` on {name} once a standby has caught up",
+            self.cluster
+        );
+        Some(Owed { region, what, op: Op::Database(op) })
+    }
+}
+
+impl Owed {
+    /// The server and its setting, if the obligation restores synchronous replication.
+    pub fn restores(&self) -> Option<&(HostPort, Lowered)> {
+        self.fence()?.restores.as_ref()
+    }
+
+    /// Whether both obligations do the same to the same server.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        let server = |owed: &Self| owed.fence().and_then(|fence| fence.server.clone());
+        self.region == other.region && server(self) == server(other)
+    }
+}

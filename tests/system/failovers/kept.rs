@@ -1,0 +1,112 @@
+//! What a rejoin replaces stays on the server's host, is named, and is removed only if nothing unique is in it.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use super::rejoin::{
+    ON_RETURN, approve, assert_follows, output, read_saved, rejoin, rejoin_stage, start, start_when,
+};
+use super::world::{PATIENCE, insert, is_standby, names, orders, postgres, question, set};
+use crate::common::daemon::binary;
+use crate::common::until;
+
+#[test]
+fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
+    let Some(mut servers) = postgres::<2>(&["autovacuum = off", "logging_collector = on"]) else { return };
+    set(&servers[1], "autovacuum", "off");
+    let (world, mut hosts) = start(&servers, &rejoin_stage(""));
+    for host in &mut hosts {
+        fs::write(host.file(), fs::read_to_string(host.file()).unwrap() + "keep_for: 1s\n").unwrap();
+        host.stop_agent();
+        host.start_agent();
+    }
+    let [fra, ams] = &mut servers;
+    world.move_to_ams();
+    fra.sql("BEGIN; INSERT INTO orders (note) VALUES ('paid'); PREPARE TRANSACTION 'payment-1'");
+    assert!(names(question(&rejoin(&world, "fra", "ams")).unwrap(), "1"));
+    let execution = approve(&world);
+    assert!(output(&execution, "only_there").contains("payment-1"), "{execution:#}");
+    until("the channel to name it", PATIENCE, || world.messages().iter().any(|it| it.contains("payment-1")));
+    assert_follows(fra, ams);
+    let unique = Path::new(output(&execution, "saved"));
+    assert!(fs::read_dir(unique.join("log")).unwrap().next().is_some(), "the server's log is kept");
+
+    world.until_seen_as_writer(ams);
+    until("fra to be healthy", PATIENCE, || world.daemon.health("fra") == "healthy");
+    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    world.succeeds("fra");
+    assert_ne!(output(&rejoin(&world, "ams", "fra"), "saved"), "");
+    until("the spare copy to expire", PATIENCE, || hosts[1].kept().is_empty());
+    assert_eq!(hosts[0].kept(), [unique]);
+    assert!(hosts[0].control(unique, &["start", "-o", &format!("-p {}", crate::common::ports::free())]));
+    let discard = || binary().args(["agent", "discard"]).arg(unique).output().unwrap().status.success();
+    assert!(!discard(), "a server runs on it");
+    assert!(hosts[0].control(unique, &["stop"]));
+    assert!(fs::read_dir(unique.join("pg_twophase")).unwrap().next().is_some());
+    assert!(discard() && hosts[0].kept().is_empty());
+}
+
+#[test]
+fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
+    let Some(mut servers) = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]) else {
+        return;
+    };
+    let [fra, _] = &mut servers;
+    // Neither could be rewound.
+    let elsewhere = fra.data().with_extension("wal");
+    fra.shut_down();
+    fs::rename(fra.data().join("pg_wal"), &elsewhere).unwrap();
+    symlink(&elsewhere, fra.data().join("pg_wal")).unwrap();
+    fra.start();
+    fra.sql("ALTER SYSTEM SET allow_in_place_tablespaces = on");
+    set(&servers[1], "allow_in_place_tablespaces", "on");
+    let [fra, ams] = &servers;
+    set(fra, "allow_in_place_tablespaces", "on");
+    fra.sql("CREATE TABLESPACE fast LOCATION ''");
+    fra.sql("CREATE UNLOGGED TABLE sessions TABLESPACE fast AS SELECT generate_series(1, 7) AS id");
+    fra.sql("SELECT pg_switch_wal()");
+    let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
+    insert(fra, 5).unwrap();
+    world.start_move();
+    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    let execution = world.settled();
+    assert_eq!(output(&execution, "method"), "repoint");
+    assert_follows(fra, ams);
+    assert_eq!((orders(fra), world.answer()), (6, "ams"));
+
+    let saved = Path::new(output(&execution, "saved"));
+    let first = output(&execution, "archive_gap").split(' ').next().unwrap();
+    assert!(saved.join("pg_wal").join(first).is_file(), "{execution:#}");
+    until("the channel to name the gap", PATIENCE, || world.messages().iter().any(|it| it.contains(first)));
+    assert_eq!(read_saved(&hosts[0], saved, "SELECT count(*) FROM sessions"), "7");
+    world.cli(&["workflow", "ready"]);
+    let status = world.cli(&["status"]).out;
+    assert!(status.contains(saved.to_str().unwrap()) && names(&status, "unlogged"), "{status}");
+}
+
+#[test]
+fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
+    let Some(servers) = postgres::<2>(&[]) else { return };
+    let [fra, ams] = &servers;
+    fra.sql("CREATE UNLOGGED TABLE sessions AS SELECT generate_series(1, 7) AS id");
+    let (mut world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
+    let signal = fra.data().join("standby.signal");
+    hosts[0].hold_after(Some(" stop"));
+    world.start_move();
+    hosts[0].until_held(" stop");
+    assert!(signal.exists() && is_standby(ams), "it cannot start as a writer before the promotion");
+
+    // The next daemon finds the server stopped, and its own promotion fails too.
+    world.daemon.kill();
+    ams.block_promotion(true);
+    hosts[0].hold_after(None);
+    world.daemon.start();
+    until("the role to be given back", PATIENCE, || insert(fra, 1).is_ok());
+    world.order(&["workflow", "pause", world.execution()["id"].as_str().unwrap()]);
+    until("the attempts to end", PATIENCE, || world.execution()["stages"][0]["state"] != "running");
+    assert!(!signal.exists() && is_standby(ams));
+    assert_eq!(fra.sql("SELECT count(*) FROM sessions"), "7");
+    ams.block_promotion(false);
+    assert_follows(ams, fra);
+}
