@@ -2,6 +2,7 @@
 //!
 //! - [`web`], the default: `cargo bench --bench failover -- [refused] [silent] [--rounds N] [--install]`
 //! - [`postgres`]: `cargo bench --bench failover -- postgres [--rounds N]`
+//! - [`sizes`]: `cargo bench --bench failover -- sizes [--rounds N]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 #![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
@@ -12,12 +13,14 @@ mod common;
 mod measure;
 mod postgres;
 mod rounds;
+mod sizes;
 mod web;
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
-    match args.iter().any(|arg| arg == "postgres") {
-        true => postgres::run(rounds::wanted(&args, 10)),
-        false => web::run(&args),
+    match args.iter().map(String::as_str).find(|arg| ["postgres", "sizes"].contains(arg)) {
+        Some("postgres") => postgres::run(rounds::wanted(&args, 10)),
+        Some(_) => sizes::run(rounds::wanted(&args, 10)),
+        None => web::run(&args),
     }
 }

@@ -58,3 +58,4 @@ expect: |
   1m44s      trigger  rejoin idle
   2m         world    db is tws
   2m         trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from ams --to fra --reason rejoin`
+  2m30s      tell     on-call: Reads from `db` in fra return old data: nothing arrives there from the writer in ams. Run a `role: standby` stage for each of them, or rebuild them.

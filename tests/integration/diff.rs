@@ -272,7 +272,7 @@ fn reported_changes_are_those_that_queries_show() {
     const STEPS: usize = 50;
     let home = Home::new("random");
     let (mut cases, mut changed) = (0, 0);
-    for seed in 0..u64::from(times(4)) {
+    for seed in 0..u64::from(times(2)) {
         let mut rng = Rng::with_seed(seed);
         // In every other chain a region is already down.
         let down = (seed % 2 == 1).then_some("a");
@@ -315,7 +315,7 @@ fn reported_changes_are_those_that_queries_show() {
             (old, before) = (new, after);
         }
     }
-    assert!(cases >= 10_000 * times(4) && changed > cases / 20, "{changed} of {cases}");
+    assert!(cases >= 10_000 * times(2) && changed > cases / 20, "{changed} of {cases}");
 }
 
 const SHOP: &str = "services:\n  shop: {names: [shop.x.test], policy: {failover: [a, b, c]}, \

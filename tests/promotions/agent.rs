@@ -47,13 +47,13 @@ struct Kit {
 impl Kit {
     fn of(server: &Server) -> Self {
         match server.product {
-            Product::Postgres => Self {
+            Product::Postgres | Product::RegionalPatroni => Self {
                 keys: format!(
                     "server: {}:5432\npostgres: {{data: {:?}, programs: ., login: user=repl}}",
                     server.host.address,
                     server.data()
                 ),
-                programs: ["psql", "pg_rewind", "pg_basebackup", "pg_receivewal"]
+                programs: ["psql", "pg_ctl", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"]
                     .map(|name| (name, format!("{}/{name}", postgres::BINARIES)))
                     .into(),
                 as_owner: command,
@@ -115,6 +115,7 @@ impl Agent {
         }
         ["stop", "start"].into_iter().for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
         let commands = format!("stop: [{0}/stop]\nstart: [{0}/start]", here.display());
+        let commands = if server.product.has_patroni() { "" } else { &commands };
         write("database.yaml", &format!("cluster: db\nwork: work\n{commands}\n{}\n", kit.keys));
         write("token", "secret\n");
         write("steps", "");

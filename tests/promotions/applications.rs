@@ -31,6 +31,8 @@ struct Ledger {
     /// For each region, whether the newest attempt there has succeeded.
     accepts: [bool; 3],
     burst_until: f64,
+    /// How many more transactions are prepared and left open.
+    prepares: usize,
 }
 
 pub struct Applications {
@@ -53,6 +55,11 @@ impl Applications {
         self.ledger.lock().unwrap().burst_until = now() + 1.0;
     }
 
+    /// Leaves every third transaction prepared, until there are this many. A prepared transaction counts as a commit.
+    pub fn prepare(&self, count: usize) {
+        self.ledger.lock().unwrap().prepares = count;
+    }
+
     /// All commits, in the order of their acknowledgements.
     pub fn commits(&self) -> Vec<Commit> {
         self.ledger.lock().unwrap().commits.clone()
@@ -72,16 +79,19 @@ impl Applications {
 
 /// Tries to commit one row. Returns the pause before the next attempt.
 fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Ledger>) -> f64 {
-    let row = {
+    let (row, prepares) = {
         let mut ledger = ledger.lock().unwrap();
         ledger.last_row += 1;
-        ledger.last_row
+        (ledger.last_row, ledger.prepares > 0 && ledger.last_row.is_multiple_of(3))
     };
     let open = session.take().map_or_else(|| Session::open(server.product, &server.host.address, "app"), Ok);
     let sent = now();
     let committed = open.is_ok_and(|mut open| {
         let result = open.query(&match server.product {
             Product::Valkey => format!("SADD orders {row}"),
+            _ if prepares => {
+                format!("BEGIN; INSERT INTO shop.orders VALUES ({row}); PREPARE TRANSACTION '{row}'")
+            }
             _ => format!("INSERT INTO shop.orders VALUES ({row})"),
         });
         // A session with a read-only server stays open, as in a connection pool.
@@ -97,6 +107,7 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
     let mut ledger = ledger.lock().unwrap();
     ledger.accepts[server.region] = committed;
     if committed {
+        ledger.prepares = ledger.prepares.saturating_sub(prepares.into());
         ledger.commits.push(Commit { row, region: server.region, sent, acknowledged: now() });
     }
     match (now() < ledger.burst_until, committed) {

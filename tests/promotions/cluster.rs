@@ -6,7 +6,7 @@ use crate::agent::{self, Agent};
 use crate::applications::Applications;
 use crate::common::etcd::Etcd;
 use crate::common::net::{Host, Net};
-use crate::common::{Scratch, find};
+use crate::common::{Program, Scratch, find};
 use crate::guard::Guard;
 use crate::layout::{Layout, Product, REGIONS};
 use crate::mocks::Mocks;
@@ -56,6 +56,7 @@ pub struct Cluster<'a> {
     /// One for each server, if the product has agents.
     pub agents: Vec<Agent>,
     pub guards: Vec<Guard>,
+    _sentinels: Vec<Program>,
     pub servers: Vec<Arc<Server>>,
     pub mocks: Mocks,
     /// The etcd of the sites, and of a Patroni cluster that spans the regions.
@@ -86,6 +87,9 @@ impl<'a> Cluster<'a> {
         };
         let agents: Vec<Agent> = rejoining().map(agent).collect();
         let entries: Vec<String> = rejoining().map(|server| agent::entry(server)).collect();
+        let sentinel = |server: &Arc<Server>| {
+            valkey::start_sentinel(server, &story.log(&format!("sentinel-{}", REGIONS[server.region])))
+        };
         let mut cluster = Self {
             layout,
             story,
@@ -93,6 +97,7 @@ impl<'a> Cluster<'a> {
             applications: Applications::start(&servers),
             agents,
             guards: Vec::new(),
+            _sentinels: servers.iter().filter(|_| layout.sentinels).map(sentinel).collect(),
             servers,
             mocks: Mocks::start(&net, layout, &story.log("channel")),
             store,

@@ -44,7 +44,9 @@ impl Injector<'_, '_> {
             sleep(1.0);
         }
         self.cluster.story.note("** all faults are undone");
-        (0..self.cluster.layout.regions).for_each(|region| self.heal(region));
+        if self.history.damaged {
+            (0..self.cluster.layout.regions).for_each(|region| self.heal(region));
+        }
         self.cluster.net.heal(self.cluster.layout.store_host());
         self.cluster.sites.start();
     }
@@ -122,7 +124,7 @@ impl Injector<'_, '_> {
             }
             Fault::Restart => {
                 server.stop();
-                server.start();
+                self.start(region);
             }
             Fault::LoseRegion => {
                 others.chain(control).for_each(|host| net.cut(region, host));
@@ -178,10 +180,17 @@ impl Injector<'_, '_> {
         }
     }
 
-    fn heal(&self, region: usize) {
+    fn heal(&mut self, region: usize) {
         self.cluster.net.heal(region);
         self.cluster.servers[region].signal(Signal::CONT);
-        self.cluster.servers[region].start();
+        self.start(region);
+    }
+
+    fn start(&mut self, region: usize) {
+        let server = &self.cluster.servers[region];
+        self.history.started_as_standby[region] |=
+            !server.runs() && server.data().join("standby.signal").exists();
+        server.start();
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::applications::Commit;
 use crate::layout::{Layout, MAXIMUM_LAG_TIME, Product, REGIONS};
+use crate::quirks::Quirks;
 use crate::sites::{list, seconds, text};
 
 /// Seconds by which a loss may exceed `maximum_lag_time_on_failover`: the daemon probes only every 2 s.
@@ -46,6 +47,10 @@ pub enum Breach {
     UnsavedCommits,
     /// A server has rejoined, and its rows are not the writer's.
     FalseStandby,
+    /// A slot, an unlogged row or unarchived log is gone from its server, and no named copy has it.
+    Destroyed,
+    /// `workflow ready` has passed, and a move without any fault has not succeeded by itself.
+    FalseReadiness,
 }
 
 impl fmt::Display for Flag {
@@ -70,6 +75,11 @@ pub struct History {
     pub restored: [Option<f64>; 3],
     /// The operator ended a split brain by discarding the server's data, after an alert.
     pub discarded: [bool; 3],
+    pub quirks: Quirks,
+    /// `workflow ready` has failed because of them, and they are still in place.
+    pub has_obstacles: bool,
+    /// The test has started a stopped PostgreSQL server as a standby, which empties its unlogged tables.
+    pub started_as_standby: [bool; 3],
     pub approvals: Vec<Approval>,
     /// The acknowledged commits that the writer was found to lack.
     pub lost: Vec<Commit>,
@@ -273,6 +283,7 @@ mod tests {
         unattended: false,
         reader: ReaderStage::Absent,
         waives_approval: false,
+        sentinels: false,
     };
 
     fn commit(region: usize, sent: f64) -> Commit {

@@ -12,7 +12,6 @@ pub const MAXIMUM_LAG_TIME: f64 = 4.0;
 pub enum Product {
     Postgres,
     Mariadb,
-    /// Plain replication, without Sentinels.
     Valkey,
     /// A Patroni cluster in each region.
     RegionalPatroni,
@@ -25,14 +24,18 @@ impl Product {
         matches!(self, Self::RegionalPatroni | Self::SpanningPatroni)
     }
 
+    pub fn is_postgres(self) -> bool {
+        self == Self::Postgres || self.has_patroni()
+    }
+
     /// Whether its servers are repaired by a `role: standby` stage. The test rebuilds the others itself.
     pub fn rejoins(self) -> bool {
-        !self.has_patroni()
+        self != Self::SpanningPatroni
     }
 
     /// Whether that stage needs an agent on each server's host. `agent::Kit` describes each of these products.
     pub fn has_agents(self) -> bool {
-        matches!(self, Self::Postgres | Self::Mariadb)
+        matches!(self, Self::Postgres | Self::Mariadb | Self::RegionalPatroni)
     }
 }
 
@@ -56,6 +59,8 @@ pub struct Layout {
     pub reader: ReaderStage,
     /// `lost_commits: save` instead of `ask`.
     pub waives_approval: bool,
+    /// Each region has a Sentinel for its Valkey server.
+    pub sentinels: bool,
 }
 
 impl Layout {
@@ -82,6 +87,7 @@ impl Layout {
             unattended: random.bool() && product != Product::SpanningPatroni,
             reader,
             waives_approval: random.bool(),
+            sentinels: seed % 12 == 11,
         }
     }
 
@@ -117,6 +123,7 @@ impl Layout {
             format!("regions: {}", self.regions),
             format!("sites: {}", self.sites),
             format!("guards: {}", self.guards),
+            format!("sentinels: {}", self.sentinels),
             format!("unattended: {}", self.unattended),
             format!("reader: {:?}", self.reader),
             format!("rejoins by trigger: {}", self.triggers_rejoins()),
@@ -140,7 +147,15 @@ impl Layout {
             format!("unreachable_writer: {policy}, maximum_lag_time_on_failover: {MAXIMUM_LAG_TIME}s");
         let (kind, options) = match self.product {
             Product::Postgres => ("postgres", bounds),
-            Product::Valkey => ("redis", bounds),
+            Product::Valkey if self.sentinels => {
+                let group = "auth_pass: {file: password}, addresses:";
+                let groups = each(&|region, host| {
+                    format!("{region}: {{auth_user: sentinel-{region}, {group} ['{host}:26379']}}")
+                });
+                let sentinels = format!("{{master: shop, down_after: 1s, regions: {{{groups}}}}}");
+                ("redis", format!("{bounds}, password: {{file: password}}, sentinels: {sentinels}"))
+            }
+            Product::Valkey => ("redis", format!("{bounds}, password: {{file: password}}")),
             Product::RegionalPatroni => ("postgres", format!("{bounds}, patroni: {{}}")),
             Product::SpanningPatroni => ("postgres", "patroni: {spans_regions: true}".to_owned()),
             Product::Mariadb => (
@@ -233,11 +248,12 @@ impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { product, regions, sites, reader, .. } = self;
         let guards = if self.guards { ", guards" } else { "" };
+        let sentinels = if self.sentinels { " with Sentinels" } else { "" };
         let policy = if self.unattended { "promote" } else { "ask" };
         let trigger = if self.triggers_rejoins() { ", rejoins by trigger" } else { "" };
         write!(
             f,
-            "{product:?}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}{trigger}"
+            "{product:?}{sentinels}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}{trigger}"
         )
     }
 }

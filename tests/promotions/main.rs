@@ -21,6 +21,7 @@ mod cluster;
 mod faults;
 mod guard;
 mod judge;
+mod kept;
 mod layout;
 mod mariadb;
 mod mocks;
@@ -28,6 +29,7 @@ mod operator;
 mod patroni;
 mod plan;
 mod postgres;
+mod quirks;
 mod rejoin;
 mod restored;
 mod round;
@@ -88,6 +90,9 @@ fn no_commit_is_lost_unannounced() {
     }
     let flagged = run.flagged.lock().unwrap();
     assert!(flagged.is_empty(), "{} of {rounds} rounds were flagged:\n{}", flagged.len(), flagged.join("\n"));
+    // A readiness test that always fails would promise nothing. Few rounds could fail it by chance.
+    let ready = run.totals.lock().unwrap().get("result: ready").copied().unwrap_or(0) as u64;
+    assert!(rounds < 50 || 2 * ready >= rounds, "`workflow ready` passed in only {ready} rounds");
 }
 
 impl Run {

@@ -111,6 +111,15 @@ pub fn promote(server: &Server) -> Result<(), String> {
     server.sql(&["STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = OFF"]).map(drop)
 }
 
+/// Removes the delay of a replica, and leaves any other server as it is.
+pub fn end_delay(server: &Server) {
+    // Column: SQL_Delay.
+    if server.sql(&["SHOW SLAVE STATUS"]).is_ok_and(|status| status.first().is_some_and(|row| row[47] != "0"))
+    {
+        let _ = server.sql(&["STOP SLAVE", "CHANGE MASTER TO MASTER_DELAY = 0", "START SLAVE"]);
+    }
+}
+
 /// Address of the server that this one replicates from.
 pub fn source(server: &Server) -> Option<String> {
     // Columns: Master_Host, Slave_IO_Running and Slave_SQL_Running.

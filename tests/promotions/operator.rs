@@ -10,9 +10,9 @@ use serde_json::Value;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::judge::{Approval, Breach, Flag, History, names_two_writers};
 use crate::layout::{Product, REGIONS};
-use crate::rejoin;
 use crate::sites::{is_busy, is_open, list, text};
 use crate::story::{now, within};
+use crate::{kept, rejoin};
 
 /// Seconds for which a good state has to last.
 const STABLE: f64 = 0.9;
@@ -264,7 +264,7 @@ pub fn repair_standbys(
     for region in standbys() {
         if cluster.follows(region, writer) {
             if cluster.layout.product.rejoins() {
-                rejoin::take_saved(cluster, history, region)?;
+                kept::take(cluster, history, region)?;
             }
             continue;
         }
@@ -280,10 +280,14 @@ pub fn repair_standbys(
             if !is_writer(cluster) {
                 return Ok(false);
             }
+            if std::mem::take(&mut history.has_obstacles) {
+                history.quirks.remove_obstacles(cluster, writer);
+                return repair_standbys(cluster, history, kills, writer);
+            }
             // A rebuild must not hide what a rejoin has destroyed, such as one that a trigger has started meanwhile.
             if let Ok(rows) = cluster.servers[region].rows() {
                 history.lost.retain(|commit| commit.region != region || !rows.contains(&commit.row));
-                rejoin::take_saved(cluster, history, region)?;
+                kept::take(cluster, history, region)?;
             }
             if cluster.follows(region, writer) {
                 continue;

@@ -11,8 +11,11 @@ pub fn command_line(server: &Server) -> Vec<String> {
     // As process 1 of its namespace, Patroni logs from a handler of SIGCHLD, which can deadlock on the queue of its log.
     // So a shell is process 1: it reaps orphans and passes SIGTERM on. The signal interrupts the first `wait`.
     const INIT: &str = r#"patroni "$0" & trap 'kill $!' TERM; wait $!; wait $!"#;
-    let mut words = as_postgres("sh");
-    words.extend(["-c", INIT].map(str::to_owned));
+    // Without a namespace, PR_SET_CHILD_SUBREAPER (36) keeps PostgreSQL among the shell's descendants.
+    const REAPER: &str =
+        "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); os.execvp('sh', sys.argv[1:])";
+    let mut words = as_postgres("/usr/bin/python3");
+    words.extend(["-c", REAPER, "sh", "-c", INIT].map(str::to_owned));
     words.push(server.directory().join("patroni.yml").display().to_string());
     words
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use fastrand::Rng;
 
 use crate::layout::{Layout, Product};
+use crate::quirks::Quirk;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
@@ -79,6 +80,7 @@ pub struct Step {
 
 #[derive(Clone, Debug)]
 pub struct Plan {
+    pub quirks: Vec<Quirk>,
     pub steps: Vec<Step>,
     /// The operator approves a question that is open after the last step, before the faults are undone. Otherwise the
     /// operator declines the first question.
@@ -103,7 +105,19 @@ impl Plan {
             Fault::Approve => layout.product != Product::SpanningPatroni,
             _ => true,
         });
-        Self { steps, approves: random.u8(..4) > 0, backwards: random.bool(), kills: random }
+        let (approves, backwards) = (random.u8(..4) > 0, random.bool());
+        let quirks = Quirk::choose(&mut random, layout);
+        // Only a round without faults can show that `workflow ready` was right.
+        if random.u8(..if quirks.is_empty() { 8 } else { 3 }) == 0 {
+            steps =
+                vec![Step { moment: Moment::Now, delay: 0.0, fault: Fault::Move, target: Target::Current }];
+        }
+        Self { quirks, steps, approves, backwards, kills: random }
+    }
+
+    /// Whether the round has only one planned move.
+    pub fn is_faultless(&self) -> bool {
+        matches!(self.steps[..], [Step { fault: Fault::Move, .. }])
     }
 
     pub fn has(&self, fault: Fault) -> bool {
@@ -182,6 +196,7 @@ impl fmt::Display for Plan {
         let describe = |Step { moment, delay, fault, target }: &Step| {
             format!("{fault:?}({target:?}) at {moment:?}+{delay:.2}")
         };
-        f.write_str(&self.steps.iter().map(describe).collect::<Vec<_>>().join(", "))
+        let quirks = self.quirks.iter().map(|quirk| format!("{quirk:?}"));
+        f.write_str(&quirks.chain(self.steps.iter().map(describe)).collect::<Vec<_>>().join(", "))
     }
 }

@@ -2,14 +2,20 @@
 
 use std::process::Command;
 
+use crate::cluster::PATIENCE;
 use crate::common::database_host::GRANTS;
 use crate::server::Server;
 use crate::story::within;
 
 pub const BINARIES: &str = "/usr/lib/postgresql/15/bin";
 
+/// `max_prepared_transactions`
+pub const PREPARED_MAX: usize = 60;
+/// While this file is in a server's directory, its archive refuses all files.
+pub const ARCHIVE_FAILS: &str = "archive-fails";
+
 /// Small, idle when nobody writes, and quick to notice a lost connection.
-pub const SETTINGS: [(&str, &str); 13] = [
+pub const SETTINGS: [(&str, &str); 15] = [
     ("fsync", "off"),
     ("jit", "off"),
     ("autovacuum", "off"),
@@ -17,6 +23,8 @@ pub const SETTINGS: [(&str, &str); 13] = [
     ("shared_buffers", "8MB"),
     ("dynamic_shared_memory_type", "mmap"),
     ("unix_socket_directories", ""),
+    ("max_prepared_transactions", "60"),
+    ("wal_level", "logical"),
     ("wal_log_hints", "on"),
     ("wal_keep_size", "64MB"),
     ("wal_receiver_timeout", "4s"),
@@ -26,14 +34,17 @@ pub const SETTINGS: [(&str, &str); 13] = [
 ];
 
 /// The application's table, and the privileges that docs/reference/databases.md asks for.
-const SCHEMA: [&str; 11] = [
+const SCHEMA: [&str; 14] = [
     "CREATE ROLE repl LOGIN REPLICATION",
     "CREATE ROLE app LOGIN",
     "CREATE SCHEMA shop AUTHORIZATION app CREATE TABLE orders (id bigint PRIMARY KEY)",
+    "CREATE UNLOGGED TABLE shop.sessions (id int)",
     "CREATE ROLE pointsman LOGIN CREATEROLE",
     "GRANT pg_monitor, pg_signal_backend TO pointsman",
     "GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman",
     "GRANT CREATE ON DATABASE postgres TO pointsman",
+    "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman",
+    "GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman",
     GRANTS,
     // Every standby is a copy of all files.
     "ALTER DATABASE template0 IS_TEMPLATE false",
@@ -52,7 +63,35 @@ pub fn command_line(server: &Server) -> Vec<String> {
     let mut words = as_postgres(&format!("{BINARIES}/postgres"));
     words.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
     words.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
+    let archive = format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && : > ../archived-%f");
+    words.extend(["--archive_mode=on".to_owned(), archive]);
     words
+}
+
+pub fn has_archived(server: &Server, segment: &str) -> bool {
+    server.directory().join(format!("archived-{segment}")).exists()
+}
+
+/// Replaces the settings in `role.conf` or `limit.conf`. They are outside the data directory, so they stay with the host.
+pub fn configure(server: &Server, file: &str, settings: &str) {
+    std::fs::write(server.directory().join(format!("{file}.conf")), settings).unwrap();
+    // A server that is starting may have read the old file.
+    within(PATIENCE, || server.sql(&["SELECT pg_reload_conf()"]).is_ok() || !server.runs());
+}
+
+/// The rows whose transactions are prepared. A standby lists none.
+pub fn prepared(server: &Server) -> Result<Vec<u64>, String> {
+    Ok(server
+        .sql(&["SELECT gid FROM pg_prepared_xacts"])?
+        .iter()
+        .map(|row| row[0].parse().unwrap())
+        .collect())
+}
+
+/// Does what a transaction manager does once there is a writer again.
+pub fn commit_prepared(server: &Server) -> Result<(), String> {
+    let commits: Vec<_> = prepared(server)?.iter().map(|row| format!("COMMIT PREPARED '{row}'")).collect();
+    server.sql(&commits.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
 }
 
 /// Runs one of PostgreSQL's tools on the server's data directory.
@@ -69,6 +108,9 @@ pub fn create_model(server: &Server) {
     run_tool(server, "initdb", &["--username=postgres", "--auth=trust", "--wal-segsize=1"]).unwrap();
     let access = "host all all samenet trust\nhost replication all samenet trust\n";
     std::fs::write(server.data().join("pg_hba.conf"), access).unwrap();
+    let path = server.data().join("postgresql.conf");
+    let includes = "include_if_exists '../role.conf'\ninclude_if_exists '../limit.conf'\n";
+    std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + includes).unwrap();
     server.start();
     assert!(within(60.0, || server.answers()), "PostgreSQL does not start");
     server.sql(&SCHEMA).unwrap();

@@ -1,7 +1,6 @@
 //! Makes a server follow the writer with the `role: standby` stage, kills the daemon and the agent on the way, and
 //! accounts for every commit that only this server had.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use fastrand::Rng;
@@ -11,10 +10,9 @@ use crate::agent::Agent;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::judge::{self, Breach, Flag, History, Rejoined};
 use crate::layout::{Product, REGIONS};
-use crate::server::Server;
 use crate::sites::{is_open, list, text};
 use crate::story::{now, sleep, within};
-use crate::{mariadb, valkey};
+use crate::{kept, valkey};
 
 /// The name of the workflow.
 pub const WORKFLOW: &str = "rejoin";
@@ -40,7 +38,7 @@ struct Rejoin<'r, 'a> {
 }
 
 /// Returns whether the stage was done. It is not if the writer has moved meanwhile, or if the stage refuses a writer that
-/// the test itself has created.
+/// the test itself has created, or for an obstacle that `workflow ready` has announced.
 pub fn run(
     cluster: &mut Cluster,
     history: &mut History,
@@ -75,8 +73,9 @@ pub fn run(
     }
     if execution["state"] != "succeeded" {
         cluster.sites.run(&format!("workflow show {id}"));
-        let is_excused =
-            !is_stable(cluster) || (0..cluster.layout.regions).any(|at| history.was_tampered_with(at));
+        let is_excused = history.has_obstacles
+            || !is_stable(cluster)
+            || (0..cluster.layout.regions).any(|at| history.was_tampered_with(at));
         if !is_excused {
             return Err(Flag(Breach::RejoinStuck, format!("{name}: {}", execution["headline"])));
         }
@@ -88,11 +87,11 @@ pub fn run(
     let outputs = &execution["stages"][0]["outputs"];
     cluster.story.note(format!("{name} has rejoined: {outputs}"));
     history.events.insert(format!("rejoin: {}", text(&outputs["method"])));
-    let (kept, mut named) = (saved(cluster, region), text(&outputs["saved"]).split_terminator(", "));
-    if let Some(path) = named.find(|path| !kept.contains(&PathBuf::from(path))) {
+    let (copies, mut named) = (kept::list(cluster, region), text(&outputs["saved"]).split_terminator(", "));
+    if let Some(path) = named.find(|path| !copies.contains(&PathBuf::from(path))) {
         return Err(Flag(Breach::UnsavedCommits, format!("{id} names {path}, which does not exist")));
     }
-    let saved = take_saved(cluster, history, region)?;
+    let saved = kept::take(cluster, history, region)?;
     // Nothing else may stay behind, or the disk would fill up.
     if let Some(left) = cluster.agents.get(region).and_then(|agent| agent.kept().pop()) {
         return Err(Flag(Breach::Leftover, format!("{id} has left {}", left.display())));
@@ -144,7 +143,7 @@ impl Rejoin<'_, '_> {
         // The second value is about the number of steps in a rejoin that replaces the data.
         let (victims, steps): (&[Victim], usize) = match self.cluster.layout.product {
             Product::Valkey => (&[Daemon, Host], 5),
-            Product::Mariadb => (&[Agent, Agent, Daemon, Both, Host], 16),
+            Product::Mariadb | Product::RegionalPatroni => (&[Agent, Agent, Daemon, Both, Host], 16),
             _ => (&[Agent, Agent, Daemon, Both, Host], 30),
         };
         let victim = *random.choice(victims).unwrap();
@@ -186,46 +185,4 @@ impl Rejoin<'_, '_> {
             agent.start();
         }
     }
-}
-
-/// The directories or files with saved data on a server's host.
-fn saved(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
-    let Some(agent) = cluster.agents.get(region) else { return valkey::saved(&cluster.servers[region]) };
-    let is_saved = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("saved-");
-    agent.kept().into_iter().filter(is_saved).collect()
-}
-
-/// Reads and removes the data that rejoins have saved on a server's host, as the manual describes. Checks that it has the
-/// lost commits of that server, which no longer has them itself.
-pub fn take_saved(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
-    let mut rows = BTreeSet::new();
-    for path in &saved(cluster, region) {
-        let host = cluster.net.host(cluster.layout.test_host());
-        let server = Server::new(cluster.layout.product, region, host, cluster.story.log("saved"));
-        match server.product {
-            Product::Valkey => valkey::load_saved(&server, path),
-            Product::Mariadb => {
-                server.load(path);
-                mariadb::isolate(&server);
-            }
-            _ => server.load(path),
-        }
-        server.start();
-        within(PATIENCE, || server.answers() || !server.runs());
-        rows.extend(
-            server
-                .rows()
-                .map_err(|why| Flag(Breach::UnsavedCommits, format!("{}: {why}", path.display())))?,
-        );
-        if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }.unwrap();
-    }
-    let lost = history.lost_in(region);
-    if !lost.is_subset(&rows) {
-        let details =
-            format!("{} no longer has {:?}, and they are not saved", REGIONS[region], &lost - &rows);
-        return Err(Flag(Breach::UnsavedCommits, details));
-    }
-    history.events.extend((!lost.is_empty()).then(|| "rejoin: lost commits found in saved data".to_owned()));
-    history.lost.retain(|commit| commit.region != region);
-    Ok(rows)
 }

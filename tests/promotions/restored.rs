@@ -19,6 +19,7 @@ const LAYOUT: Layout = Layout {
     unattended: false,
     reader: ReaderStage::Absent,
     waives_approval: false,
+    sentinels: false,
 };
 
 /// Commits one row for each number. The applications' rows are lower.

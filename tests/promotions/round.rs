@@ -13,9 +13,10 @@ use crate::judge::{self, Breach, Flag, History};
 use crate::layout::{Product, REGIONS};
 use crate::operator::{repair_standbys, restore_service, sole_writer};
 use crate::plan::{Fault, Plan};
-use crate::rejoin;
-use crate::sites::{list, seconds, text};
+use crate::quirks::{Quirk, Quirks};
+use crate::sites::{is_busy, list, seconds, text};
 use crate::story::{now, sleep, within};
+use crate::{kept, postgres, rejoin};
 
 /// For how many seconds the operator starts over because the writer failed or moved during the repair, as it may on a busy machine.
 const RECOVERY: f64 = 3.0 * PATIENCE;
@@ -32,7 +33,21 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
         cluster.servers.iter().for_each(|server| server.take_snapshot());
         sleep(1.5);
     }
+    round.crashes = cluster.servers[old].crashes();
+    round.history.quirks = Quirks::apply(cluster, &plan.quirks, old, plan.is_faultless());
+    round.history.events.extend(plan.quirks.iter().map(|quirk| format!("quirk: {}", quirk.name())));
+    let is_ready = plan.quirks.is_empty() || is_ready(cluster);
+    // `workflow ready` advises that such a server cannot be rewound, which only a fault makes necessary.
+    round.history.has_obstacles =
+        !is_ready || plan.quirks.contains(&Quirk::LinkedLog) && !plan.is_faultless();
+    round.events.insert(if is_ready { "ready" } else { "not ready" });
+    let began = now();
     Injector { cluster, history: &mut round.history, plan, old }.run();
+    if is_ready && plan.is_faultless() {
+        check_move(cluster, &round.history, began)?;
+        round.events.insert("ready, and moved without a fault");
+    }
+    round.history.quirks.relax(cluster);
     let new = round.recover(cluster, plan.approves)?;
     round.events.insert(if new == old { "writer stayed" } else { "writer moved" });
     let is_triggered = |execution: &Value| {
@@ -49,8 +64,27 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
     Ok(round.events.into_iter().map(str::to_owned).chain(round.history.events).collect())
 }
 
+/// Whether `workflow ready` passes with the quirks, once the daemon has probed the servers again.
+fn is_ready(cluster: &Cluster) -> bool {
+    sleep(2.5);
+    cluster.sites.run("workflow ready").succeeded()
+}
+
+/// Checks that the move which started after `began` succeeds without an operator.
+fn check_move(cluster: &Cluster, history: &History, began: f64) -> Result<(), Flag> {
+    let planned =
+        || cluster.sites.moves().into_iter().find(|it| seconds(&it["started"]) > began).unwrap_or_default();
+    within(PATIENCE, || planned().is_null() || !is_busy(&planned()));
+    match planned() {
+        execution if execution["state"] == "succeeded" && history.approvals.is_empty() => Ok(()),
+        execution => Err(Flag(Breach::FalseReadiness, execution["headline"].to_string())),
+    }
+}
+
 struct Round {
     history: History,
+    /// How often the first writer had crashed before the round.
+    crashes: usize,
     /// How often each guard had stopped its server before the round.
     guard_stops: Vec<usize>,
     events: BTreeSet<&'static str>,
@@ -62,7 +96,7 @@ impl Round {
         let history =
             History { began: now(), earlier_messages: cluster.mocks.messages().len(), ..History::default() };
         let guard_stops = cluster.guards.iter().map(Guard::stops).collect();
-        Self { history, guard_stops, events: BTreeSet::new(), kills: plan.kills.clone() }
+        Self { history, crashes: 0, guard_stops, events: BTreeSet::new(), kills: plan.kills.clone() }
     }
 
     /// Gets the cluster back to one writer with standbys, and judges it on the way. Returns the writer's region.
@@ -84,6 +118,8 @@ impl Round {
                 problem = "a rebuilt standby does not follow the writer".to_owned();
                 continue;
             }
+            self.check_unique(cluster, writer)?;
+            self.history.quirks.undo(cluster, writer);
             if !within(PATIENCE, || has_moved(cluster) || leftover(cluster).is_none()) {
                 return Err(Flag(Breach::Leftover, leftover(cluster).unwrap_or_default()));
             }
@@ -94,10 +130,27 @@ impl Round {
         Err(Flag(Breach::Leftover, problem))
     }
 
+    /// Checks that what only the first writer had is still there, unless a kept copy has it.
+    fn check_unique(&mut self, cluster: &Cluster, writer: usize) -> Result<(), Flag> {
+        // It may have been a standby meanwhile. The copies of the other servers were read during their repair.
+        if writer == self.history.quirks.origin && !self.history.quirks.unique.is_empty() {
+            kept::take(cluster, &mut self.history, writer)?;
+        }
+        let (history, origin) = (&self.history, self.history.quirks.origin);
+        let has_crashed =
+            cluster.servers[origin].crashes() > self.crashes || history.started_as_standby[origin];
+        let was_replaced = history.restored[origin].is_some() || history.discarded[origin];
+        let missing = history.quirks.missing(cluster, writer, has_crashed).filter(|_| !was_replaced);
+        missing.map_or(Ok(()), |what| Err(Flag(Breach::Destroyed, what)))
+    }
+
     /// Compares the acknowledged commits with the writer's rows. Returns false if the writer could not be read.
     fn judge(&mut self, cluster: &Cluster, writer: usize) -> Result<bool, Flag> {
         let layout = cluster.layout;
         let mut commits = cluster.applications.commits();
+        if layout.product.is_postgres() && postgres::commit_prepared(&cluster.servers[writer]).is_err() {
+            return Ok(false);
+        }
         let Ok(rows) = cluster.servers[writer].rows() else { return Ok(false) };
         for (region, guard) in cluster.guards.iter().enumerate() {
             self.history.stopped_by_guard[region] = guard.stops() > self.guard_stops[region];

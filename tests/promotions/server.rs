@@ -34,6 +34,8 @@ struct State {
     wanted: bool,
     /// Its guard allows it to run, or it has no guard.
     allowed: bool,
+    /// How often it was killed.
+    crashes: usize,
 }
 
 impl Server {
@@ -41,7 +43,7 @@ impl Server {
     pub fn new(product: Product, region: usize, host: Host, log: PathBuf) -> Self {
         let scratch = Scratch::new("server");
         give_away(scratch.path());
-        let state = Mutex::new(State { program: None, wanted: false, allowed: true });
+        let state = Mutex::new(State { program: None, wanted: false, allowed: true, crashes: 0 });
         Self { product, region, host, log, state, scratch }
     }
 
@@ -83,6 +85,10 @@ impl Server {
         !self.state().allowed
     }
 
+    pub fn crashes(&self) -> usize {
+        self.state().crashes
+    }
+
     pub fn runs(&self) -> bool {
         self.state().program.as_mut().is_some_and(|program| !program.has_ended())
     }
@@ -103,7 +109,7 @@ impl Server {
         if !self.product.has_agents() {
             command.args(["--pid", "--mount-proc"]);
         }
-        if self.product == Product::Postgres {
+        if self.product.is_postgres() {
             // The number in it may belong to another cluster's server by now.
             let _ = std::fs::remove_file(self.data().join("postmaster.pid"));
         }
@@ -192,12 +198,14 @@ impl Server {
         }
         // The MySQL client limits the size of a result.
         let mut rows = BTreeSet::new();
+        let prepared = if self.product.is_postgres() { postgres::prepared(self)? } else { Vec::new() };
         loop {
             let last = rows.last().copied().unwrap_or(0);
             let page = self
                 .sql(&[&format!("SELECT id FROM shop.orders WHERE id > {last} ORDER BY id LIMIT {PAGE}")])?;
             rows.extend(page.iter().map(|row| row[0].parse::<u64>().unwrap()));
             if page.len() < PAGE {
+                rows.extend(prepared);
                 return Ok(rows);
             }
         }
@@ -225,6 +233,7 @@ fn end(state: &mut State, signal: Signal) {
     let Some(mut program) = state.program.take() else { return };
     for signal in [signal, Signal::KILL] {
         let first = children(program.pid());
+        state.crashes += usize::from(signal == Signal::KILL);
         match signal == Signal::KILL {
             true => kill_descendants(program.pid()),
             false => first.iter().for_each(|pid| send(*pid, signal)),

@@ -54,6 +54,7 @@ impl<'a> Sites<'a> {
         let prepare = |site| {
             let (daemon, log) = (Daemon::prepare("site"), story.log(&format!("site{site}")));
             daemon.write("pointsman.yaml", &configuration);
+            daemon.write("password", crate::valkey::PASSWORD);
             daemon.write("failover.yaml", &layout.workflow());
             daemon.write("rejoin.yaml", &layout.rejoin_workflow());
             File::create(&log).unwrap();

@@ -37,7 +37,11 @@ impl Session {
                 let stream =
                     TcpStream::connect_timeout(&address, TIMEOUT).map_err(|error| error.to_string())?;
                 stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-                return Ok(Connection::Valkey(Client::over(stream)));
+                let mut client = Client::over(stream);
+                client
+                    .ask(&format!("AUTH {}", crate::valkey::PASSWORD))
+                    .map_err(|error| error.to_string())?;
+                return Ok(Connection::Valkey(client));
             }
             if product == Product::Mariadb {
                 let address = HostPort { host: address.to_owned(), port: 3306 };

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use crate::common::{cache, find};
+use crate::common::redis_sentinels::manual_line;
+use crate::common::{Program, cache, find};
+use crate::layout::REGIONS;
 use crate::server::Server;
 
 /// The settings that docs/how-to/fail-over-redis.md asks for, and a short timeout for an unresponsive primary. Saving
@@ -18,6 +21,9 @@ repl-ping-replica-period 1
 repl-timeout 4
 rdb-key-save-delay 200000
 ";
+
+/// The password of all users.
+pub const PASSWORD: &str = "points";
 
 /// What the server logs at the steps of a rejoin.
 const STEPS: [&str; 7] = [
@@ -53,8 +59,27 @@ pub fn create(server: &Server, writer: Option<&Server>) {
     std::fs::create_dir(server.data()).unwrap();
     let source =
         writer.map_or_else(String::new, |writer| format!("replicaof {} 6379\n", writer.host.address));
-    let text = format!("bind {}\ndir {}\n{SETTINGS}{source}", server.host.address, server.data().display());
+    let sentinel = manual_line("user sentinel-eu ").replace("-eu", &format!("-{}", REGIONS[server.region]));
+    let logins = format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\n{sentinel}\n");
+    let text =
+        format!("bind {}\ndir {}\n{SETTINGS}{logins}{source}", server.host.address, server.data().display());
     std::fs::write(configuration(server), text).unwrap();
+}
+
+/// Starts the Sentinel on a server's host. That of the first region monitors its server.
+pub fn start_sentinel(server: &Server, log: &Path) -> Program {
+    let (address, path) = (&server.host.address, server.directory().join("sentinel.conf"));
+    let mut text = format!("bind {address}\nprotected-mode no\n");
+    if server.region == 0 {
+        text += &format!(
+            "sentinel monitor shop {address} 6379 1\nsentinel down-after-milliseconds shop 1000\n\
+             sentinel auth-user shop sentinel-{}\nsentinel auth-pass shop {PASSWORD}\n",
+            REGIONS[0]
+        );
+    }
+    std::fs::write(&path, text).unwrap();
+    let mut command = Command::new(program().unwrap());
+    server.host.run(|| Program::start(command.arg(&path).arg("--sentinel"), "a Sentinel", log))
 }
 
 /// The steps of all rejoins, among other things that the server has done.

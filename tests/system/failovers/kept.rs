@@ -86,6 +86,24 @@ fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
 }
 
 #[test]
+fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
+    let Some(mut servers) = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]) else {
+        return;
+    };
+    let segment = servers[0].sql("SELECT pg_walfile_name(pg_switch_wal())");
+    let (world, _hosts) = start(&servers, &rejoin_stage(""));
+    let [fra, ams] = &mut servers;
+    world.move_to_ams();
+    fra.shut_down();
+    fs::write(fra.data().join("standby.signal"), "").unwrap();
+    fra.start();
+    let execution = rejoin(&world, "fra", "ams");
+    assert_follows(fra, ams);
+    assert_ne!(output(&execution, "archive_gap"), "");
+    assert!(Path::new(output(&execution, "saved")).join("pg_wal").join(segment).is_file());
+}
+
+#[test]
 fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
     let Some(servers) = postgres::<2>(&[]) else { return };
     let [fra, ams] = &servers;

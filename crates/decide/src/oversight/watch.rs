@@ -130,9 +130,13 @@ impl Daemon {
             fence_owed: self.engine.owes_fence(&op.cluster, node),
         });
         let last = self.oversight.history.last(&self.engine, &op.cluster);
-        let mut stranded = database.replication().stranded();
-        // Before any move, the operator may have set standbys up in ways that the probes cannot follow.
-        let has_moved = last.is_some() || op.sentinels.is_some();
+        let round = database.replication();
+        let mut stranded = round.stranded();
+        // Before any move, the operator may have set standbys up in ways that the probes cannot follow. No standby should
+        // follow a writer that the last promotion has replaced.
+        let has_moved = last.map_or(op.sentinels.is_some(), |last| {
+            round.only_writer().is_some_and(|writer| round.region(writer) == last.region)
+        });
         stranded.retain(|at| has_moved && !self.is_rejoining(&op.cluster, database.region_of(*at)));
         let lowered = self.engine.restoration(&op.cluster).map(|(_, server)| server);
         Snapshot {

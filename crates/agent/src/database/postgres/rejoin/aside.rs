@@ -28,16 +28,25 @@ pub(super) fn last_record(control: &[u8]) -> Option<u64> {
     Some(u64::from_ne_bytes(control.get(CHECKPOINT)?.try_into().ok()?)).filter(|_| state == SHUT_DOWN)
 }
 
-/// The disk space that [`keep`] would need after a clean shutdown.
+/// The disk space that [`keep`] would need after a clean shutdown. Fails if it could not read what it has to copy.
 pub(super) fn space(data: &Path) -> io::Result<u64> {
     if unlogged_tables(data)? > 0 {
+        directory::readable(data)?;
         return Ok(links(data)?.iter().map(|link| directory::size(link)).sum::<u64>() + directory::size(data));
     }
     let size = |name: &String| data.join("pg_wal").join(name).metadata().map_or(0, |file| file.len());
     Ok(unarchived(data)?.iter().map(size).sum())
 }
 
-/// Keeps a copy for `execution`, if the stopped server last ran as a primary and has anything to lose.
+/// The files of the log that wait for the archiver, and that no kept copy has. A standby has some if an operator has
+/// made it from a primary.
+pub(super) fn log_at_risk(directory: Directory<'_>) -> io::Result<Vec<String>> {
+    let (mut log, kept) = (unarchived(directory.data)?, directory.kept());
+    log.retain(|name| !kept.iter().any(|copy| copy.path.join("pg_wal").join(name).exists()));
+    Ok(log)
+}
+
+/// Keeps a copy for `execution`, if the stopped server has anything to lose.
 pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: Deadline) -> io::Result<()> {
     let (data, control) = (directory.data, directory.control_file()?);
     let state = control.get(STATE).and_then(|bytes| bytes.try_into().ok()).map(u32::from_ne_bytes);
@@ -45,13 +54,14 @@ pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: De
     let is_kept =
         directory.kept().iter().any(|copy| copy.note.as_ref().is_some_and(|note| note.origin == origin));
     // A new copy of the writer has the writer's control file.
-    if is_kept || state.is_some_and(|state| OF_STANDBY.contains(&state)) || data.join("backup_label").exists()
-    {
+    if is_kept || data.join("backup_label").exists() {
         return Ok(());
     }
     // After a crash, unlogged tables are empty however the server starts.
     let tables = if state == Some(SHUT_DOWN) { unlogged_tables(data)? } else { 0 };
-    let (log, copy) = (unarchived(data)?, directory.scratch());
+    let is_standby = state.is_some_and(|state| OF_STANDBY.contains(&state));
+    let (log, copy) =
+        (if is_standby { log_at_risk(directory)? } else { unarchived(data)? }, directory.scratch());
     let inventory =
         Vec::from_iter((tables > 0).then_some(Unique::UnloggedTables(tables)).into_iter().chain(gap(&log)));
     if tables > 0 {

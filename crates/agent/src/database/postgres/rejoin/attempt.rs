@@ -108,11 +108,11 @@ impl<'a> Attempt<'a> {
         let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), self.id, self.writer);
         let (counted, mut found) =
             inspect(&mut self.survey, task, Some(self.host), servers, cut.as_ref()).await?;
-        if settings.archives_as_standby {
-            found.extend(inventory::gap(&inventory::unarchived(data).map_err(failed)?));
-        }
-        self.inventory = found;
+        let at_risk = aside::log_at_risk(self.directory()).map_err(failed)?;
         let facts = &self.survey.session(self.id)?.facts;
+        // A primary archives what it can when it stops, and is compared again as a standby.
+        found.extend(inventory::gap(&at_risk).filter(|_| facts.in_recovery));
+        self.inventory = found;
         let log = (facts.timeline, facts.received.into());
         let is_detached =
             facts.in_recovery && facts.receiver.is_none() && settings.primary_conninfo.is_empty();

@@ -25,8 +25,6 @@ pub(super) struct Settings {
     pub can_rewind: bool,
     /// Its replay waits for `recovery_min_apply_delay`.
     pub is_delaying: bool,
-    /// `archive_mode` is `always`.
-    pub archives_as_standby: bool,
     cluster_name: String,
 }
 
@@ -66,7 +64,7 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
                (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size'),
                current_setting('wal_log_hints')::bool OR current_setting('data_checksums')::bool,
                EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryApplyDelay'),
-               current_setting('archive_mode') = 'always', current_setting('cluster_name')";
+               current_setting('cluster_name')";
     let row = row(node, task, SETTINGS).await?;
     Ok(Settings {
         backend: row.get(0),
@@ -75,8 +73,7 @@ pub(super) async fn settings(node: &Node, task: Task<'_>) -> io::Result<Settings
         segment_size: row.get::<_, i64>(3).unsigned_abs(),
         can_rewind: row.get(4),
         is_delaying: row.get(5),
-        archives_as_standby: row.get(6),
-        cluster_name: row.get(7),
+        cluster_name: row.get(6),
     })
 }
 
