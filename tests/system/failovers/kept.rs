@@ -101,6 +101,11 @@ fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
     assert_follows(fra, ams);
     assert_ne!(output(&execution, "archive_gap"), "");
     assert!(Path::new(output(&execution, "saved")).join("pg_wal").join(segment).is_file());
+    // The rewind has removed all slots. A repoint would have kept them.
+    assert_eq!(output(&execution, "method"), "rewind");
+    fra.sql("SELECT pg_create_physical_replication_slot('forgotten', true)");
+    let ready = world.cli(&["workflow", "ready"]).out;
+    assert!(ready.contains("forgotten"), "the slot would fill the disk: {ready}");
 }
 
 #[test]

@@ -73,16 +73,25 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
     if let Some(rest) = &op.database.patroni {
         found.extend(patroni::ready(task, rest, id).await);
     }
-    let identity = async {
+    let own = async {
         let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
-        is_local(host, &facts::settings(&node, task).await.ok()?).err()
+        if let Err(why) = is_local(host, &facts::settings(&node, task).await.ok()?) {
+            return Some(Finding::stops(why));
+        }
+        // Patroni maintains its own slots.
+        let slots = facts::unused_slots(&node, task).await.ok()?.filter(|_| op.database.patroni.is_none())?;
+        Some(Finding::advice(format!(
+            "unused replication slots keep log files on the standby {} until its disk is full: {slots}. Drop them there \
+             with pg_drop_replication_slot()",
+            op.database.name_of(&node.spec)
+        )))
     };
     let others = op.database.nodes.iter().enumerate().filter(|(other, _)| *other != id);
     let logins = others.map(|(_, node)| async move {
         (node, Source { host, address: &node.target.address, deadline }.missing_privileges().await)
     });
-    let (identity, logins) = tokio::join!(identity, futures_util::future::join_all(logins));
-    found.extend(identity.map(Finding::stops));
+    let (own, logins) = tokio::join!(own, futures_util::future::join_all(logins));
+    found.extend(own);
     // One server may be down, which does not prevent a rejoin with another writer.
     let has_login = logins.iter().any(|(_, statements)| statements.is_ok());
     found.extend(logins.into_iter().filter_map(|(node, statements)| match statements {
