@@ -220,9 +220,15 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
     let at = |name: &str| scratch.path().join(name);
     let (old, is_up) = (Clock.now().wall.as_millisecond() - 130_000, Arc::new(AtomicBool::new(true)));
     let answers = Arc::clone(&is_up);
+    let has_errors = Arc::new(AtomicBool::new(true));
+    let counts_errors = Arc::clone(&has_errors);
     let metrics = move || {
+        let errors = if counts_errors.load(Ordering::Relaxed) { "errors 0\n" } else { "" };
         let status = if answers.load(Ordering::Relaxed) { StatusCode::OK } else { StatusCode::BAD_GATEWAY };
-        std::future::ready((status, format!("busy{{host=\"a\"}} 30\nbusy{{host=\"b\"}} 20\nold 9 {old}\n")))
+        std::future::ready((
+            status,
+            format!("busy{{host=\"a\"}} 30\nbusy{{host=\"b\"}} 20\nold 9 {old}\n{errors}"),
+        ))
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let target =
@@ -266,8 +272,14 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
         let said = probe(query);
         assert!(said.code == Some(code) && said.out.contains(message), "{query}: {said}");
     }
+    has_errors.store(false, Ordering::Relaxed);
+    until("a series to end", PATIENCE, || probe("errors").out.contains("no result"));
+    let without_errors = "sum(busy) - (sum(max_over_time(errors[5m])) or vector(0))";
+    assert_has(&probe(without_errors).out, &["load: 50 of 200"]);
+    assert_has(&probe("sum(busy) - sum(max_over_time(errors[5m]))").out, &["have ended"]);
     is_up.store(false, Ordering::Relaxed);
     until("the error", PATIENCE, || site.load()["error"] == "the query has no result");
     assert_eq!(site.daemon.health("west"), "healthy");
     assert_has(&probe("sum(avg_over_time(busy[5m]))").out, &["have ended"]);
+    assert_has(&probe("sum(avg_over_time(busy[5m])) or vector(0)").out, &["have ended"]);
 }

@@ -101,6 +101,9 @@ struct Body {
     error: Option<String>,
     #[serde(default)]
     warnings: Vec<String>,
+    /// VictoriaMetrics reports missing data in this way.
+    #[serde(default, rename = "isPartial")]
+    is_partial: bool,
 }
 
 #[derive(Deserialize)]
@@ -122,6 +125,8 @@ struct Found {
     series: Vec<Series>,
     /// Further remarks for people, each starting with a semicolon.
     note: String,
+    /// Why some data may be missing.
+    partial: Option<String>,
 }
 
 impl Found {
@@ -192,11 +197,15 @@ fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Foun
         return Err(format!("the answer is {age} old, wanted {} at most", show_span(bound)));
     }
     let note = body.warnings.first().map_or(String::new(), |words| format!("; warning: {}", excerpt(words)));
-    Ok(Found { series, note })
+    // Warnings about the query itself have this prefix. The others come from a store that has failed.
+    let of_store = body.warnings.iter().find(|words| !words.starts_with("PromQL "));
+    let partial =
+        of_store.map(|words| excerpt(words)).or(body.is_partial.then(|| "a store is missing".to_owned()));
+    Ok(Found { series, note, partial })
 }
 
 /// Compares the values with the bound; an error means that a value is unreadable or that the result is unknown.
-fn judge(check: &PrometheusCheck, Found { series, note }: Found) -> Result<Finding, String> {
+fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<Finding, String> {
     let mut values = Vec::new();
     for one in &series {
         let Some((_, text)) = &one.value else { continue };
