@@ -6,10 +6,11 @@ use std::io::{self, BufRead, BufReader, Read as _};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use flate2::bufread::MultiGzDecoder;
 use pointsman_base::{Timestamp, rounded_span};
 use pointsman_geo::without_embedding;
 use pointsman_io::Clock;
-use pointsman_latency::{Map, MapError, Sample, SampleError, Samples, build};
+use pointsman_latency::{Columns, Map, MapError, Sample, SampleError, Samples, build};
 use pointsman_sys::{self as sys, MapUnusable};
 use serde::Serialize;
 use serde_json::json;
@@ -18,8 +19,10 @@ use super::args::{BuildArguments, Common, LatencyCommand, Output};
 use super::exit::{Done, Exit};
 use super::text::{colour, complain, count, print, print_json};
 
-/// The longest line, in bytes. A valid line has about a hundred.
-const LINE_MAX: usize = 1024;
+/// The longest line, in bytes. A sample has about a hundred, and CSV may have other columns.
+const LINE_MAX: usize = 16 * 1024;
+/// The first byte of a gzip file (RFC 1952), which begins no text.
+const GZIP: u8 = 0x1f;
 /// The number of malformed lines that are reported with their place.
 const MALFORMED_SHOWN: usize = 10;
 /// The clocks of web servers may be ahead by this many seconds.
@@ -29,6 +32,9 @@ const CLOCK_SKEW: i64 = 3600;
 #[derive(Default, Serialize)]
 struct Lines {
     valid: usize,
+    /// The valid lines whose time rounds to 0 ms.
+    #[serde(skip)]
+    instant: usize,
     outside_window: usize,
     malformed: usize,
     first_malformed: Vec<Malformed>,
@@ -126,8 +132,13 @@ fn read_all(arguments: &BuildArguments, now: Timestamp, samples: &mut Samples) -
     let window = now.as_second().saturating_sub(age_max)..=now.as_second() + CLOCK_SKEW;
     let mut lines = Lines::default();
     let mut read = |path: &PathBuf| match path.as_os_str() == "-" {
-        true => lines.read("standard input", io::stdin().lock(), &window, samples),
-        false => lines.read(&path.display().to_string(), BufReader::new(File::open(path)?), &window, samples),
+        true => lines.read("standard input", plain(io::stdin().lock())?, &window, samples),
+        false => lines.read(
+            &path.display().to_string(),
+            plain(BufReader::new(File::open(path)?))?,
+            &window,
+            samples,
+        ),
     };
     for path in &arguments.files {
         read(path).map_err(|why| Exit::Missing(format!("cannot read {}: {why}", path.display())))?;
@@ -138,6 +149,14 @@ fn read_all(arguments: &BuildArguments, now: Timestamp, samples: &mut Samples) -
     Ok(lines)
 }
 
+/// Decompresses the input if necessary.
+fn plain(mut input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
+    Ok(match input.fill_buf()?.first() {
+        Some(&GZIP) => Box::new(BufReader::new(MultiGzDecoder::new(input))),
+        _ => Box::new(input),
+    })
+}
+
 impl Lines {
     fn read(
         &mut self,
@@ -146,7 +165,7 @@ impl Lines {
         window: &RangeInclusive<i64>,
         samples: &mut Samples,
     ) -> io::Result<()> {
-        let (mut text, mut line) = (Vec::new(), 0);
+        let (mut columns, mut text, mut line) = (Columns::default(), Vec::new(), 0);
         loop {
             text.clear();
             if input.by_ref().take(LINE_MAX as u64).read_until(b'\n', &mut text)? == 0 {
@@ -157,7 +176,7 @@ impl Lines {
                 input.skip_until(b'\n')?;
                 Err(SampleError::Fields)
             } else {
-                self.add(&text, window, samples)
+                columns.parse(&text).and_then(|sample| self.add(sample, window, samples))
             };
             if let Err(why) = added {
                 self.malformed += 1;
@@ -174,11 +193,11 @@ impl Lines {
 
     fn add(
         &mut self,
-        text: &[u8],
+        sample: Option<Sample<'_>>,
         window: &RangeInclusive<i64>,
         samples: &mut Samples,
     ) -> Result<(), SampleError> {
-        match Sample::parse(text)? {
+        match sample {
             None => {}
             Some(sample) if !window.contains(&sample.at) => self.outside_window += 1,
             Some(sample) => {
@@ -186,6 +205,7 @@ impl Lines {
                     (without_embedding(sample.client), sample.resolver.map(without_embedding));
                 samples.add(&Sample { client, resolver, ..sample })?;
                 self.valid += 1;
+                self.instant += usize::from(sample.milliseconds == 0);
             }
         }
         Ok(())
@@ -194,15 +214,20 @@ impl Lines {
 
 /// Why a map must not replace the previous one.
 fn refusal(arguments: &BuildArguments, lines: &Lines, map: &Map) -> Option<String> {
-    let Lines { valid, outside_window, malformed, .. } = *lines;
+    let Lines { valid, instant, outside_window, malformed, .. } = *lines;
     let total = valid + outside_window + malformed;
     if malformed > total / 2 {
         Some(format!(
-            "{malformed} of {total} lines are malformed; check the log format, and decompress the files"
+            "{malformed} of {total} lines are malformed; check the log format, and decompress files that are not gzip"
         ))
     } else if valid == 0 {
         let window = rounded_span(arguments.window);
         Some(format!("no sample is from the last {window} ({outside_window} are older, or in the future)"))
+    } else if instant > valid / 2 {
+        Some(format!(
+            "{instant} of {valid} round trips are below 0.5 ms, so they seem to be seconds; write milliseconds, or \
+             add the unit, as in 0.023s"
+        ))
     } else if map.entries().len() == 0 {
         let needed = arguments.min_samples;
         Some(format!(

@@ -2,9 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::fs;
+use std::io::Read;
 use std::process::Command;
 use std::time::Duration;
 
+use flate2::Compression;
+use flate2::read::GzEncoder;
 use pointsman_io::Clock;
 use serde_json::Value;
 
@@ -108,6 +111,35 @@ fn the_daemon_follows_the_map_and_survives_a_bad_one() {
 }
 
 #[test]
+fn compressed_csv_gives_the_same_map_and_seconds_give_none() {
+    let daemon = prepare("latency-csv", "");
+    let (lines, now) = (samples(2, 80, 35), Clock.now().wall.to_string());
+    assert!(build(&daemon, &lines, &["--at", &now]).succeeded());
+    let (expected, file) = (map(&daemon), daemon.directory().join("export.gz"));
+    let from = |bytes: &[u8]| {
+        fs::write(&file, bytes).unwrap();
+        daemon.cli(&["latency", "build", file.to_str().unwrap(), "--at", &now])
+    };
+    let mut compressed = Vec::new();
+    // Each half is a member, as after `cat a.gz b.gz`.
+    for half in [&lines[..lines.len() / 2], &lines[lines.len() / 2..]] {
+        let csv = format!(
+            "\u{feff}time,client,region,ms\r\n{}",
+            half.replace(".1 ", ".1:50000 ").replace(' ', ",")
+        );
+        GzEncoder::new(csv.as_bytes(), Compression::fast()).read_to_end(&mut compressed).unwrap();
+    }
+    fs::remove_file(daemon.directory().join("latency.map")).unwrap();
+    let said = from(&compressed);
+    assert!(said.succeeded() && !said.err.contains("export.gz"), "{said}");
+    assert_eq!(map(&daemon), expected);
+
+    assert_says(&from(&compressed[..compressed.len() - 20]), "cannot read");
+    assert_says(&from(lines.replace(" 80\n", " 0.080\n").replace(" 35\n", " 0.035\n").as_bytes()), "seconds");
+    assert_eq!(map(&daemon), expected);
+}
+
+#[test]
 fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     let mut daemon = prepare("latency-guard", "reload_guard: {enforce: true}\n");
     assert!(build(&daemon, &samples(10, 80, 35), &[]).succeeded());
@@ -161,7 +193,7 @@ fn answers_of_a_signed_zone_validate_with_each_map() {
 fn bad_input_is_reported_and_never_replaces_the_map() {
     let daemon = prepare("latency-input", "");
     let now = Clock.now().wall.as_second();
-    let bad = format!("nonsense\n{}\n{now} 127.0.0.1 mars 5\n1 127.0.0.1 eu-west 5\n", "x".repeat(5000));
+    let bad = format!("nonsense\n{}\n{now} 127.0.0.1 mars 5\n1 127.0.0.1 eu-west 5\n", "x".repeat(50_000));
     let said = build(&daemon, &(bad + &samples(1, 80, 35)), &["-o", "json"]);
     assert_says(&said, "samples:3: the configuration has no region `mars`");
     let report: Value = serde_json::from_str(&said.out).unwrap();

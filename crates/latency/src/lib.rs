@@ -12,6 +12,7 @@
 //! The crate does no I/O and reads no clock.
 
 mod build;
+mod columns;
 mod file;
 mod group;
 mod map;
@@ -19,6 +20,7 @@ mod sample;
 mod samples;
 
 pub use build::{SAMPLES_MIN, build, is_clearly_faster};
+pub use columns::Columns;
 pub use file::MapError;
 pub use group::{Group, Place};
 pub use map::{Entry, Map, STALE_AFTER};

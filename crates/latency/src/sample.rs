@@ -1,6 +1,6 @@
-//! One measurement, and the line of text that carries it.
+//! One measurement, and the text of its fields.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use pointsman_base::{Prefix, Timestamp, legible, shortened};
 
@@ -27,7 +27,7 @@ pub struct Sample<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SampleError {
     /// Too few or too many fields, or not text.
-    #[error("expected `TIME CLIENT REGION MILLISECONDS [RESOLVER]`")]
+    #[error("expected `TIME CLIENT REGION MILLISECONDS [RESOLVER]`, or CSV with these names in its header")]
     Fields,
     /// The first field.
     #[error("`{0}` is not a time: write seconds since the epoch, or 2026-03-01T14:05:00Z")]
@@ -36,7 +36,9 @@ pub enum SampleError {
     #[error("`{0}` is not an address, or a network no wider than /24 (IPv6: /48)")]
     Address(String),
     /// The fourth field.
-    #[error("`{0}` is not a round-trip time above 0 and up to 60 s: write 23.5 (milliseconds) or 23500us")]
+    #[error(
+        "`{0}` is not a round-trip time above 0 and up to 60 s: write 23.5 (milliseconds), 23500us or 0.0235s"
+    )]
     RoundTrip(String),
     /// The configuration does not have the region.
     #[error("the configuration has no region `{0}`")]
@@ -48,27 +50,17 @@ pub(crate) fn shown(text: &str) -> String {
 }
 
 impl<'a> Sample<'a> {
-    /// Reads a line; `None` if it is empty or a comment.
-    ///
-    /// # Errors
-    /// The first invalid field.
-    pub fn parse(line: &'a [u8]) -> Result<Option<Self>, SampleError> {
-        let line = line.trim_ascii();
-        if line.is_empty() || line.starts_with(b"#") {
-            return Ok(None);
-        }
-        let mut words = std::str::from_utf8(line).map_err(|_| SampleError::Fields)?.split_ascii_whitespace();
-        let fields: [_; 6] = std::array::from_fn(|_| words.next());
-        let [Some(at), Some(client), Some(region), Some(time), resolver, None] = fields else {
-            return Err(SampleError::Fields);
-        };
-        Ok(Some(Self {
+    pub(crate) fn of(
+        [at, client, region, time]: [&'a str; 4],
+        resolver: Option<&str>,
+    ) -> Result<Self, SampleError> {
+        Ok(Self {
             at: seconds(at).ok_or_else(|| SampleError::Time(shown(at)))?,
             client: address(client)?,
             region,
             milliseconds: milliseconds(time).ok_or_else(|| SampleError::RoundTrip(shown(time)))?,
-            resolver: resolver.filter(|word| *word != "-").map(address).transpose()?,
-        }))
+            resolver: resolver.map(address).transpose()?,
+        })
     }
 }
 
@@ -80,15 +72,20 @@ fn seconds(text: &str) -> Option<i64> {
 }
 
 fn address(text: &str) -> Result<IpAddr, SampleError> {
-    let prefix = text.parse::<Prefix>().ok().filter(|prefix| network_of(prefix.first()).covers(prefix));
+    let with_port = || text.parse::<SocketAddr>().ok()?.ip().to_string().parse().ok();
+    let prefix = text
+        .parse::<Prefix>()
+        .ok()
+        .or_else(with_port)
+        .filter(|prefix| network_of(prefix.first()).covers(prefix));
     prefix.map(|prefix| prefix.first()).ok_or_else(|| SampleError::Address(shown(text)))
 }
 
 fn milliseconds(text: &str) -> Option<u16> {
-    let time = match text.strip_suffix("us") {
-        Some(microseconds) => microseconds.parse::<f64>().ok()? / 1000.0,
-        None => text.parse().ok()?,
-    };
+    let units = [("us", 1.0), ("ms", 1e3), ("s", 1e6), ("", 1e3)];
+    let (number, microseconds) =
+        units.iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?, size)))?;
+    let time = number.parse::<f64>().ok()? * microseconds / 1e3;
     // Servers log 0 if they have no measurement.
     (time > 0.0 && time <= MILLISECONDS_MAX).then(|| time.round() as u16)
 }

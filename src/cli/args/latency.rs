@@ -16,7 +16,7 @@ pub enum LatencyCommand {
 
 #[derive(Args, Debug)]
 pub struct BuildArguments {
-    /// Files with lines `TIME CLIENT REGION MILLISECONDS [RESOLVER]`; `-` is standard input.
+    /// Files with lines `TIME CLIENT REGION MILLISECONDS [RESOLVER]` or CSV, also with gzip; `-` is standard input.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// The map to replace; by default that of `geo.latency`. Its orders are kept unless a region is clearly faster.

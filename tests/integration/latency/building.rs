@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use fastrand::Rng;
-use pointsman_latency::{Map, MapError, Place, SAMPLES_MIN, Sample, SampleError, Samples, build};
+use pointsman_latency::{Columns, Map, MapError, Place, SAMPLES_MIN, Sample, SampleError, Samples, build};
 
 use super::{BUILT, address, map, map_text};
 
@@ -26,7 +26,7 @@ fn lines(client: &str, count: usize, times: &str, resolver: &str) -> Vec<String>
 fn collect(lines: &[String], bytes_max: usize) -> Samples {
     let mut samples = Samples::new(["eu", "us", "ap"], bytes_max);
     for line in lines {
-        samples.add(&Sample::parse(line.as_bytes()).unwrap().unwrap()).unwrap();
+        samples.add(&Columns::default().parse(line.as_bytes()).unwrap().unwrap()).unwrap();
     }
     samples
 }
@@ -135,10 +135,16 @@ fn memory_is_bounded_and_the_order_of_lines_does_not_matter() {
 
 #[test]
 fn sample_lines_are_validated() {
-    let parse = |line: &'static str| Sample::parse(line.as_bytes());
+    let parse = |line: &'static str| Columns::default().parse(line.as_bytes());
     let client = address("192.0.2.0");
     let sample = Sample { at: 60, client, region: "eu", milliseconds: 24, resolver: None };
-    for line in ["60.9 192.0.2.0/24 eu 23.5\r\n", "1970-01-01T00:01:00Z\t::ffff:192.0.2.0 eu 23500us -"] {
+    for line in [
+        "60.9 192.0.2.0/24 eu 23.5\r\n",
+        "1970-01-01T00:01:00,5Z\t::ffff:192.0.2.0 eu 23500us -",
+        "\u{feff}60 192.0.2.0:443 eu 0.024s",
+        "1970-01-01 00:01:00Z,\"[::ffff:192.0.2.0]:443\", eu ,24ms,",
+        "60;192.0.2.0;eu;24",
+    ] {
         assert_eq!(parse(line), Ok(Some(sample)), "{line}");
     }
     assert_eq!([parse(" \n"), parse("# note")], [Ok(None), Ok(None)]);
@@ -155,6 +161,22 @@ fn sample_lines_are_validated() {
         assert_eq!(parse(line), Err(error), "{line}");
     }
     assert!(!parse("\u{1b}[2J 192.0.2.1 eu 5").unwrap_err().to_string().contains('\u{1b}'));
+}
+
+#[test]
+fn a_header_names_the_columns_of_the_following_lines() {
+    let (mut columns, client) = (Columns::default(), address("192.0.2.1"));
+    let sample = Sample { at: 60, client, region: "eu", milliseconds: 5, resolver: None };
+    for (line, expected) in [
+        ("\u{feff}Region,agent,RTT_ms,ip,timestamp\r\n", Ok(None)),
+        (r#"eu,"a ""browser"", or so",5,192.0.2.1,60"#, Ok(Some(sample))),
+        ("eu,browser,5,192.0.2.1", Err(SampleError::Fields)),
+        ("TIME CLIENT REGION MILLISECONDS RESOLVER", Ok(None)),
+        ("when,who,where,how long", Err(SampleError::Time("when".into()))),
+        ("60 192.0.2.1 eu 5 192.0.2.1", Ok(Some(Sample { resolver: Some(client), ..sample }))),
+    ] {
+        assert_eq!(columns.parse(line.as_bytes()), expected, "{line}");
+    }
 }
 
 #[test]
