@@ -449,7 +449,6 @@ fn agrees_with_hickory() {
 }
 
 #[test]
-#[ignore = "long: it tests the list of exceptions, not Pointsman"]
 fn hickory_still_has_every_deviation() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let (cases, mut runner, mut unmet) = (case(), TestRunner::deterministic(), BTreeSet::from(ALL));

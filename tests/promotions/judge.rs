@@ -49,7 +49,7 @@ pub enum Breach {
     FalseStandby,
     /// A slot, an unlogged row or unarchived log is gone from its server, and no named copy has it.
     Destroyed,
-    /// `workflow ready` has passed, and a move without any fault has not succeeded by itself.
+    /// `workflow ready` has passed, and a move without any fault has not succeeded without an operator.
     FalseReadiness,
 }
 

@@ -21,20 +21,13 @@ pub fn list(cluster: &Cluster, region: usize) -> Vec<PathBuf> {
 /// have the lost commits of that server, which no longer has them itself. Returns their rows.
 pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<BTreeSet<u64>, Flag> {
     let mut rows = BTreeSet::new();
-    let commits = cluster.applications.commits();
-    let has_written = !history.lost_in(region).is_empty()
-        || commits.iter().any(|commit| commit.region == region && commit.sent > history.began);
     for path in &list(cluster, region) {
         if is_named(cluster, path) {
             let server = start(cluster, region, path);
             let unreadable = |why| Flag(Breach::UnsavedCommits, format!("{}: {why}", path.display()));
-            match server.as_ref().map(Server::rows) {
-                // PostgreSQL damages the log of a standby whose source gets other data with the same timeline number.
-                Some(Err(_)) if !has_written && cluster.layout.product.is_postgres() => {
-                    history.events.insert("kept: a standby's damaged data".to_owned());
-                }
-                read => rows.extend(read.transpose().map_err(unreadable)?.unwrap_or_default()),
-            }
+            rows.extend(
+                server.as_ref().map(Server::rows).transpose().map_err(unreadable)?.unwrap_or_default(),
+            );
             let History { quirks, events, .. } = history;
             let is_origin = quirks.origin == region;
             for found in quirks.unique.extract_if(.., |it| is_origin && it.is_in(path, server.as_ref())) {
