@@ -145,7 +145,8 @@ fn sites_share_dials_and_only_the_leader_writes_statuses() {
     for cluster in &follower_clusters {
         cluster.put("globalservices", object("b"));
     }
-    until_answer(&follower, "b", US);
+    // The leader may have taken the dial before it saw the object in the second cluster.
+    [&leader, &follower].into_iter().for_each(|site| until_answer(site, "b", US));
     assert_eq!([answer(&leader, "a"), answer(&leader, "b"), answer(&follower, "n0")], [EU, US, EU]);
 
     assert!(!follower_clusters[0].has_got_a_status());
