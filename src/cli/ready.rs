@@ -69,7 +69,7 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
         .flat_map(|of| of.findings.iter().map(move |finding| (of, finding)))
         .map(|(of, finding)| {
             let weight =
-                if finding.stops { painted("stops it", Paint::Bad) } else { painted("advice", Paint::Warn) };
+                if finding.stops { painted("obstacle", Paint::Bad) } else { painted("advice", Paint::Warn) };
             vec![
                 of.workflow.as_str().into(),
                 finding.stage.as_str().into(),

@@ -143,3 +143,16 @@ async fn a_replica_that_has_only_fallen_behind_is_repointed_without_a_question()
     assert_eq!(applied(perform(stage()).await, "south was repointed").outputs["method"], "repoint");
     assert_eq!(south.notes(), east.notes());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_without_masterauth_is_not_ready_and_is_not_said_to_follow() {
+    let Some(program) = redis() else { return };
+    let servers: [Server; 2] = Server::cluster(&program, KEEPS_FILES);
+    servers[0].run("CONFIG SET masterauth \"\"");
+    let found = Agents::new(Net::new()).ready(&rejoin(reader(&servers, "east"), LostCommits::Ask).op).await;
+    assert!(found[0].stops && found[0].what.contains("set `masterauth` on east"), "{found:?}");
+    applied(
+        apply(PROMOTE, writer(&servers, "west")).await,
+        "east is set to follow west, and is not connected",
+    );
+}

@@ -7,7 +7,7 @@
 //! ```
 //! The agent and the model both ask a [`Course`] for the next [`Action`], and report its result.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use pointsman_base::Mono;
@@ -68,8 +68,29 @@ pub struct Course<S> {
     pending: VecDeque<Action<S>>,
     done: Vec<S>,
     steps_max: usize,
-    /// The progress and the limit of the current wait, and when it began.
-    waiting: Option<(u64, Duration, Mono)>,
+    waiting: Option<Waiting>,
+}
+
+/// A wait without progress.
+#[derive(Clone, Debug)]
+struct Waiting {
+    progress: u64,
+    /// The limit of the current reason, and when that reason began.
+    current: (Duration, Mono),
+    /// The time spent earlier under each limit. A server that fails again and again alternates between two reasons.
+    earlier: BTreeMap<Duration, Duration>,
+}
+
+impl Waiting {
+    /// Continues under this limit. Returns whether it is reached.
+    fn exceeds(&mut self, limit: Duration, now: Mono) -> bool {
+        let (before, since) = self.current;
+        if before != limit {
+            *self.earlier.entry(before).or_default() += now.since(since);
+            self.current = (limit, now);
+        }
+        now.since(self.current.1) + self.earlier.get(&limit).copied().unwrap_or_default() >= limit
+    }
 }
 
 impl<S> Course<S> {
@@ -90,8 +111,8 @@ impl<S> Course<S> {
 
     /// For how long the attempt has waited with this progress.
     pub fn waited(&self, progress: u64, now: Mono) -> Duration {
-        let same = self.waiting.filter(|(before, ..)| *before == progress);
-        same.map_or(Duration::ZERO, |(.., since)| now.since(since))
+        let same = self.waiting.as_ref().filter(|waiting| waiting.progress == progress);
+        same.map_or(Duration::ZERO, |waiting| now.since(waiting.current.1))
     }
 
     /// Takes the conclusion from an observation that began at `now`.
@@ -104,9 +125,10 @@ impl<S> Course<S> {
             }
             Turn::Steps(steps) => steps.into_iter().map(Action::Perform).collect(),
             Turn::Wait { why, progress, limit } => {
-                let same = self.waiting.filter(|(before, of, _)| (*before, *of) == (progress, limit));
-                let (.., since) = *self.waiting.insert(same.unwrap_or((progress, limit, now)));
-                [if now.since(since) >= limit { Action::GiveUp(why) } else { Action::Pause(why) }].into()
+                let same = self.waiting.take().filter(|waiting| waiting.progress == progress);
+                let new = Waiting { progress, current: (limit, now), earlier: BTreeMap::new() };
+                let waiting = self.waiting.insert(same.unwrap_or(new));
+                [if waiting.exceeds(limit, now) { Action::GiveUp(why) } else { Action::Pause(why) }].into()
             }
         };
     }
@@ -138,6 +160,17 @@ mod tests {
         };
         assert!(!gives_up(1, 0) && !gives_up(1, 59) && !gives_up(2, 100) && !gives_up(2, 159));
         assert!(gives_up(2, 160));
+    }
+
+    #[test]
+    fn a_wait_that_alternates_between_two_reasons_ends() {
+        let mut course = Course::<()>::new(9);
+        let end = (0..1000).find(|now| {
+            let limit = if now % 2 == 0 { STALLED_AFTER } else { STARTED_WITHIN };
+            course.observed(Turn::Wait { why: String::new(), progress: 0, limit }, at(*now));
+            matches!(course.advance(), Action::GiveUp(_))
+        });
+        assert_eq!(end, Some(120));
     }
 
     #[test]

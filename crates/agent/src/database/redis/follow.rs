@@ -48,7 +48,8 @@ pub(super) async fn follow(
         )));
     }
     let mut kept = String::new();
-    if !resync::is_partial(own.offsets.current.offset, state) && may_keep(node, task).await? {
+    let needs_copy = !resync::is_partial(own.offsets.current.offset, state);
+    if needs_copy && may_keep(node, task).await? {
         let saving = Files::of(node, task).await?.begin(node, task, Content::Spare).await?;
         match saving {
             Ok(saving) if !saving.is_kept => {}
@@ -67,7 +68,8 @@ pub(super) async fn follow(
     let until = task.deadline.within(WAIT_MAX);
     loop {
         let source = node.refresh(task).await?.source.as_ref();
-        if source.is_some_and(|source| source.silent_for.is_some() || source.copying) {
+        // A replica whose login is refused also reports a copy, for a moment of each try.
+        if source.is_some_and(|source| source.silent_for.is_some() || (source.copying && needs_copy)) {
             return Ok(Some(format!("{name} follows {new}{kept}")));
         }
         if !pause(until).await {

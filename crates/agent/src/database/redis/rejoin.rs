@@ -60,7 +60,24 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
     if let Some(defect) = inspect::permissions(&mut node, task, &name).await? {
         return Ok(Some(defect.what));
     }
+    if node.setting(task, "masterauth").await?.is_empty()
+        && let Some(other) = requiring_password(task).await
+    {
+        return Ok(Some(format!(
+            "{name} cannot follow {other}, which requires a password: set `masterauth` on {name}"
+        )));
+    }
     Ok((!may_keep(&mut node, task).await?).then(|| cannot_keep(&name)))
+}
+
+/// The name of a server in another region that has `requirepass`.
+async fn requiring_password(task: Task<'_>) -> Option<String> {
+    let others = task.op.nodes.iter().filter(|spec| spec.region != task.op.region);
+    let names = join_all(others.map(|spec| async move {
+        let mut node = Node::connect(task, spec, task.deadline.left() / 2).await.ok()?;
+        (!node.setting(task, "requirepass").await.ok()?.is_empty()).then(|| task.op.name_of(spec))
+    }));
+    names.await.into_iter().flatten().next()
 }
 
 fn cannot_keep(name: &str) -> String {
