@@ -51,6 +51,11 @@ impl Timelines {
         }
     }
 
+    /// Whether an ancestor has this number, and reaches at least to `end`.
+    pub fn continues(&self, timeline: u32, end: u64) -> bool {
+        self.ancestors.iter().any(|(ancestor, ends)| *ancestor == timeline && end <= *ends)
+    }
+
     /// The log file that holds the byte before `end`, and the number of its bytes up to `end`.
     pub fn segment(&self, end: u64, segment_size: u64) -> (String, u64) {
         let number = end.saturating_sub(1) / segment_size;
@@ -96,6 +101,13 @@ mod tests {
         for (own, other) in [(&other_two, &two), (&other_two, &four), (&four, &two), (&of(3, TWO), &four)] {
             assert_eq!(own.within(other), None, "{own:?} {other:?}");
         }
+    }
+
+    #[test]
+    fn a_history_continues_its_ancestors_up_to_each_fork() {
+        let continues = |timeline, end| of(4, FOUR).continues(timeline, end);
+        assert!(continues(1, 0x300_0060) && continues(2, 0x300_0061));
+        assert!(!continues(1, 0x300_0061) && !continues(3, 0));
     }
 
     #[test]

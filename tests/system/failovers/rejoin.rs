@@ -446,6 +446,26 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
 }
 
 #[test]
+fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and_rewound() {
+    let Some(mut servers) = postgres::<3>(&["autovacuum = off"]) else { return };
+    let (world, hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
+    let [fra, ams, lon] = &mut servers;
+    disconnect(ams);
+    insert(fra, 7).unwrap();
+    fra.sql("CHECKPOINT");
+    fra.wait_for(lon);
+    lon.shut_down();
+    fra.kill();
+    ams.sql("SELECT pg_promote()");
+    // A standby fetches this file as soon as it connects.
+    let history = |server: &Postgres| server.data().join("pg_wal/00000002.history");
+    fs::write(history(lon), fs::read(history(ams)).unwrap()).unwrap();
+    assert_eq!(output(&rejoin(&world, "lon", "ams"), "method"), "rewind");
+    assert_follows(lon, ams);
+    assert_eq!(saved_orders(&hosts[2]), "7|t");
+}
+
+#[test]
 fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers() {
     let Some(mut servers) = postgres::<3>(&["autovacuum = off"]) else { return };
     let (world, hosts) = start(&servers, &rejoin_stage(""));

@@ -10,23 +10,10 @@ use pointsman_base::stable_hash;
 use pointsman_io::Deadline;
 use pointsman_promotion::{Note, Unique};
 
+use super::control;
 use super::directory::{self, Directory, at};
 use super::inventory::{entries, gap, unarchived, unlogged_tables};
 use crate::database::host::command;
-
-/// Where `pg_control` has the state of the server, and the states after a clean shutdown and in recovery.
-const STATE: std::ops::Range<usize> = 16..20;
-const SHUT_DOWN: u32 = 1;
-const OF_STANDBY: [u32; 2] = [2, 5];
-
-/// Where `pg_control` has the position of the last checkpoint record.
-const CHECKPOINT: std::ops::Range<usize> = 32..40;
-
-/// The position of the last record of a primary that has shut down cleanly.
-pub(super) fn last_record(control: &[u8]) -> Option<u64> {
-    let state = u32::from_ne_bytes(control.get(STATE)?.try_into().ok()?);
-    Some(u64::from_ne_bytes(control.get(CHECKPOINT)?.try_into().ok()?)).filter(|_| state == SHUT_DOWN)
-}
 
 /// The disk space that [`keep`] would need after a clean shutdown. Fails if it could not read what it has to copy.
 pub(super) fn space(data: &Path) -> io::Result<u64> {
@@ -49,7 +36,6 @@ pub(super) fn log_at_risk(directory: Directory<'_>) -> io::Result<Vec<String>> {
 /// Keeps a copy for `execution`, if the stopped server has anything to lose.
 pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: Deadline) -> io::Result<()> {
     let (data, control) = (directory.data, directory.control_file()?);
-    let state = control.get(STATE).and_then(|bytes| bytes.try_into().ok()).map(u32::from_ne_bytes);
     let origin = Some(stable_hash(&control));
     let is_kept =
         directory.kept().iter().any(|copy| copy.note.as_ref().is_some_and(|note| note.origin == origin));
@@ -58,8 +44,8 @@ pub(super) async fn keep(directory: Directory<'_>, execution: &str, deadline: De
         return Ok(());
     }
     // After a crash, unlogged tables are empty however the server starts.
-    let tables = if state == Some(SHUT_DOWN) { unlogged_tables(data)? } else { 0 };
-    let is_standby = state.is_some_and(|state| OF_STANDBY.contains(&state));
+    let tables = if control::last_record(&control).is_some() { unlogged_tables(data)? } else { 0 };
+    let is_standby = control::is_of_standby(&control);
     let (log, copy) =
         (if is_standby { log_at_risk(directory)? } else { unarchived(data)? }, directory.scratch());
     let inventory =

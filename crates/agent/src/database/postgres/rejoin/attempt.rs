@@ -232,6 +232,7 @@ pub(super) async fn start_as_standby(
     aside::keep(Directory::of(host), execution, task.deadline).await.map_err(|error| {
         stopped(&format!("{name} stays stopped, because what only it has cannot be set aside"), &error)
     })?;
+    replace::stay_if_diverged(Directory::of(host)).map_err(failed)?;
     host::start(host, name, task.deadline).await
 }
 

@@ -101,7 +101,7 @@ pub(super) fn make_primary(data: &Path, settings: &[(&str, &str)]) -> io::Result
     }
 }
 
-fn configure(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
+pub(super) fn configure(data: &Path, settings: &[(&str, &str)]) -> io::Result<()> {
     let path = data.join(SETTINGS);
     let old = match fs::read_to_string(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => String::new(),

@@ -117,7 +117,7 @@ pub(super) async fn writer_timelines(source: Source<'_>, timeline: u32) -> io::R
 }
 
 /// The history of the server's timeline; `None` if its file is missing or invalid.
-fn own_timelines(data: &Path, timeline: u32) -> io::Result<Option<Timelines>> {
+pub(super) fn own_timelines(data: &Path, timeline: u32) -> io::Result<Option<Timelines>> {
     let read = |name: String| directory::read_start(&data.join("pg_wal").join(name), u64::MAX);
     let history = Timelines::history_file(timeline).map(read).transpose()?.flatten();
     Ok(Timelines::parse(timeline, &String::from_utf8_lossy(&history.unwrap_or_default())))

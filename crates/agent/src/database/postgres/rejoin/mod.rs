@@ -3,6 +3,7 @@
 mod analyze;
 mod aside;
 mod attempt;
+mod control;
 pub(in crate::database) mod directory;
 mod facts;
 mod inventory;

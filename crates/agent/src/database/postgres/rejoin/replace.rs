@@ -9,10 +9,10 @@ use pointsman_promotion::Timelines;
 use pointsman_promotion::rejoin::Method;
 use serde::{Deserialize, Serialize};
 
-use super::Host;
 use super::directory::{self, Directory, at};
-use super::facts::{Settings, WriterFiles};
+use super::facts::{Settings, WriterFiles, own_timelines};
 use super::tools::Source;
+use super::{Host, control};
 use crate::database::host::command;
 use crate::database::host::progress::{SILENT_MAX, while_writing};
 
@@ -87,6 +87,29 @@ impl Connection {
 /// Makes the server start as a standby of no server.
 pub(super) fn detach(data: &Path) -> io::Result<()> {
     directory::make_standby(data, &[("primary_conninfo", ""), ("recovery_target_timeline", "current")])
+}
+
+/// Makes a stopped standby stay on its timeline if it could not start otherwise.
+///
+/// A standby that has diverged still fetches the writer's history file, and PostgreSQL refuses to start with it.
+pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
+    let (data, control) = (directory.data, directory.control_file()?);
+    let end = control::recovery_end(&control).filter(|_| control::is_of_standby(&control));
+    // The control file of a new copy does not describe its data.
+    let Some((timeline, position)) = end.filter(|_| !data.join("backup_label").exists()) else {
+        return Ok(());
+    };
+    // PostgreSQL's search for the latest timeline ends at the first missing file too.
+    let has_history = |number: &u32| {
+        Timelines::history_file(*number).is_some_and(|name| data.join("pg_wal").join(name).exists())
+    };
+    let Some(latest) = (timeline.saturating_add(1)..u32::MAX).take_while(has_history).last() else {
+        return Ok(());
+    };
+    match own_timelines(data, latest)?.is_some_and(|latest| !latest.continues(timeline, position)) {
+        true => directory::configure(data, &[("recovery_target_timeline", "current")]),
+        false => Ok(()),
+    }
 }
 
 /// Tests whether the files and the free space allow a replacement. `aside`: the space for what is set aside before.

@@ -24,7 +24,7 @@ use super::attempt::start_as_standby;
 use super::directory::{self, Directory, at};
 use super::replace::{self, Connection};
 use super::tools::Source;
-use super::{Host, aside, facts, is_local, local_server, obstacles};
+use super::{Host, aside, control, facts, is_local, local_server, obstacles};
 use crate::Agents;
 use crate::database::host;
 use crate::database::postgres::node::Node;
@@ -157,7 +157,7 @@ async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
     directory::forbid_primary(&host.data).map_err(changed)?;
     let stopped = host::stop(host, directory, &name, Clock.deadline(CHANGE_TIME_MAX)).await;
     stopped.map_err(|outcome| failure(&text(&outcome), true))?;
-    let last_record = aside::last_record(&directory.control_file().map_err(changed)?);
+    let last_record = control::last_record(&directory.control_file().map_err(changed)?);
     last_record.ok_or_else(|| failure(&"its `stop` command does not shut it down cleanly", true))
 }
 
