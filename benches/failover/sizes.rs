@@ -16,8 +16,7 @@ const REGIONS: [&str; 2] = ["west", "east"];
 const MEGABYTES: [u32; 2] = [50, 5_000];
 
 const FAILOVER: &str = "stages: {promote: {agent: database, spec: {cluster: db, role: writer}}}";
-const REJOIN: &str =
-    "stages: {rejoin: {agent: database, runs_on: 'db-${activate}', spec: {cluster: db, role: standby}}}";
+const REJOIN: &str = "version: 1\nstages: {rejoin: {agent: database, runs_on: 'db-${activate}', spec: {cluster: db, role: standby}}}";
 
 /// The fields are dropped in this order.
 struct Database {

@@ -83,6 +83,9 @@ pub struct History {
     pub approvals: Vec<Approval>,
     /// The acknowledged commits that the writer was found to lack.
     pub lost: Vec<Commit>,
+    /// Under Patroni: the rows in the copy of a region from which another one may still stream. The new data of the first
+    /// can have the old timeline's number, and PostgreSQL then overwrites the other region's log.
+    pub kept_upstream: Option<BTreeSet<u64>>,
     /// What has happened during the rejoins, for the totals.
     pub events: BTreeSet<String>,
 }

@@ -25,9 +25,12 @@ pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<B
         if is_named(cluster, path) {
             let server = start(cluster, region, path);
             let unreadable = |why| Flag(Breach::UnsavedCommits, format!("{}: {why}", path.display()));
-            rows.extend(
-                server.as_ref().map(Server::rows).transpose().map_err(unreadable)?.unwrap_or_default(),
-            );
+            match server.as_ref().map(Server::rows).transpose() {
+                Err(_) if history.kept_upstream.is_some() => {
+                    history.events.insert("kept: overwritten by a source under Patroni".to_owned());
+                }
+                read => rows.extend(read.map_err(unreadable)?.unwrap_or_default()),
+            }
             let History { quirks, events, .. } = history;
             let is_origin = quirks.origin == region;
             for found in quirks.unique.extract_if(.., |it| is_origin && it.is_in(path, server.as_ref())) {
@@ -43,6 +46,10 @@ pub fn take(cluster: &Cluster, history: &mut History, region: usize) -> Result<B
     }
     history.events.extend((!lost.is_empty()).then(|| "kept: lost commits".to_owned()));
     history.lost.retain(|commit| commit.region != region);
+    if cluster.layout.product == Product::RegionalPatroni && cluster.layout.regions > 2 && !rows.is_empty() {
+        history.kept_upstream.get_or_insert_default().extend(&rows);
+    }
+    rows.extend(history.kept_upstream.iter().flatten());
     Ok(rows)
 }
 
