@@ -55,3 +55,18 @@ fn only_an_obstacle_on_the_candidate_makes_a_failover_ask() {
     let asked = hazards(assess(&snapshot([None, Some(with(unfit)), Some(with(advice))]), &request(&op)));
     assert_eq!(asked, [Hazard::Unfit { server: "db1:1".to_owned(), setting: "a".to_owned() }]);
 }
+
+#[test]
+fn a_standby_that_does_not_arrive_is_given_up_only_with_the_key() {
+    let still_waits = |may_commit_alone, seconds| {
+        let op = DatabaseOp { may_commit_alone, ..op("ab") };
+        let promoted = State { profile: waiting_for("a", true).profile, ..wal(Role::Writer, 2, 100) };
+        let mut promoted = recorded(promoted, Stage::Writer, (KEY, "b"), 1, 1);
+        let record = promoted.record.as_mut().unwrap();
+        (record.notes.awaits_standby, record.since) = (true, at(0));
+        let snapshot = Snapshot { at: at(seconds), ..snapshot([None, Some(promoted)]) };
+        awaited_standby(&snapshot, &request(&op)).is_some()
+    };
+    assert!(still_waits(false, 3600) && still_waits(true, 29));
+    assert!(!still_waits(true, 30));
+}
