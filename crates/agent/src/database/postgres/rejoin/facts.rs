@@ -93,7 +93,10 @@ pub(super) async fn writer_files(node: &Node, task: Task<'_>) -> io::Result<Writ
 
 /// The replication slots of a server that nobody uses, separated by commas.
 pub(super) async fn unused_slots(node: &Node, task: Task<'_>) -> io::Result<Option<String>> {
-    const SLOTS: &str = "SELECT string_agg(slot_name, ', ') FROM pg_replication_slots WHERE NOT active AND pg_is_in_recovery()";
+    // From version 17 on, PostgreSQL advances the slots that it synchronises for a failover.
+    const SLOTS: &str = "
+        SELECT string_agg(slot_name, ', ') FROM pg_replication_slots AS slot
+         WHERE NOT active AND pg_is_in_recovery() AND to_jsonb(slot) ->> 'synced' IS DISTINCT FROM 'true'";
     Ok(row(node, task, SLOTS).await?.get(0))
 }
 
