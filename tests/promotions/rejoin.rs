@@ -73,7 +73,10 @@ pub fn run(
     }
     if execution["state"] != "succeeded" {
         cluster.sites.run(&format!("workflow show {id}"));
+        // After a crash, PostgreSQL may fetch the writer's log although it has replayed beyond the fork.
+        let has_crashed = history.events.contains("rejoin: kill of Host") || history.failed[region].is_some();
         let is_excused = history.has_obstacles
+            || (has_crashed && execution.to_string().contains("a restart would destroy them"))
             || !is_stable(cluster)
             || (0..cluster.layout.regions).any(|at| history.was_tampered_with(at));
         if !is_excused {
