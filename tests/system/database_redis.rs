@@ -489,6 +489,41 @@ async fn the_primary_and_the_clients_move_when_its_server_dies() {
     the_daemon_fails_over(&program).await;
 }
 
+#[test]
+fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
+    let Some(program) = redis() else { return };
+    let servers: [Server; 2] = Server::cluster(&program, "");
+    let [east, west] = servers.each_ref().map(|server| loopback(server.port));
+    let cluster = format!("across: {{east: [\"{east}\"], west: [\"{west}\"]}}");
+    let mut daemon = prepare_daemon(&servers[0], &cluster, "  - {file: move.yaml}\n  - {file: fence.yaml}");
+    daemon.write(
+        "fence.yaml",
+        "version: 1\nname: fence\nstages:\n  fence: {agent: database, needs: [], spec: {cluster: carts, role: reader}}\n",
+    );
+    daemon.start();
+    until("both regions to be healthy", PATIENCE, || {
+        REGIONS[..2].iter().all(|it| daemon.health(it) == "healthy")
+    });
+    servers[1].stall();
+    servers[0].run("SADD orders late");
+    let run = |command: &str| {
+        let said = daemon.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>());
+        assert!(said.succeeded(), "{said}");
+    };
+    run("workflow run fence --from east --to west --even-if-unfit");
+    until("east to be fenced", PATIENCE, || !servers[0].accepts_writes());
+    servers[1].resume();
+
+    let advised = || daemon.get("/v1/status")["database_alerts"][0]["command"].as_str().map(str::to_owned);
+    until("the alert", 2 * PATIENCE, || advised().is_some());
+    let command = advised().unwrap();
+    assert!(command.contains("--to east"), "{command}");
+    run(command.trim_start_matches("pointsman ").split(" --reason").next().unwrap());
+    until("east to accept writes", PATIENCE, || servers[0].accepts_writes());
+    servers[0].wait_for(&servers[1]);
+    assert!(servers[1].notes().contains("late") && !servers[1].accepts_writes());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: Valkey is not in Debian 12"]
 async fn valkey_is_moved_like_redis() {

@@ -428,18 +428,19 @@ impl<'a> Lineup<'a> {
 
     /// Waits until the candidate, and every standby between it and its source, replicates.
     fn replicates(&self) -> Result<(), Verdict> {
-        let Some((source, _)) = self.pending() else { return Ok(()) };
-        match self.case.detachment(self.candidate, source) {
-            None => Ok(()),
-            Some((id, why)) => Err(Verdict::Wait {
-                awaited: Awaited::Stream(id),
-                why: format!(
-                    "{} receives nothing from {}: {why}",
-                    self.case.name(id),
-                    self.case.name(source)
-                ),
-            }),
+        let case = self.case;
+        let Some((source, state)) = self.pending() else { return Ok(()) };
+        let Some((id, why)) = case.detachment(self.candidate, source) else { return Ok(()) };
+        let mut why = format!("{} receives nothing from {}: {why}", case.name(id), case.name(source));
+        // This execution undoes only its own fence, and a fenced Redis server accepts no replica.
+        if state.role == Role::Fenced && !case.has_fenced_writer(state) {
+            let region = case.region(source);
+            why += &format!(
+                ". {region} is fenced; to let it accept writes again, cancel this execution, and run the workflow \
+                 with `--to {region}`"
+            );
         }
+        Err(Verdict::Wait { awaited: Awaited::Stream(id), why })
     }
 
     fn plan(&self, unseen: &UnreachableRisks<'_>, commits: Commits) -> Result<Verdict, Verdict> {

@@ -144,20 +144,25 @@ impl Daemon {
     }
 
     /// The server that should become the writer of a cluster without one: the standby in another region that has most
-    /// of the log, or else one in the last writer's region. A standby cannot take over from a primary whose timeline it
-    /// has not followed, so then it is that primary.
+    /// of the log, or else one in the last writer's region. A standby cannot take over from a fenced primary whose
+    /// timeline it has not followed, or whose remaining log it does not receive, so then it is that primary.
     fn next_writer(&self, database: &Database, last_writer: Option<&str>) -> Option<usize> {
         let was_writer = |at: &usize| Some(database.region_of(*at)) == last_writer;
         let rank = |at: &usize| {
             (!self.engine.owes(database.region_of(*at)), database.probed()[*at].progress, Reverse(*at))
         };
         let standby = database.having(NodeRole::Standby).filter(|at| !was_writer(at)).max_by_key(rank);
-        let timeline = |at: usize| database.probed()[at].progress.0;
+        let progress = |at: usize| database.probed()[at].progress;
         // Patroni begins timelines in each region, so that they cannot be compared.
         let primaries = database.having(NodeRole::Fenced).filter(|_| database.scope.op.patroni.is_none());
-        let newer =
-            primaries.filter(|at| !self.engine.owes(database.region_of(*at))).max_by_key(|at| timeline(*at));
-        let standby = standby.map(|at| newer.filter(|newer| timeline(*newer) > timeline(at)).unwrap_or(at));
+        let newest =
+            primaries.filter(|at| !self.engine.owes(database.region_of(*at))).max_by_key(|at| progress(*at));
+        let stays_behind = |standby: usize, primary: usize| {
+            progress(primary).0 > progress(standby).0
+                || (progress(primary) > progress(standby)
+                    && !database.replication().follows(standby, primary))
+        };
+        let standby = standby.map(|at| newest.filter(|newest| stays_behind(at, *newest)).unwrap_or(at));
         let is_idle = |at: usize| matches!(database.probed()[at].role, NodeRole::Fenced | NodeRole::Standby);
         // The role never moves within a region, so no server there may be down or a primary that hangs.
         let own: Vec<usize> = (0..database.probed().len()).filter(was_writer).collect();
