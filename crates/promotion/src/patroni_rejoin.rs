@@ -82,6 +82,8 @@ pub struct Situation {
     pub is_stopped: bool,
     /// The copy that this directory holds.
     pub copy: Option<u32>,
+    /// This directory has the history of a timeline that it cannot follow, so PostgreSQL refuses to start.
+    pub has_foreign_history: bool,
     /// Patroni has had enough time to act, and nothing has changed.
     pub is_stalled: bool,
 }
@@ -118,6 +120,11 @@ pub enum Next {
     AbandonCopy,
     /// Start the agent's server.
     Start,
+    /// Let the agent's server start on its own timeline, so that its commits can be counted and saved.
+    Unblock {
+        /// Enter [`Phase::Detached`] first, without a rewind: an interrupted one may have left the directory so.
+        detaches: bool,
+    },
     /// Make the agent's server the standby leader.
     Lead,
     /// Reinitialise all other members from the copy, and enter [`Phase::Attached`].
@@ -173,6 +180,13 @@ impl Situation {
         let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
         let leader = match leader {
             _ if is_paused => return Next::Wait(Awaited::Resumption),
+            _ if self.is_stalled
+                && self.has_foreign_history
+                && self.standing(self.local) == Standing::Silent =>
+            {
+                let leads = leader.is_none_or(|leader| leader == self.local) && !self.spans_regions;
+                return Next::Unblock { detaches: leads && is_standby_cluster && !is_gathered };
+            }
             _ if is_gathered => return self.while_gathered(),
             Some(leader) if self.spans_regions == (leader == self.writer) => leader,
             _ => return Next::Wait(Awaited::Leader),
@@ -283,7 +297,7 @@ mod tests {
             Some(Phase::Copying { copy: 7 }),
             Some(Phase::Attached),
         ];
-        (0..4 * 6 * 5 * 5 * 3 * 64)
+        (0..4 * 6 * 5 * 5 * 3 * 128)
             .map(move |mut rest| {
                 let mut pick = |choices: usize| (rest % choices, rest /= choices).0;
                 Situation {
@@ -298,6 +312,7 @@ mod tests {
                         .map(|id| (id, [Silent, Primary, Apart, Behind, CaughtUp][pick(5)]))
                         .collect(),
                     local: 0,
+                    has_foreign_history: pick(2) == 0,
                     writer: WRITER,
                     spans_regions: pick(2) == 0,
                     is_stopped: pick(2) == 0,

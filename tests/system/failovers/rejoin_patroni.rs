@@ -173,6 +173,39 @@ impl Load {
     }
 }
 
+#[test]
+fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
+    let Some(mut regions) = Regions::start("", ("lost_commits: save", 60)) else { return };
+    regions.move_and_diverge();
+    let [fra, ams] = &mut regions.clusters;
+    fra.patronictl("patronictl edit-config --set standby_cluster.restore_command='false'");
+    let member = fra.addresses[1].clone();
+    until("a standby cluster with all commits", PATIENCE, || {
+        let state = "SELECT pg_is_in_recovery(), count(*) FROM orders WHERE note = 'late'";
+        fra.addresses.iter().all(|member| sql(member, state).as_deref() == Ok("t|3"))
+    });
+    sql(&member, "CHECKPOINT").unwrap();
+    // A standby fetches this file as soon as it connects to a server on the new timeline.
+    let history = |data: String| Path::new(&data).join("pg_wal/00000002.history");
+    let own = history(sql(&member, "SHOW data_directory").unwrap());
+    (0..2).for_each(|member| fra.kill_member(member));
+    fs::write(&own, fs::read(history(ams.sql("SHOW data_directory"))).unwrap()).unwrap();
+    fra.start_member(1);
+
+    regions.run("rejoin", 1, &[]);
+    until("the server to start", PATIENCE, || {
+        regions.hosts[0].keep_running(&regions.clusters[0]);
+        sql(&member, "SELECT 1").is_ok()
+    });
+    assert!(own.with_extension("foreign").exists());
+    regions.clusters[0].start_member(0);
+    let execution = regions.settled("rejoin");
+    assert_eq!(output(&execution, "method"), "copy");
+    let saved = regions.hosts[0].read_saved(Path::new(output(&execution, "saved")), NOTES);
+    assert_eq!(saved.matches("late").count(), 3);
+    regions.assert_identical(1);
+}
+
 /// Every third move follows a crash. Patroni then begins a timeline in the old region that has the new writer's number.
 #[test]
 fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_or_saved() {

@@ -90,26 +90,32 @@ pub(super) fn detach(data: &Path) -> io::Result<()> {
 }
 
 /// Makes a stopped standby stay on its timeline if it could not start otherwise.
+pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
+    if foreign_history(directory)?.is_none() {
+        return Ok(());
+    }
+    pointsman_log::info!("the standby has diverged, and gets `recovery_target_timeline = current`");
+    directory::configure(directory.data, &[("recovery_target_timeline", "current")])
+}
+
+/// The history file that keeps a standby from starting, if there is one.
 ///
 /// A standby that has diverged still fetches the writer's history file, and PostgreSQL refuses to start with it.
-pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
+pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<PathBuf>> {
     let (data, control) = (directory.data, directory.control_file()?);
     let end = control::recovery_end(&control).filter(|_| control::is_of_standby(&control));
     // The control file of a new copy does not describe its data.
     let Some((timeline, position)) = end.filter(|_| !data.join("backup_label").exists()) else {
-        return Ok(());
+        return Ok(None);
     };
     // PostgreSQL's search for the latest timeline ends at the first missing file too.
-    let has_history = |number: &u32| {
-        Timelines::history_file(*number).is_some_and(|name| data.join("pg_wal").join(name).exists())
+    let history = |number: u32| {
+        Some((number, data.join("pg_wal").join(Timelines::history_file(number)?))).filter(|it| it.1.exists())
     };
-    let Some(latest) = (timeline.saturating_add(1)..u32::MAX).take_while(has_history).last() else {
-        return Ok(());
+    let Some((latest, file)) = (timeline.saturating_add(1)..u32::MAX).map_while(history).last() else {
+        return Ok(None);
     };
-    match own_timelines(data, latest)?.is_some_and(|latest| !latest.continues(timeline, position)) {
-        true => directory::configure(data, &[("recovery_target_timeline", "current")]),
-        false => Ok(()),
-    }
+    Ok(own_timelines(data, latest)?.filter(|latest| !latest.continues(timeline, position)).map(|_| file))
 }
 
 /// Tests whether the files and the free space allow a replacement. `aside`: the space for what is set aside before.

@@ -9,6 +9,7 @@ use pointsman_promotion::{Kinship, Note, Unique};
 
 use super::super::directory::{self, Directory};
 use super::super::facts::{self, WriterFiles};
+use super::super::replace::foreign_history;
 use super::super::tools::Source;
 
 /// A file in a data directory that names the copy which it is.
@@ -121,6 +122,30 @@ pub(super) fn take_not_kept(directory: Directory<'_>) -> Vec<Unique> {
     // There is no such file unless a leader was demoted.
     let _ = fs::remove_file(path);
     inventory.unwrap_or_default()
+}
+
+/// Whether Patroni cannot start the server because of another timeline's history file. A rewind that is still running
+/// leaves the directory in the same state, and needs that file.
+pub(super) fn has_foreign_history(directory: Directory<'_>) -> bool {
+    let is_rewind = |process: fs::DirEntry| {
+        let command = fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
+        let is_ours =
+            |argument: &str| fs::canonicalize(argument).ok() == fs::canonicalize(directory.data).ok();
+        command.contains("pg_rewind\0") && command.split('\0').any(is_ours)
+    };
+    foreign_history(directory).is_ok_and(|file| file.is_some())
+        && fs::read_dir("/proc").is_ok_and(|processes| !processes.flatten().any(is_rewind))
+}
+
+/// Renames such files. `recovery_target_timeline` would not help, because Patroni overwrites it.
+pub(super) fn hide_foreign_history(directory: Directory<'_>) -> io::Result<()> {
+    while has_foreign_history(directory)
+        && let Some(file) = foreign_history(directory)?
+    {
+        pointsman_log::info!(file = %file.display(), "renaming a history file that keeps the server from starting");
+        directory::at(&file, fs::rename(&file, file.with_extension("foreign")))?;
+    }
+    Ok(())
 }
 
 /// The copy that a data directory holds.

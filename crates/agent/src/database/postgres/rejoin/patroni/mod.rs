@@ -173,6 +173,7 @@ impl<'a> Attempt<'a> {
             spans_regions: self.api.rest.spans_regions,
             is_stopped: self.directory().installation() != Installation::Running,
             copy: data::copy_in(&self.host.data),
+            has_foreign_history: is_stalled && data::has_foreign_history(self.directory()),
             is_stalled,
         }
     }
@@ -276,6 +277,12 @@ impl Procedure for Attempt<'_> {
             Next::Start => {
                 self.api.start().await;
                 tokio::time::sleep(OBSERVE_EVERY).await;
+            }
+            Next::Unblock { detaches } => {
+                if detaches {
+                    self.api.change(&cluster.detaching(false)).await?;
+                }
+                data::hide_foreign_history(self.directory()).map_err(failed)?;
             }
             Next::AbandonCopy => drop(self.api.change(&cluster.entering(Phase::Gathered)).await?),
             Next::Spread => self.spread(&situation, &cluster).await?,
