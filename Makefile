@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions failovers test test-clean test-long lint lint-page lint-python lint-shell doc deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions combinations failovers test test-clean test-long lint lint-page lint-python lint-shell doc deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -58,6 +58,10 @@ simulate: simulate-promotions
 # Runs the model of databases through the rules that move their writer. A seed takes about 1 ms.
 simulate-promotions:
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
+
+# Plays random events on random mixes of the features that change answers.
+combinations:
+	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- combination::clients
 
 # Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays four.
 ROUNDS ?= 500

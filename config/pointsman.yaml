@@ -59,7 +59,7 @@ services:
       us-east: {a: [198.51.100.10], aaaa: ["2001:db8:1::10"]}
     ttl: {min: 5s, max: 60s}
     all_down: serve_all
-    failback: {auto: {after: 1m}}
+    failback: {auto: {after: 1m, forgive: 15s}}
   petstore:                     # writes to petstore-db: only a workflow or an operator moves its clients
     names: [petstore.gtm.example.com]
     policy: {failover: [eu-west, us-east]}

@@ -837,6 +837,11 @@ regions:
               json:             # JSON pointer (RFC 6901) → expected value, or a test as above
                 /status: green
                 /shards/0/role: {matches: "^(leader|follower)$"}
+            application:        # tells the application's replies from a proxy's, for `serve_at_least`; all
+                                # given tests must hold; default: any reply but 502, 504 and an HTML 503
+              status: [200-500] # codes and ranges; default: any
+              header: x-app-version          # a header's name, or "NAME: PART OF THE VALUE"; default: none
+              body: '"status":' # as in `expect`; default: any
             body_bytes_max: 65536            # bytes of the body that are read; default: 65536; 1 to 16777216
             redirects: 3        # redirects to follow within the timeout, never from https to http; `connect`
                                 # and secrets apply only to this URL's host; default: 0, and a redirect is the
@@ -935,9 +940,15 @@ regions:
       service:
         at_least: 2             # checks that must pass; 1 to the number of deciding checks
         of:
-          - http: {url: "https://us.example.com/healthz", expect: {body: {equals: OK}}}
-          - http: {url: "https://us.example.com/version", expect: {json: {/version: {contains: "8."}}}}
-          - http: {url: "https://us.example.com/cart/healthz"}
+          - http:
+              url: "https://us.example.com/healthz"
+              expect: {body: {equals: OK}}
+              application: {header: "server: uvicorn"}
+          - http:
+              url: "https://us.example.com/version"
+              expect: {json: {/version: {contains: "8."}}}
+              application: {body: version}
+          - http: {url: "https://us.example.com/cart/healthz", application: {status: [500]}}
           - kubernetes:         # counts the ready nodes of the region's `kubernetes`, by topology labels
               region: us-east-1 # only those with this topology.kubernetes.io/region; default: all
               selector: pool=shop            # and with these labels, as for `kubectl -l`; default: all
@@ -1015,6 +1026,8 @@ services:
         after_max: 30m          # the wait doubles up to this while the region keeps failing; default: it does
                                 # not grow; at most 24h
         over: 10m               # clients return gradually during this time; default: 0s, at once; at most 24h
+        forgive: 15s            # after a first outage of at most this long, there is no wait and no ramp;
+                                # default: 15s without `failback`, else 0s (never); at most 5m
     objectives:                 # `check` rejects a configuration that cannot meet them
       rto: 10m                  # time from a failure until all clients that honour TTLs have left;
                                 # default: none

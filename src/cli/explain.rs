@@ -79,10 +79,19 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
                 (true, None) => painted("yes", Paint::Good),
                 (false, _) => painted("no", Paint::Dim),
             };
-            vec![reason.region.as_str().into(), answered, reason.words.as_str().into()]
+            let grade = reason.grade.as_deref().map(Into::into);
+            [reason.region.as_str().into(), answered]
+                .into_iter()
+                .chain(grade)
+                .chain([reason.words.as_str().into()])
+                .collect()
         })
         .collect();
-    out.push_str(&table(&["REGION", "ANSWERED", "WHY"], &rows));
+    let headers: &[&str] = match service.regions.iter().any(|reason| reason.grade.is_some()) {
+        true => &["REGION", "ANSWERED", "GRADE", "WHY"],
+        false => &["REGION", "ANSWERED", "WHY"],
+    };
+    out.push_str(&table(headers, &rows));
     if !service.aliases.is_empty() {
         out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall, true)));
     }

@@ -8,6 +8,7 @@ mod zoo;
 mod alloc;
 mod answer_counts;
 mod blindness;
+mod combination;
 mod declared;
 mod diff;
 mod engine;

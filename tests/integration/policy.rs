@@ -15,8 +15,8 @@ use pointsman_config::{self as config, AllDown, Config, Environment, Service, Sw
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_geo::{World, parse_networks, read_mmdb};
 use pointsman_region::{
-    Audience, Choice, Dial, Eligibility, Membership, Pick, Rule, Scene, Serving, Tree, UNKNOWN, choose,
-    reasons,
+    Audience, Choice, Dial, Eligibility, Membership, Pick, Placement, Rule, Scene, Serving, Tree, UNKNOWN,
+    choose, reasons,
 };
 use pointsman_table::{Answers, Client, Drawn, Image, SetId, Table};
 use pointsman_wire::{Message, Name, RecordType, ShowName, ShowRdata, ask};
@@ -170,7 +170,7 @@ fn policy(rng: &mut Rng, depth: u8, lots: bool) -> String {
 struct State {
     eligibility: Named<RegionId, Eligibility>,
     members: BTreeMap<RegionId, Membership>,
-    serving: Vec<RegionId>,
+    serving: Placement,
     dial: Option<Dial>,
 }
 
@@ -189,17 +189,18 @@ fn state(config: &Config, rng: &mut Rng) -> State {
             held: rng.u8(..20) == 0,
             quarantined: rng.u8(..10) == 0,
             fault: pointsman_region::Fault::None,
+            readiness: pointsman_region::Readiness::Ready,
             could_change_in: Duration::from_secs(rng.u64(1..30)),
         }
     });
     let members = config.regions.ids().map(|region| {
         let out = || Membership::Out { was_member: rng_bool(region), fit_since: None, released: false };
         // An ineligible region has stopped serving; an eligible region may still be waiting to serve again.
-        let keeps = eligibility[region].fit() && rng.u8(..4) > 0;
+        let keeps = eligibility[region].fit() && (rng.u8(..4) > 0 || eligibility[region].forced);
         (region, if keeps { Membership::In } else { out() })
     });
     let members: BTreeMap<_, _> = members.collect();
-    let serving = config.regions.ids().filter(|_| rng.bool()).collect();
+    let serving = Placement::anywhere(config.regions.ids().filter(|_| rng.bool()).collect());
     let dial = (rng.u8(..3) == 0).then(|| Dial {
         shares: REGIONS.iter().map(|region| ((*region).to_owned(), rng.u32(0..3))).collect(),
         ..Dial::default()
@@ -217,7 +218,7 @@ fn scene<'a>(config: &'a Config, state: &'a State) -> Scene<'a> {
         eligibility: &state.eligibility,
         members: &state.members,
         dial: state.dial.as_ref(),
-        serving: Serving::Regions(&state.serving),
+        serving: Serving::Before(&state.serving),
         change_ahead: false,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::from_secs(100)),
@@ -427,10 +428,11 @@ impl Bench {
             held: false,
             quarantined: false,
             fault: pointsman_region::Fault::None,
+            readiness: pointsman_region::Readiness::Ready,
             could_change_in: Duration::from_secs(20),
         });
         let members = config.regions.ids().map(|id| (id, Membership::initial(&eligibility[id]))).collect();
-        let state = State { eligibility, members, serving: Vec::new(), dial: None };
+        let state = State { eligibility, members, serving: Placement::default(), dial: None };
         let answers = config.services.iter().map(|(id, service)| {
             let audience = &audiences[id.position()];
             Answers::compile(service, audience, &decide(&config, service, audience, &state))

@@ -1,4 +1,4 @@
-//! Spill and the floor with the shipped daemon, nginx, Unbound and Prometheus.
+//! Spill and the floor with the shipped daemon, nginx, HAProxy, Unbound and Prometheus.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -62,16 +62,20 @@ fn webs() -> Option<Vec<Web>> {
 
 /// `region`: the keys of a region besides `layers`.
 fn start(name: &str, webs: &[Web], region: impl Fn(&str) -> String, service: &str) -> Daemon {
+    start_with(name, webs.iter().map(|web| check(web.address, "")).collect(), region, service)
+}
+
+fn check(address: SocketAddr, keys: &str) -> String {
+    format!("{{http: {{url: 'http://{address}/healthz', {keys}}}}}")
+}
+
+fn start_with(name: &str, checks: Vec<String>, region: impl Fn(&str) -> String, service: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
     let (dns, http) = (ports::free_for_both(), SocketAddr::from(([127, 0, 0, 1], ports::free())));
     daemon.http = Some(http);
-    let regions = REGIONS.iter().zip(webs).map(|(name, web)| {
-        format!(
-            "  {name}: {{layers: {{service: [{{http: 'http://{}/healthz'}}]}}, {}}}\n",
-            web.address,
-            region(name)
-        )
-    });
+    let regions = REGIONS.iter().zip(checks);
+    let regions = regions
+        .map(|(name, check)| format!("  {name}: {{layers: {{service: [{check}]}}, {}}}\n", region(name)));
     let text = format!(
         "mode: answer
 listen: {{dns: ['127.0.0.1:{dns}'], http: '{http}', control: control.sock}}
@@ -100,22 +104,93 @@ fn assert_has(text: &str, part: &str) {
 fn the_floor_readmits_a_region_only_while_its_application_replies() {
     let Some(mut webs) = webs() else { return };
     let daemon = start("floor", &webs, |_| String::new(), "policy: {all: [a, b, c]}, serve_at_least: 100%");
-    let answers = |hosts: &[&str]| {
-        let mut addresses = daemon.addresses(NAME);
-        addresses.sort();
-        addresses.iter().map(|address| &address[8..]).eq(hosts.iter().copied())
-    };
     std::fs::write(webs[0].file("500"), "").unwrap();
     std::fs::write(webs[1].file("502"), "").unwrap();
     until("the failures", PATIENCE, || {
         ["a", "b"].iter().all(|region| daemon.health(region) == "unreachable")
     });
-    until("the region with status 500 to be answered", PATIENCE, || answers(&["1", "3"]));
+    until("the region with status 500 to be answered", PATIENCE, || hosts(&daemon) == "13");
     assert_eq!(daemon.metric("pointsman_region_readmitted_services{region=\"a\"}"), Some(1.0));
     assert_has(&daemon.cli(&["status"]).out, "a: re-admitted in 1 service");
     assert_has(&daemon.cli(&["explain", NAME]).out, "only 33 % of the service is in healthy regions");
     webs[0].program.kill();
-    until("the region that refuses to be withdrawn", PATIENCE, || answers(&["3"]));
+    until("the region that refuses to be withdrawn", PATIENCE, || hosts(&daemon) == "3");
+}
+
+/// HAProxy in front of a region's web server.
+struct Proxy {
+    address: SocketAddr,
+    program: Program,
+}
+
+impl Proxy {
+    fn start(web: &Web, port: u16) -> Option<Self> {
+        let address = SocketAddr::new(web.address.ip(), port);
+        let config = format!(
+            "global\n maxconn 100\ndefaults\n mode http\n retries 0\n timeout connect 5s\n timeout client 60s\n \
+             timeout server 60s\nlisten web\n bind {address}\n server app {}\n",
+            web.address
+        );
+        std::fs::write(web.file("haproxy.cfg"), config).unwrap();
+        let mut command = Command::new(find("haproxy", "haproxy", &["/usr/sbin"])?);
+        command.args(["-db", "-f"]).arg(web.file("haproxy.cfg"));
+        let program = Program::start(&mut command, "haproxy", &web.file("haproxy.log"));
+        until("HAProxy", PATIENCE, || TcpStream::connect(address).is_ok());
+        Some(Self { address, program })
+    }
+}
+
+fn proxies(webs: &[Web]) -> Option<Vec<Proxy>> {
+    let port = ports::free();
+    webs.iter().map(|web| Proxy::start(web, port)).collect()
+}
+
+/// The last digits of the addresses in one answer.
+fn hosts(daemon: &Daemon) -> String {
+    let mut addresses = daemon.addresses(NAME);
+    addresses.sort();
+    addresses.iter().map(|address| &address[8..]).collect()
+}
+
+#[test]
+fn a_rolling_restart_of_haproxy_is_forgiven_once() {
+    let Some(webs) = webs() else { return };
+    let Some(mut proxies) = proxies(&webs) else { return };
+    let checks = proxies.iter().map(|proxy| check(proxy.address, "")).collect();
+    let keys = "policy: {all: [a, b, c]}, failback: {auto: {after: 1h, over: 1h, forgive: 2m}}";
+    let daemon = start_with("rolling", checks, |_| String::new(), keys);
+    let mut restart = |at: usize, others: &str| {
+        proxies[at].program.kill();
+        until("the withdrawal", PATIENCE, || hosts(&daemon) == others);
+        proxies[at] = Proxy::start(&webs[at], proxies[at].address.port()).unwrap();
+        until("the recovery", PATIENCE, || daemon.health(REGIONS[at]) == "healthy");
+        hosts(&daemon)
+    };
+    assert_eq!([restart(0, "23"), restart(1, "13"), restart(2, "12")], ["123"; 3]);
+    assert_eq!(restart(0, "23"), "23");
+    assert_has(&daemon.cli(&["explain", NAME]).out, "a no waiting healthy");
+}
+
+#[test]
+fn the_floor_tells_the_application_from_haproxy() {
+    let Some(mut webs) = webs() else { return };
+    let Some(proxies) = proxies(&webs) else { return };
+    let marks =
+        ["", "application: {header: 'Server: NGINX'}", "application: {status: [500-599], body: nginx}"];
+    let checks = proxies.iter().zip(marks).map(|(proxy, marks)| check(proxy.address, marks)).collect();
+    let keys = "policy: {all: [a, b, c]}, serve_at_least: 100%, all_down: nodata";
+    let daemon = start_with("application", checks, |_| String::new(), keys);
+    assert_has(&daemon.cli(&["check"]).to_string(), "a dead application: a/service/http cannot tell");
+    for (web, status) in webs.iter().zip(["500", "502", "502"]) {
+        std::fs::write(web.file(status), "").unwrap();
+    }
+    until("the failures", PATIENCE, || REGIONS.iter().all(|region| daemon.health(region) == "unreachable"));
+    until("all regions to be re-admitted", PATIENCE, || hosts(&daemon) == "123");
+    webs.iter_mut().for_each(|web| web.program.kill());
+    until("HAProxy's replies", PATIENCE, || {
+        REGIONS.iter().all(|region| daemon.region(region)["why"].as_str().unwrap().contains("503"))
+    });
+    assert_eq!(hosts(&daemon), "");
 }
 
 /// Ten caches with equally many clients put a load of 120 on region a, whose capacity is 100.

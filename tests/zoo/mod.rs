@@ -257,6 +257,7 @@ pub fn led_beside(lines: &str) -> Table {
         held: false,
         quarantined: false,
         fault: pointsman_region::Fault::None,
+        readiness: pointsman_region::Readiness::Ready,
         could_change_in: Duration::from_secs(SERVICE_TTL.into()),
     });
     let members = config.regions.ids().map(|id| (id, Membership::In)).collect();
@@ -265,7 +266,7 @@ pub fn led_beside(lines: &str) -> Table {
         eligibility: &eligibility,
         members: &members,
         dial: None,
-        serving: Serving::Regions(&[]),
+        serving: Serving::Before(&pointsman_region::Placement::default()),
         change_ahead: false,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::ZERO),

@@ -94,8 +94,13 @@ impl Daemon {
         }
         let mut traffic = self.traffic.clone();
         forecast.notes = self.apply_to(&mut traffic, order, now).unwrap_or_default();
-        let moved = traffic.step(&self.setup.config, &self.setup.audiences, &self.senses, &self.outside, now);
+        let Setup { config, audiences, .. } = &*self.setup;
+        let mut moved = traffic.step(config, audiences, &self.senses, &self.outside, now);
+        if self.balance_copy(&mut traffic, now.mono) {
+            moved.extend(&traffic.step(config, audiences, &self.senses, &self.outside, now));
+        }
         let choices = |id| Some((id, [self.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
+        moved.picks.extend(&moved.portions);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
     }
 
@@ -112,9 +117,6 @@ impl Daemon {
                 );
                 match kind {
                     OverrideKind::Drain => {
-                        let spill =
-                            "these are the shares before spill, which may move further clients at once";
-                        notes.extend(traffic.spills().then(|| spill.to_owned()));
                         let stays: Vec<_> =
                             self.ways_out(region, now).ok()?.into_iter().flat_map(|way| way.what).collect();
                         notes.extend(

@@ -25,7 +25,6 @@ mod bulletin;
 mod candidate;
 mod command;
 mod conclude;
-mod conditions;
 mod daemon;
 mod declared;
 mod dial_book;
@@ -82,7 +81,6 @@ pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
 pub use command::command;
-pub use conditions::{Conditions, RegionCondition, ServiceCondition};
 pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
@@ -101,7 +99,10 @@ pub use sites::{
     Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
     LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,
 };
-pub use traffic::{Moved, Outside, ServiceMemory, Traffic};
+pub use traffic::{
+    Absence, Conditions, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,
+    ServiceMemory, Traffic,
+};
 use trigger::TriggerState;
 pub use updates::{
     Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,

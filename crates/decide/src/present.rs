@@ -1,15 +1,19 @@
 //! The daemon's present state, as the start of a simulation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use pointsman_base::{Health, Now, Timestamp, Token, stable_hash};
 use pointsman_cluster::{Facts, NodeView};
-use pointsman_health::Verdict;
+use pointsman_health::{LoadSample, Reading, Verdict};
+use pointsman_region::{Fault, Known};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::keys::StateKey;
-use super::{Daemon, ServiceMemory, Setup};
+use super::sense::place_name;
+use super::steering::Balancer;
+use super::{Conditions, Daemon, ServiceMemory, Setup};
 
 /// What a simulation needs in order to continue from a running daemon. It has no secrets.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -30,6 +34,12 @@ pub struct Present {
     pub state: BTreeMap<String, Value>,
     /// The checks that do not pass, with the reason.
     pub checks: BTreeMap<String, (Verdict, String)>,
+    /// Those of them that fail only by the application's reply.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub replying: BTreeSet<String>,
+    /// The progress of waits, ramps and floors; `None` from an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<Conditions>,
     /// The members of each group, as of its newest round.
     pub members: BTreeMap<String, Vec<MemberState>>,
     /// The health of each region.
@@ -92,6 +102,27 @@ impl Setup {
 }
 
 impl Daemon {
+    /// The present conditions, for `pointsman diff` and the reload guard.
+    pub fn conditions(&self) -> Conditions {
+        self.traffic.conditions(&self.setup.config)
+    }
+
+    /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have advanced while its
+    /// checks settled. `loads`: by region.
+    pub fn assume(&mut self, present: &Present, loads: &BTreeMap<String, f64>, now: Now) {
+        let config = &self.setup.config;
+        if let Some(conditions) = &present.conditions {
+            self.traffic.assume(config, conditions, now.mono);
+        }
+        self.balancer = Balancer::restored(&present.state).without_rounds();
+        self.traffic.set_allowances(self.balancer.allowances(config));
+        for (region, &value) in loads.iter().filter_map(|(name, load)| Some((config.regions.id(name)?, load)))
+        {
+            let result = Ok(Reading { value, age: Duration::ZERO });
+            self.readings.record(config, LoadSample { region, result }, now.mono);
+        }
+    }
+
     /// The present state, for `pointsman what-if --live`.
     pub fn present(&self, now: Now) -> Present {
         let config = &self.setup.config;
@@ -100,6 +131,7 @@ impl Daemon {
         let checks = checks.map(|(id, state)| {
             (config.checks.name(id).to_string(), (state.verdict(), state.reason().to_owned()))
         });
+        let replying = self.senses.checks.iter().filter(|(_, state)| state.fault() == Fault::Reply);
         let members = config.groups.ids().filter_map(|id| {
             let views = &self.senses.groups[id].round.as_ref()?.views;
             Some((config.groups.name(id).to_string(), views.iter().map(MemberState::of).collect()))
@@ -119,6 +151,8 @@ impl Daemon {
             store_fails: self.store_trouble().is_some() || self.is_alone(),
             state: self.present_state(),
             checks: checks.collect(),
+            replying: replying.map(|(id, _)| config.checks.name(id).to_string()).collect(),
+            conditions: Some(self.conditions()),
             members: members.collect(),
             health: self.senses.regions.iter().map(|(id, state)| (region(id), state.health())).collect(),
             answers: answers.collect(),
@@ -136,9 +170,19 @@ impl Daemon {
             if let Some(order) = self.traffic.override_of(id) {
                 put(StateKey::Override(name), json!(order));
             }
-            // The journal is not copied, so the stored loss of a region would start its workflows a second time.
-            if let Some(known) = self.senses.regions[id].known().filter(|known| known.health.serves()) {
-                put(StateKey::Region(name), json!(known));
+            match self.senses.regions[id].known() {
+                Some(known) if known.health.serves() => put(StateKey::Region(name), json!(known)),
+                // The journal is not copied, so the stored loss of a region would start its workflows a second time.
+                Some(known) => {
+                    let found = Known { generation: 0, episode: None, armed: false, ..known.clone() };
+                    put(StateKey::Region(name), json!(found));
+                }
+                None => {}
+            }
+        }
+        for (&(service, region), place) in &self.senses.places {
+            if let Some(known) = place.known() {
+                put(StateKey::Place(&place_name(config, service, region)), json!(known));
             }
         }
         for id in config.services.ids() {

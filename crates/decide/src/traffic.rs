@@ -1,5 +1,7 @@
 //! Decides which regions each service answers, from health, dials and operators' orders.
 
+mod conditions;
+mod outlook;
 mod places;
 mod service;
 
@@ -9,13 +11,16 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{
-    Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Membership, Note, Override, OverrideKind,
-    Progress, Reason, Rule, Scene, Steer, choose, describe_rule, last_resort, reasons,
+    Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Membership, Note, OutageState, Override,
+    OverrideKind, Progress, Readiness, Reason, Rule, Scene, Steer, describe_rule, last_resort, reasons,
 };
 
+pub use self::conditions::{Absence, Conditions, PlaceCondition, RegionCondition, ServiceCondition};
+pub use self::outlook::Outlook;
 use self::places::own_eligibility;
+pub(crate) use self::places::{Shortcoming, Shortcomings};
 pub use self::service::ServiceMemory;
-use self::service::ServiceState;
+use self::service::{Inputs, ServiceState};
 use super::HealthTracker;
 use super::dial_book::names_of;
 
@@ -27,8 +32,9 @@ pub struct Traffic {
     eligibility: Named<RegionId, Eligibility>,
     /// Like `eligibility`, for each service that has its own layers.
     own_eligibility: BTreeMap<ServiceId, Named<RegionId, Eligibility>>,
-    /// The regions in which the service of a Kubernetes object cannot take clients, and why.
-    unready: BTreeMap<(ServiceId, RegionId), &'static str>,
+    shortcomings: Shortcomings,
+    /// The time of the last step.
+    stepped: Option<Now>,
     /// At least one dial has an expiry.
     dials_end: bool,
     /// Something other than `eligibility` has changed since the last step, such as a dial.
@@ -39,8 +45,7 @@ pub struct Traffic {
     revision: u64,
     /// Like `revision`, without the steps that only spill has caused.
     layout: u64,
-    /// At least one service has a floor, and at least one spills.
-    has_floors: bool,
+    /// At least one service spills.
     spills: bool,
     /// How many clients each region takes in services that spill; empty if all take all.
     allowances: Vec<Allowance>,
@@ -109,12 +114,12 @@ impl Traffic {
             overrides,
             eligibility: Named::default(),
             own_eligibility: BTreeMap::new(),
-            unready: BTreeMap::new(),
+            shortcomings: BTreeMap::new(),
+            stepped: None,
             touched: true,
             ordered: true,
             revision: 0,
             layout: 0,
-            has_floors: config.services.values().any(|service| service.steering.floor.is_some()),
             spills: config.services.values().any(|service| service.steering.spill),
             allowances: Vec::new(),
             is_rebalanced: false,
@@ -130,21 +135,17 @@ impl Traffic {
         mut stored_override: impl FnMut(&str) -> Option<Override>,
         mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
     ) -> Self {
-        let services = new.services.map(|id, service| {
+        let services = new.services.map(|id, _| {
             let name = new.services.name(id);
             let Some(before) = old.services.id(name) else {
                 return ServiceState::restored(new, id, memory(name).unwrap_or_default());
             };
             let state = &self.services[before];
-            let mut next = ServiceState::restored(new, id, self.memory(old, before));
-            let region = |before: RegionId| new.regions.id(old.regions.name(before));
-            for (id, member) in &state.members {
-                if let Some(id) = region(*id).filter(|id| service.regions.contains(id)) {
-                    next.members.insert(id, member.clone());
-                }
-            }
-            let before = state.chosen.as_ref().map_or_else(|| state.before.clone(), Choice::regions);
-            next.before = before.into_iter().filter_map(region).collect();
+            let members =
+                state.roster.members().iter().map(|(id, it)| (&**old.regions.name(*id), it.clone()));
+            let mut next = ServiceState::resumed(new, id, self.memory(old, before), members);
+            let answered = state.answered().into_iter().filter_map(|id| new.regions.id(old.regions.name(id)));
+            next.reclassify(answered.collect());
             next
         });
         let overrides = new.regions.ids().filter_map(|id| {
@@ -178,24 +179,22 @@ impl Traffic {
         (self.touched, self.ordered) = (true, true);
     }
 
-    /// Sets where the services of Kubernetes objects cannot take clients.
-    pub(crate) fn set_unready(&mut self, unready: BTreeMap<(ServiceId, RegionId), &'static str>) {
-        self.touched |= self.unready != unready;
-        self.unready = unready;
+    /// Sets what Kubernetes reports against regions.
+    pub(crate) fn set_shortcomings(&mut self, shortcomings: Shortcomings) {
+        self.touched |= self.shortcomings != shortcomings;
+        self.shortcomings = shortcomings;
     }
 
-    /// Why the service of a Kubernetes object cannot take clients in a region.
-    pub(crate) fn unready(&self, service: ServiceId, region: RegionId) -> Option<&'static str> {
-        self.unready.get(&(service, region)).copied()
+    /// What Kubernetes reports against a region, for the service of an object.
+    pub(crate) fn shortcoming(&self, service: ServiceId, region: RegionId) -> Option<Shortcoming> {
+        self.shortcomings.get(&(service, region)).copied()
     }
 
     /// Records that clients are classified differently, after new geolocation data was loaded.
     pub(crate) fn relocated(&mut self, config: &Config) {
         for (id, state) in self.services.iter_mut() {
-            if config.services[id].policy.asks_where()
-                && let Some(choice) = state.chosen.take()
-            {
-                state.before = choice.regions();
+            if config.services[id].policy.asks_where() {
+                state.reclassify(state.answered());
             }
         }
         self.touched = true;
@@ -211,8 +210,7 @@ impl Traffic {
         now: Now,
     ) -> Moved {
         let eligibility = config.regions.map(|region, _| self.eligibility(config, senses, outside, region));
-        let own =
-            own_eligibility(config, senses, outside.nameless.iter().chain(self.unready.keys()), &eligibility);
+        let own = own_eligibility(config, senses, &outside.nameless, &self.shortcomings, &eligibility);
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
             old.len() == new.len() && old.values().eq(new.values())
         };
@@ -223,24 +221,26 @@ impl Traffic {
         // If nothing but time has passed, only failbacks, ramps and spill can change anything.
         let only_time = unchanged && !self.touched;
         self.touched = false;
+        self.stepped = Some(now);
         let is_rebalanced = std::mem::take(&mut self.is_rebalanced);
         let mut moved = Moved::default();
         for (id, service) in config.services.iter() {
             let state = &mut self.services[id];
             let ahead = outside.dialling.contains(&id);
-            let waits = state.members.values().any(Membership::is_held);
-            let progress = state.advance(service, now.wall);
+            let waits = state.roster.members().values().any(Membership::is_held);
+            let progress = state.roster.advance(service, now.wall);
             let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);
             if only_time && !waits && !is_steered && state.change_ahead == ahead {
                 continue;
             }
             state.change_ahead = ahead;
             let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
-            if state.step(config, service, eligibility, now) || progress == Progress::Stored {
+            let trees = audiences[id.position()].trees();
+            let inputs = Inputs { config, service, trees, eligibility, allowances: &self.allowances, now };
+            let (chosen, is_stored) = state.decide(&inputs);
+            if is_stored || progress == Progress::Stored {
                 moved.places.insert(id);
             }
-            let scene = state.scene(config, eligibility, state.steer(service, &self.allowances), now.mono);
-            let chosen = choose(service, audiences[id.position()].trees(), &scene);
             let before = state.chosen.as_ref();
             if !before.is_some_and(|before| before.answers_like(&chosen)) {
                 moved.answers.insert(id);
@@ -285,10 +285,11 @@ impl Traffic {
             forced: order == Some(OverrideKind::Force),
             held: order == Some(OverrideKind::Hold),
             quarantined: outside.quarantined.contains(&region),
-            fault: match self.has_floors && state.known_health().is_some_and(Health::is_bad) {
+            fault: match state.known_health().is_some_and(Health::is_bad) {
                 true => senses.fault(&config.regions[region].layers),
                 false => Fault::None,
             },
+            readiness: Readiness::Ready,
             could_change_in: senses.could_change_in(region),
         }
     }
@@ -342,7 +343,7 @@ impl Traffic {
     }
 
     /// The state of a service's ramps, floor and spill.
-    pub(crate) fn steer(&self, config: &Config, service: ServiceId) -> Steer<'_> {
+    pub fn steer(&self, config: &Config, service: ServiceId) -> Steer<'_> {
         self.services[service].steer(&config.services[service], &self.allowances)
     }
 
@@ -360,6 +361,22 @@ impl Traffic {
             choice.each_region(&mut |region| answered.insert(region));
         }
         answered
+    }
+
+    /// Whether a region's latest outage is forgiven by all services that spill there, or else by all that follow its
+    /// health.
+    pub(crate) fn outage(&self, config: &Config, region: RegionId) -> OutageState {
+        let worst = |spills: bool| {
+            let services = config.services.iter().filter(|(_, it)| {
+                it.steering.spill == spills
+                    && it.switched_by == SwitchedBy::Health
+                    && it.regions.contains(&region)
+            });
+            services
+                .map(|(id, _)| self.steer(config, id).outages.state(region).unwrap_or(OutageState::Counted))
+                .max()
+        };
+        worst(true).or_else(|| worst(false)).unwrap_or(OutageState::Counted)
     }
 
     /// What a service answers; `None` before the first step.
@@ -393,29 +410,22 @@ impl Traffic {
         }
         let state = &mut self.services[service];
         if config.services[service].switched_by == SwitchedBy::Workflow {
-            let served = state.chosen.as_ref().map_or_else(|| state.before.clone(), Choice::regions);
-            for region in served {
+            for region in state.answered() {
                 state.left.insert(config.regions.name(region).to_string(), now);
             }
             state.left.retain(|region, _| dial.share(region) == 0);
         }
         self.dials_end |= dial.expires.is_some();
+        // Regions that traffic is sent to on purpose need not wait for failback.
+        state.roster.release(|region| dial.share(config.regions.name(region)) > 0);
         state.dial = Some(dial);
         (self.touched, self.ordered) = (true, true);
-        // Regions that traffic is sent to on purpose need not wait for failback.
-        let dial = state.dial.as_ref().expect("it was just set");
-        for (region, member) in &mut state.members {
-            if dial.share(config.regions.name(*region)) > 0 {
-                member.release();
-            }
-        }
         Ok(())
     }
 
     /// The regions that have lost their place in a service.
     pub(crate) fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
-        let out = self.services[service].members.iter().filter(|(_, member)| member.was_member_and_lost_it());
-        out.map(|(region, _)| *region)
+        self.services[service].out()
     }
 
     /// Restores what a dial has changed besides the shares: which regions were withdrawn and wait for failback, and
@@ -427,11 +437,7 @@ impl Traffic {
         left: BTreeMap<String, Timestamp>,
     ) {
         self.services[service].left = left;
-        for region in out {
-            if let Some(member) = self.services[service].members.get_mut(&region) {
-                *member = Membership::restored_out();
-            }
-        }
+        out.for_each(|region| self.services[service].roster.withdraw(region));
         self.touched = true;
     }
 
@@ -448,11 +454,7 @@ impl Traffic {
         if (&state.dial, &state.left) == (&dial, &left) {
             return false;
         }
-        for (region, member) in &mut state.members {
-            if dial.as_ref().is_some_and(|dial| dial.share(config.regions.name(*region)) > 0) {
-                member.release();
-            }
-        }
+        state.roster.release(|id| dial.as_ref().is_some_and(|dial| dial.share(config.regions.name(id)) > 0));
         (state.dial, state.left) = (dial, left);
         self.dials_end |= self.services[service].dial_ends();
         self.touched = true;
@@ -523,9 +525,7 @@ impl Traffic {
     /// Lets a region return to services without waiting for failback.
     pub(crate) fn release_places(&mut self, region: RegionId) {
         for (_, state) in self.services.iter_mut() {
-            if let Some(member) = state.members.get_mut(&region) {
-                member.release();
-            }
+            state.roster.release(|other| other == region);
         }
         self.touched = true;
     }
@@ -563,7 +563,7 @@ impl Traffic {
 
     /// The duty of each region.
     pub fn duties(&self, config: &Config) -> Named<RegionId, Duty> {
-        let members = self.services.values().flat_map(|state| &state.members);
+        let members = self.services.values().flat_map(|state| state.roster.members());
         let held: IdSet<RegionId> =
             members.filter(|(_, member)| member.is_held()).map(|(region, _)| *region).collect();
         config.regions.map(|region, _| {
@@ -586,7 +586,7 @@ impl Traffic {
     pub fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
         self.services
             .iter()
-            .filter(move |(_, state)| state.members.get(&region).is_some_and(Membership::is_held))
+            .filter(move |(_, state)| state.roster.members().get(&region).is_some_and(Membership::is_held))
             .map(|(id, _)| id)
     }
 
@@ -633,15 +633,18 @@ impl Traffic {
         let tree = audience.trees().get(usize::from(class))?;
         let spec = &config.services[service];
         let scene = self.scene(config, service, now);
-        // A region without endpoints only counts as unreachable. The text gives the health that was measured.
+        // A region without an address only counts as unreachable. The text gives the health that was measured.
         let mut eligibility = scene.eligibility.clone();
-        for &region in spec.regions.iter().filter(|region| self.unready(service, **region).is_some()) {
-            eligibility[region] = self.eligibility[region];
+        for &region in &spec.regions {
+            if self.shortcoming(service, region) == Some(Shortcoming::NoAddress) {
+                eligibility[region] = self.eligibility[region];
+            }
         }
         let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
-            if let Some(why) = self.unready(service, *region) {
-                reason.words.push_str(&format!("; in Kubernetes: {why}"));
+            if let Some(shortcoming) = self.shortcoming(service, *region) {
+                reason.words.push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
+                reason.grade = Some(scene.grade(*region).as_str().to_owned());
             }
             let Some(place) = senses.places.get(&(service, *region)) else { continue };
             if place.health() != Health::Healthy {
@@ -663,13 +666,7 @@ impl Traffic {
     /// The part of a service's state that is kept in the store.
     pub fn memory(&self, config: &Config, service: ServiceId) -> ServiceMemory {
         let state = &self.services[service];
-        let out = state.members.iter().filter(|(_, member)| member.was_member_and_lost_it());
-        let out = out.map(|(region, _)| config.regions.name(*region).to_string());
-        let out = out.chain(state.elsewhere.iter().cloned()).collect();
         let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };
-        let name = |region: RegionId| config.regions.name(region).to_string();
-        let returns = state.returns.iter().map(|(region, last)| (name(region), last)).collect();
-        let readmitted = state.readmitted.iter().copied().map(name).collect();
-        ServiceMemory { dial: state.dial.clone(), out, left: state.left.clone(), names, returns, readmitted }
+        ServiceMemory { dial: state.dial.clone(), left: state.left.clone(), names, ..state.history(config) }
     }
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::{Config, Trigger};
-use pointsman_region::{Eligibility, Known, RegionState};
+use pointsman_region::{Eligibility, Known, Readiness, RegionState};
 
 /// The state of a trigger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -217,6 +217,7 @@ pub(crate) fn target_objection(
         Eligibility { drained: true, .. } => "drained".to_owned(),
         Eligibility { held: true, .. } => "held out by an operator".to_owned(),
         Eligibility { unmeasured: true, .. } => format!("unknown, last known {health}"),
+        Eligibility { readiness: Readiness::Unready, .. } => format!("{health}, without ready endpoints"),
         _ => health.to_owned(),
     };
     Some(format!("{name} is not fit to take over: {why}"))
@@ -456,16 +457,7 @@ store: {embedded: {path: state}}
     #[test]
     fn the_target_must_be_known_to_serve() {
         let config = config();
-        let good = Eligibility {
-            known: Some(Health::Healthy),
-            unmeasured: false,
-            drained: false,
-            forced: false,
-            held: false,
-            quarantined: false,
-            fault: pointsman_region::Fault::None,
-            could_change_in: SECOND,
-        };
+        let good = Eligibility::HEALTHY;
         let why = |eligibility: Eligibility| target_objection(&config, RegionId(1), &eligibility);
         assert_eq!(why(good), None);
         assert_eq!(

@@ -35,6 +35,9 @@ pub(crate) struct LastKnown {
     pub target: Option<Target>,
     pub addresses: Vec<String>,
     pub is_ready: Option<bool>,
+    /// The cluster does not confirm `is_ready` at present.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_remembered: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_target: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,6 +69,20 @@ impl Ledger {
             |(one, other): (&Entry, &Entry)| one.spec == other.spec && addresses(one).eq(addresses(other));
         self.entries.keys().eq(other.entries.keys())
             && self.entries.values().zip(other.entries.values()).all(is_alike)
+    }
+
+    /// The services and regions that are ready only by memory, and why.
+    pub fn remembered(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
+        self.entries.iter().flat_map(|(key, entry)| {
+            let copies = entry.copies.iter().filter(|(_, it)| it.is_remembered && it.is_ready != Some(false));
+            copies.map(move |(region, copy)| {
+                let why = match copy.missing {
+                    Some(_) => "the object and its target have disappeared",
+                    None => "the target cannot be read",
+                };
+                (key.service(), region.as_str(), why)
+            })
+        })
     }
 
     /// The services and regions that are known to have no ready endpoint, and why.

@@ -106,6 +106,7 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
 
 /// Records what the watched clusters say about an entry. What they do not say stays as it was.
 fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster>>, now: Timestamp) {
+    entry.copies.values_mut().for_each(|copy| copy.is_remembered = true);
     for (region, cluster) in clusters {
         let copy = match (cluster.objects.get(key), entry.copies.get_mut(region)) {
             (Some(object), _) => {
@@ -126,6 +127,7 @@ fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster
         // A server that has lost the object has lost its target too, while the pods may still run.
         if sighting.exists || copy.missing.is_none_or(|missing| missing.was_reported) {
             copy.is_ready = sighting.is_ready.or(copy.is_ready);
+            copy.is_remembered = !sighting.exists && sighting.is_ready.is_none();
             copy.lacks_target = !sighting.exists && sighting.is_ready.is_some();
         }
         // Controllers clear the status while they restart.

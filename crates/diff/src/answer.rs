@@ -4,7 +4,7 @@ use std::fmt;
 
 use pointsman_base::{RegionId, mix, stable_hash};
 use pointsman_config::{Config, Service};
-use pointsman_region::{Pick, Sticky};
+use pointsman_region::{Offer, Pick, Sticky};
 use pointsman_table::{Found, Image};
 use pointsman_transfer::Records;
 use pointsman_wire::{Name, RecordType, ShowRdata};
@@ -51,14 +51,16 @@ pub struct Variant {
 impl Answer {
     /// The answer of a service that has made this pick.
     pub(crate) fn of_pick(config: &Config, service: &Service, pick: &Pick) -> Self {
+        // Alias targets are not resolved here.
+        let offer =
+            |id| if service.aliases.contains_key(&id) { Offer::Records } else { Offer::of(service, id) };
+        let pick = &*pick.answerable(service.regions.iter().copied(), &offer);
         match pick {
             Pick::Nodata => return Self::Nodata,
             Pick::Servfail => return Self::Servfail,
             _ => {}
         }
-        let mut variants = Vec::new();
-        add_variants(config, service, pick, 1.0, &mut variants);
-        variants.sort_by(|a: &Variant, b| a.records.cmp(&b.records));
+        let variants = variants(config, service, pick);
         let binding = binding(config, service, pick).filter(|_| variants.len() > 1);
         Self::Records { variants, binding: binding.map(|hash| format!("{hash:016x}")) }
     }
@@ -135,8 +137,9 @@ fn record(rtype: RecordType, rdata: &[u8]) -> String {
     format!("{rtype} {}", ShowRdata { rtype, rdata })
 }
 
-fn add_variants(config: &Config, service: &Service, pick: &Pick, of: f64, variants: &mut Vec<Variant>) {
-    let mut add = |regions: &[RegionId], share: f64| {
+fn variants(config: &Config, service: &Service, pick: &Pick) -> Vec<Variant> {
+    let mut variants: Vec<Variant> = Vec::new();
+    for (regions, share) in pick.variants() {
         let mut records: Vec<_> = regions.iter().flat_map(|id| records_of(config, service, *id)).collect();
         records.sort();
         records.dedup();
@@ -145,21 +148,9 @@ fn add_variants(config: &Config, service: &Service, pick: &Pick, of: f64, varian
             Some(known) => known.share += share,
             None => variants.push(Variant { regions, records, share }),
         }
-    };
-    let parts: Vec<(&Pick, u32)> = match pick {
-        Pick::One(_) => {
-            return pick.shares().into_iter().for_each(|(region, share)| add(&[region], of * share));
-        }
-        Pick::All(regions) => return add(regions, of),
-        Pick::Nodata | Pick::Servfail => return,
-        Pick::Lot(parts) => parts.iter().map(|(pick, weight)| (pick, *weight)).collect(),
-        Pick::Sticky(sticky) => sticky.among.iter().map(|(_, weight, pick)| (pick, *weight)).collect(),
-        Pick::Ranked(parts) => Pick::widths(parts).collect(),
-    };
-    let total: f64 = parts.iter().map(|(_, weight)| f64::from(*weight)).sum();
-    for (part, weight) in parts {
-        add_variants(config, service, part, of * f64::from(weight) / total, variants);
     }
+    variants.sort_by(|a, b| a.records.cmp(&b.records));
+    variants
 }
 
 /// A hash of everything that decides which client a `sticky` policy binds to which records.
@@ -179,8 +170,10 @@ fn binding(config: &Config, service: &Service, pick: &Pick) -> Option<u64> {
             let prefix = u64::from(u16::from_be_bytes([prefix.ipv4, prefix.ipv6]));
             Some(parts.fold(mix(salt ^ mix(prefix)), u64::wrapping_add))
         }
-        // Configurations are compared without ramps and spill.
-        Pick::One(_) | Pick::All(_) | Pick::Ranked(_) | Pick::Nodata | Pick::Servfail => None,
+        Pick::Ranked(parts) => {
+            parts.iter().filter_map(|(_, part)| binding(config, service, part)).reduce(u64::wrapping_add)
+        }
+        Pick::One(_) | Pick::All(_) | Pick::Nodata | Pick::Servfail => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares two configurations by their effect, and finds the changes that the reload guard stops. A [`Preview`]
 //! compares the answers before and after an order in the same way.
 //!
-//! Answers come from the daemon's own [`pointsman_region::choose`], and both sides are evaluated under the same
+//! Answers come from the daemon's own rules ([`pointsman_decide::Outlook`]), and both sides have the same
 //! [`Conditions`]. Things are matched by name, so their order in the files does not matter. No result contains a secret.
 
 mod answer;

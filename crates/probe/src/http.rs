@@ -9,7 +9,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use hyper::body::Bytes;
 use hyper::header::{
-    AUTHORIZATION, CONTENT_ENCODING, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue as Value, LOCATION,
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue as Value,
+    LOCATION,
 };
 use hyper::{Method, StatusCode};
 use pointsman_config::{HeaderValue, HttpCheck, HttpMethod, StatusRange, shown};
@@ -34,8 +35,11 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
             .map_err(|failure| failure_with_redirects(&redirects_followed, failure))?;
         let is_expected = passes(check, answer.status);
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
-            // With these two statuses, a proxy reports that the application has not replied.
-            contact.replied = !matches!(answer.status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT);
+            contact.replied = is_from_application(check, &answer);
+            if check.application.is_some() && !is_expected {
+                let sender = if contact.replied { "the application" } else { "not the application" };
+                contact.note("sender", || sender.to_owned());
+            }
             return Ok(with_redirects(&redirects_followed, judge(check, &answer, contact)));
         }
         let next = match next(&hop, &answer) {
@@ -186,7 +190,7 @@ async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact)
         headers,
         body: hop.body.clone(),
         connect: check.connect.as_ref().filter(|_| same_origin),
-        body_bytes_max: if check.expect.is_some() { check.body_bytes_max } else { 0 },
+        body_bytes_max: if check.reads_body() { check.body_bytes_max } else { 0 },
         ..Request::new(hop.method.clone(), &hop.url, &trust)
     };
     let Exchange { answer, version, .. } = whole_exchange(contact, net, request).await?;
@@ -226,7 +230,30 @@ async fn headers(check: &HttpCheck, contact: &Contact, same_origin: bool) -> Res
 }
 
 fn passes(check: &HttpCheck, status: StatusCode) -> bool {
-    check.status.iter().any(|range| (range.first..=range.last).contains(&status.as_u16()))
+    is_among(&check.status, status)
+}
+
+fn is_among(ranges: &[StatusRange], status: StatusCode) -> bool {
+    ranges.iter().any(|range| (range.first..=range.last).contains(&status.as_u16()))
+}
+
+/// Whether the application has answered, and not a proxy in its place.
+fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
+    let has_header = |name: &str, part: &str| {
+        let mut values = answer.headers.get_all(name).iter();
+        values.any(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase().contains(part))
+    };
+    let Some(marks) = &check.application else {
+        return match answer.status {
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => false,
+            // Health endpoints use this status too, but rarely with an HTML page as HAProxy and nginx do.
+            StatusCode::SERVICE_UNAVAILABLE => !has_header(CONTENT_TYPE.as_str(), "text/html"),
+            _ => true,
+        };
+    };
+    (marks.status.is_empty() || is_among(&marks.status, answer.status))
+        && marks.header.as_ref().is_none_or(|(name, part)| has_header(name, part))
+        && marks.body.as_ref().is_none_or(|test| test.holds(&answer.body))
 }
 
 fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {

@@ -8,7 +8,7 @@ use pointsman_cluster::{LagHistory, Standing};
 use pointsman_config::{Check, CheckKind, Lag, LagBound, Layer, Layers, Schedule, SilentMeans};
 use pointsman_health::{Finding, Sample, Verdict, Window};
 
-use super::Tally;
+use super::{Fault, Tally};
 
 /// The state of one check: the window of its newest results, and for a cluster also the grade of its standing.
 #[derive(Clone, Debug)]
@@ -23,6 +23,8 @@ pub struct CheckState {
     lag_history: LagHistory,
     /// How many more replies of the application are needed before a failure counts as one by reply.
     replies_needed: u8,
+    /// The newest conclusive result is a failure.
+    has_just_failed: bool,
 }
 
 /// After a failure without a reply, this many replies in a row are needed: an application that replies only now and
@@ -36,7 +38,7 @@ pub struct Bearing {
     could_change_in: Duration,
     wavers: bool,
     seen: bool,
-    fails_by_reply: bool,
+    fault: Fault,
 }
 
 impl CheckState {
@@ -44,7 +46,14 @@ impl CheckState {
     pub fn new(check: &Check) -> Self {
         let window = Window::new(&check.schedule);
         let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| window.clone());
-        Self { window, grade, group_lost: false, lag_history: LagHistory::default(), replies_needed: 0 }
+        Self {
+            window,
+            grade,
+            group_lost: false,
+            lag_history: LagHistory::default(),
+            replies_needed: 0,
+            has_just_failed: false,
+        }
     }
 
     /// Presumes a verdict that an earlier process knew, until this process has measured the check.
@@ -62,14 +71,21 @@ impl CheckState {
             Finding::Fail(_) | Finding::Pass(_) => {
                 self.replies_needed = self.replies_needed.saturating_sub(1)
             }
-            Finding::Unknown(_) | Finding::Hold(_) => {}
+            Finding::Unknown(_) | Finding::Hold(_) => return self.window.take(&sample.finding, now),
         }
+        self.has_just_failed = matches!(sample.finding, Finding::Fail(_));
         self.window.take(&sample.finding, now)
     }
 
-    /// Whether the check fails only because of what the application replies.
-    pub fn fails_by_reply(&self) -> bool {
-        self.verdict() == Verdict::Fail && self.replies_needed == 0
+    /// How the check fails. A dead region that begins to pass must not count as one that replies with errors, or the
+    /// floor would give it its clients back before its wait and its ramp.
+    pub fn fault(&self) -> Fault {
+        match self.verdict() {
+            Verdict::Pass => Fault::None,
+            Verdict::Fail if self.replies_needed > 0 => Fault::Other,
+            Verdict::Fail if self.has_just_failed => Fault::Reply,
+            Verdict::Fail | Verdict::Unknown => Fault::Unclear,
+        }
     }
 
     /// Records the region's standing in a group of voters, and its lag if there is a bound; returns whether the
@@ -138,7 +154,7 @@ impl CheckState {
             could_change_in: self.window.could_change_in(),
             wavers: self.window.may_change_soon(),
             seen: self.window.seen(),
-            fails_by_reply: self.fails_by_reply(),
+            fault: self.fault(),
         }
     }
 

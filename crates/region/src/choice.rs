@@ -3,7 +3,7 @@
 use pointsman_base::RegionId;
 use pointsman_config::StickyPrefix;
 
-use super::Portion;
+use super::{Grade, Portion};
 
 /// What a service answers at present, decided from health, duty and dials.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -202,40 +202,15 @@ impl Pick {
     /// clients.
     pub fn shares(&self) -> Vec<(RegionId, f64)> {
         let mut shares: Vec<(RegionId, f64)> = Vec::new();
-        self.add_shares(1.0, &mut shares);
-        shares
-    }
-
-    fn add_shares(&self, of: f64, shares: &mut Vec<(RegionId, f64)>) {
-        let mut add = |region: RegionId, share: f64| match shares.iter_mut().find(|(id, _)| *id == region) {
-            Some((_, sum)) => *sum += share,
-            None => shares.push((region, share)),
-        };
-        match self {
-            Self::One(parts) => {
-                let total: f64 = parts.iter().map(|(_, share)| f64::from(*share)).sum();
-                parts.iter().for_each(|(region, share)| add(*region, of * f64::from(*share) / total));
-            }
-            Self::All(regions) => regions.iter().for_each(|region| add(*region, of)),
-            Self::Lot(parts) => {
-                let total: f64 = parts.iter().map(|(_, share)| f64::from(*share)).sum();
-                parts
-                    .iter()
-                    .for_each(|(pick, share)| pick.add_shares(of * f64::from(*share) / total, shares));
-            }
-            Self::Sticky(sticky) => {
-                let total: f64 = sticky.among.iter().map(|(_, weight, _)| f64::from(*weight)).sum();
-                for (_, weight, pick) in &sticky.among {
-                    pick.add_shares(of * f64::from(*weight) / total, shares);
+        for (regions, share) in self.variants() {
+            for region in regions {
+                match shares.iter_mut().find(|(id, _)| id == region) {
+                    Some((_, sum)) => *sum += share,
+                    None => shares.push((*region, share)),
                 }
             }
-            Self::Ranked(parts) => {
-                for (pick, width) in Self::widths(parts) {
-                    pick.add_shares(of * f64::from(width) / f64::from(Portion::ALL.ranks()), shares);
-                }
-            }
-            Self::Nodata | Self::Servfail => {}
         }
+        shares
     }
 }
 
@@ -249,8 +224,8 @@ pub enum Rule {
     },
     /// The policy, among regions that may serve.
     Policy {
-        /// Which group of regions it chose from.
-        among: Among,
+        /// The best grade among the policy's regions. It chose from those, and from the re-admitted ones.
+        among: Grade,
         /// A dial sets the shares among those regions.
         dialled: bool,
     },
@@ -260,18 +235,5 @@ pub enum Rule {
 
 impl Rule {
     /// The policy chooses among member regions, without a dial.
-    pub const POLICY: Self = Self::Policy { among: Among::Members, dialled: false };
-}
-
-/// The group of regions that a policy chooses from. Each group is used only if the ones before it give nothing.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Among {
-    /// Regions that are members of the service.
-    Members,
-    /// Healthy regions that wait for failback.
-    Waiting,
-    /// Degraded regions.
-    Degraded,
-    /// Regions that the service's floor has re-admitted. They are also answered along with each other group.
-    Readmitted,
+    pub const POLICY: Self = Self::Policy { among: Grade::InService, dialled: false };
 }

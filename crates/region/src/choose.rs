@@ -6,9 +6,9 @@ use std::time::Duration;
 use pointsman_base::{Expiry, Health, Mono, Named, RegionId, Token};
 use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
-use super::choice::{Among, Outcome, Rule, Sticky};
+use super::choice::{Outcome, Rule, Sticky};
 use super::returns::step_span;
-use super::{Choice, Eligibility, Membership, Pick, SPILL_ROUND, Steer, Tree};
+use super::{Choice, Eligibility, Grade, Membership, Pick, SPILL_ROUND, Serving, Steer, Tree};
 
 /// The inputs of a choice.
 #[derive(Clone, Copy, Debug)]
@@ -31,24 +31,10 @@ pub struct Scene<'a> {
     pub now: Mono,
 }
 
-/// What the service answered last.
-#[derive(Clone, Copy, Debug)]
-pub enum Serving<'a> {
-    /// This choice, with the same classes of clients.
-    Choice(&'a Choice),
-    /// Some of these regions; the classes of clients were different ones.
-    Regions(&'a [RegionId]),
-}
-
-impl Serving<'_> {
-    /// Whether this class of clients was sent to this region.
-    fn has(&self, class: usize, region: RegionId) -> bool {
-        match self {
-            Self::Choice(choice) => {
-                choice.outcome(class as u16).is_some_and(|outcome| outcome.pick.has(region))
-            }
-            Self::Regions(regions) => regions.contains(&region),
-        }
+impl Scene<'_> {
+    /// The grade of a region.
+    pub fn grade(&self, region: RegionId) -> Grade {
+        Grade::of(&self.eligibility[region], self.members.get(&region).is_none_or(Membership::is_in))
     }
 }
 
@@ -179,43 +165,43 @@ fn dialled(
     Some(Pick::One(shares))
 }
 
-/// Answers follow health, among the member regions. If the policy has none of them for a client, it chooses among
-/// regions that wait for failback, then among degraded ones, then among re-admitted ones, and only then does `all_down` decide.
+/// The policy chooses among its regions of the best grade, and those that the floor has re-admitted. If all others fail,
+/// `all_down` decides.
 fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> (Pick, Rule) {
-    let mut own = None;
-    let readmitted = scene.steer.readmitted;
-    for among in [Among::Members, Among::Waiting, Among::Degraded, Among::Readmitted] {
-        let may = |region: RegionId| match among {
-            Among::Members => scene.members.get(&region).is_none_or(Membership::is_in),
-            Among::Waiting => scene.eligibility[region].fully_fit(),
-            Among::Degraded => scene.eligibility[region].fit(),
-            Among::Readmitted => readmitted.contains(&region),
-        };
-        // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same
-        // holds for one that waits for failback, or else a flapping region would move all clients on every flap.
-        let stays = |region: RegionId| {
-            let proven = among == Among::Members && scene.eligibility[region].known != Some(Health::Degraded);
-            proven || scene.serving.has(class, region)
-        };
-        // For a service that follows health, a dial only changes shares: it never empties the answer, and never leads
-        // clients to a region that their policy does not have.
-        if scene.dial.is_some() {
-            let own = own.get_or_insert_with(|| tree.regions());
-            if let Some(pick) =
-                dialled(own, tree, scene, |region| may(region) || readmitted.contains(&region))
-            {
-                return (pick, Rule::Policy { among, dialled: true });
-            }
+    let is_readmitted = |region: RegionId| scene.steer.readmitted.contains(&region);
+    let has_clients =
+        |id: RegionId| scene.serving.has(class, tree, id) || scene.steer.reinstated.contains(&id);
+    let is_dialled = |id: RegionId| scene.dial.is_some_and(|dial| dial.share(scene.regions.name(id)) > 0);
+    let grade = |region: RegionId| match scene.grade(region) {
+        // An unknown result changes nothing, so a silent API server takes no clients away.
+        Grade::Remembered if has_clients(region) || is_dialled(region) => Grade::InService,
+        Grade::Dead if is_readmitted(region) => Grade::Erroring,
+        grade => grade,
+    };
+    let mut among = Grade::Excluded;
+    tree.each(0, &mut |region, _| {
+        if among != Grade::InService {
+            among = among.min(grade(region));
         }
-        let Some(mut pick) = tree.prefer(&may, &stays) else { continue };
-        let may = |region| may(region) || readmitted.contains(&region);
-        let stays = |region| stays(region) || readmitted.contains(&region);
-        if !readmitted.is_empty() {
-            pick = tree.prefer(&may, &stays).unwrap_or(pick);
-        }
-        return (scene.steer.divide(tree, pick, &may, &stays), Rule::Policy { among, dialled: false });
+    });
+    let may = |region: RegionId| (among.passes() && grade(region) == among) || is_readmitted(region);
+    // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same holds
+    // for one that waits for failback, or else a flapping region would move all clients on every flap. An unready region
+    // may stay so for ever, and has no failback that would restore the policy's order.
+    let stays = |region: RegionId| {
+        let follows_order = matches!(among, Grade::InService | Grade::Remembered | Grade::Unready)
+            && scene.eligibility[region].known != Some(Health::Degraded);
+        follows_order || is_readmitted(region) || has_clients(region)
+    };
+    // For a service that follows health, a dial only changes shares: it never empties the answer, and never leads
+    // clients to a region that their policy does not have.
+    if let Some(pick) = scene.dial.and_then(|_| dialled(&tree.regions(), tree, scene, may)) {
+        return (pick, Rule::Policy { among, dialled: true });
     }
-    (all_down(service, scene, tree.regions()), Rule::AllDown)
+    match tree.prefer(&may, &stays) {
+        Some(pick) => (scene.steer.divide(tree, pick, &may, &stays), Rule::Policy { among, dialled: false }),
+        None => (all_down(service, scene, tree.regions()), Rule::AllDown),
+    }
 }
 
 impl Tree {
@@ -250,23 +236,28 @@ impl Tree {
             Self::Region(region) => may(*region).then(|| Pick::certain(*region)),
             Self::Rule(inner) => inner.pick_within(zeros, may, stays),
             Self::First(parts) => {
-                let mut second = None;
+                let mut passed: Vec<Pick> = Vec::new();
                 for part in parts {
                     match part {
                         Self::Region(region) if !may(*region) => {}
                         Self::Region(region) if stays(*region) => return Some(Pick::certain(*region)),
                         part => {
-                            let Some(pick) = part.pick_within(zeros, may, stays) else { continue };
-                            let mut any_stays = false;
-                            pick.each_region(&mut |region| any_stays |= stays(region));
-                            if any_stays {
+                            // With a share in a later part, a region that was passed over would next count as having
+                            // these clients, and get all of them.
+                            let is_left = |region| may(region) && !passed.iter().any(|pick| pick.has(region));
+                            let Some(pick) =
+                                part.pick_within(zeros, &(&is_left as &dyn Fn(RegionId) -> bool), stays)
+                            else {
+                                continue;
+                            };
+                            if pick.any(stays) {
                                 return Some(pick);
                             }
-                            second.get_or_insert(pick);
+                            passed.push(pick);
                         }
                     }
                 }
-                second
+                passed.into_iter().next()
             }
             Self::Lot(parts) => {
                 let fit = parts.iter().filter_map(|(weight, part)| Some((weighted(*weight, part)?, *weight)));
@@ -353,7 +344,9 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
         for region in &service.regions {
             let eligibility = &scene.eligibility[*region];
             let change = match scene.members.get(region) {
-                _ if choice.has(*region) => eligibility.could_change_in,
+                _ if choice.has(*region) || scene.steer.outages.is_brief(*region) => {
+                    eligibility.could_change_in
+                }
                 Some(member @ Membership::Out { .. }) if service.switched_by == SwitchedBy::Health => {
                     let failback = scene.steer.returns.failback(service, *region);
                     match (member.returns_in(failback, scene.now), failback) {
@@ -434,11 +427,9 @@ mod tests {
                 known,
                 unmeasured: matches!(state, 'u' | '?'),
                 drained: state == 'x',
-                forced: false,
-                held: false,
                 quarantined: state == 'q',
-                fault: crate::Fault::None,
                 could_change_in: 10 * SECOND,
+                ..Eligibility::HEALTHY
             };
             eligibility.push(name, own).ok();
             let fit_since = (state == 'w').then_some(Mono(SECOND));
@@ -450,7 +441,7 @@ mod tests {
             eligibility: &eligibility,
             members: &members,
             dial,
-            serving: Serving::Regions(serving),
+            serving: Serving::Before(&crate::Placement::anywhere(serving.to_vec())),
             change_ahead: false,
             steer: Steer::NONE,
             now: Mono(11 * SECOND),

@@ -1,14 +1,14 @@
 //! Explains to operators, region by region, why a service answers what it does.
 
-use pointsman_base::{Health, RegionId, listed};
+use pointsman_base::{Health, RegionId, listed, show_span};
 use pointsman_config::{AllDown, Policy, Service, SwitchedBy};
 use pointsman_geo::Facts;
 
-use super::choice::{Among, Rule};
+use super::choice::Rule;
 use super::choose::Scene;
 use super::floor::weights;
 use super::tree::{distance, matching};
-use super::{Membership, Outcome, Pick, Portion, Tree};
+use super::{Grade, Membership, Outcome, Pick, Portion, Tree};
 
 /// Why one region is answered or not.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -19,6 +19,9 @@ pub struct Reason {
     pub chosen: bool,
     /// Its share, if the answer is drawn at random.
     pub share: Option<u32>,
+    /// The name of its [`Grade`]; `None` if a workflow switches the service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grade: Option<String>,
     /// Explanation for operators.
     pub words: String,
 }
@@ -38,14 +41,25 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
     let rule_text = match rule {
         Rule::Dial { dialled: true } => by(true),
         Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
-        Rule::Policy { among: Among::Members, dialled } => by(dialled),
-        Rule::Policy { among: Among::Waiting, dialled } => {
+        Rule::Policy { among: Grade::InService, dialled } => by(dialled),
+        Rule::Policy { among: Grade::Waiting, dialled } => {
             format!("no region is in service, so one that waits for failback is used; {}", by(dialled))
         }
-        Rule::Policy { among: Among::Degraded, dialled } => {
+        Rule::Policy { among: Grade::Degraded, dialled } => {
             format!("no region is healthy, so a degraded one is used; {}", by(dialled))
         }
-        Rule::Policy { among: Among::Readmitted, dialled } => format!("no region is fit; {}", by(dialled)),
+        Rule::Policy { among: Grade::Remembered | Grade::Unconfirmed, dialled } => {
+            format!(
+                "no region is known to be ready, so one that was last seen ready is used; {}",
+                by(dialled)
+            )
+        }
+        Rule::Policy { among: Grade::Unready, dialled } => {
+            format!("no region is ready, so one that passes its checks is used; {}", by(dialled))
+        }
+        Rule::Policy { among: Grade::Erroring | Grade::Dead | Grade::Excluded, dialled } => {
+            format!("no region is fit; {}", by(dialled))
+        }
         Rule::AllDown => {
             let dialled = scene
                 .dial
@@ -104,6 +118,8 @@ pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outc
             region: scene.regions.name(region).to_string(),
             chosen,
             share: share(&outcome.pick, region),
+            grade: (service.switched_by == SwitchedBy::Health)
+                .then(|| scene.grade(region).as_str().to_owned()),
             words,
         }
     });
@@ -216,6 +232,15 @@ fn describe_health(
         "answered by the all-down policy".to_owned()
     } else if scene.steer.readmitted.contains(&region) {
         describe_readmission(service, scene)
+    } else if let Some(readiness) = describe_readiness(scene.grade(region), chosen) {
+        readiness.to_owned()
+    } else if let Some(limit) =
+        service.steering.forgive.filter(|_| scene.steer.outages.is_brief(region) && !eligibility.held)
+    {
+        format!(
+            "out until it is fit again; it returns without a wait if the outage lasts at most {}",
+            show_span(limit)
+        )
     } else if let Some(waiting) = waiting {
         waiting
     } else if chosen {
@@ -235,6 +260,17 @@ fn describe_health(
         }
     };
     format!("{health}; {detail}")
+}
+
+fn describe_readiness(grade: Grade, chosen: bool) -> Option<&'static str> {
+    match (grade, chosen) {
+        (Grade::Remembered, false) => {
+            Some("it gets no new clients while another region is known to be ready")
+        }
+        (Grade::Unconfirmed, false) => Some("it returns once its cluster confirms that it is ready"),
+        (Grade::Unconfirmed | Grade::Unready, true) => Some("chosen, because no region is known to be ready"),
+        _ => None,
+    }
 }
 
 fn describe_readmission(service: &Service, scene: &Scene<'_>) -> String {

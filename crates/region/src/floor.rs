@@ -7,64 +7,91 @@ use std::collections::BTreeMap;
 use pointsman_base::{Named, RegionId};
 use pointsman_config::{Policy, Region, Service};
 
-use super::{Eligibility, Fault, Membership};
+use super::{Eligibility, Fault, Grade, Membership, Portion, Returns};
 
 /// What the floor of a service is decided from.
 #[derive(Debug)]
-pub struct Floor<'a> {
-    /// All regions; used for their capacities.
+pub(crate) struct Floor<'a> {
     pub regions: &'a Named<RegionId, Region>,
-    /// Health and orders, for each region.
     pub eligibility: &'a Named<RegionId, Eligibility>,
-    /// The regions of the service.
     pub members: &'a BTreeMap<RegionId, Membership>,
+    pub returns: &'a Returns,
     /// The regions that were re-admitted until now.
     pub readmitted: &'a [RegionId],
     /// The regions that have been members until now.
     pub leaving: &'a [RegionId],
 }
 
+/// The regions that fill the floor.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    /// Working regions whose wait or ramp ends now, because a failing region would be re-admitted otherwise.
+    pub early: Vec<RegionId>,
+    /// Regions that are answered although they are not members.
+    pub readmitted: Vec<RegionId>,
+}
+
+/// Why a region can fill the floor, in the order of preference.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reserve {
+    /// It has recovered while it was re-admitted, and keeps its clients during its wait.
+    Recovered,
+    /// It is on its ramp, or waits for its failback.
+    Working(Grade),
+    Failing,
+}
+
 impl Floor<'_> {
-    /// The regions to re-admit: no more than the floor needs, because they may really be broken. Those that have
-    /// clients come first, so that no client is moved from one failing region to another.
-    pub fn readmit(&self, service: &Service) -> Vec<RegionId> {
-        let Some(percent) = service.steering.floor else { return Vec::new() };
+    /// Admits no more regions than the floor needs, because they may really be broken. Of the failing ones, those that
+    /// have clients come first, so that no client is moved from one failing region to another.
+    pub fn admit(&self, service: &Service) -> Admission {
+        let mut admission = Admission::default();
+        let Some(percent) = service.steering.floor else { return admission };
         if self.members.values().all(Membership::is_in) {
-            return Vec::new();
+            return admission;
         }
         let weight = weights(service, self.regions);
         let needed = service.regions.iter().map(&weight).sum::<u64>() * u64::from(percent);
-        let is_member = |region: &&RegionId| self.members.get(region).is_none_or(Membership::is_in);
-        let mut have: u64 = service.regions.iter().filter(is_member).map(&weight).sum();
-        let out = service.regions.iter().filter(|region| !is_member(region));
-        let mut candidates: Vec<RegionId> =
-            out.copied().filter(|region| weight(region) > 0 && self.may_readmit(*region)).collect();
-        candidates.sort_by_key(|region| {
-            (
-                !self.eligibility[*region].fit(),
-                !self.readmitted.contains(region),
-                !self.leaving.contains(region),
-            )
-        });
-        candidates.retain(|region| {
-            let is_needed = have * 100 < needed;
-            have += weight(region);
-            is_needed
-        });
-        candidates.sort_unstable();
-        candidates
+        let is_whole = |id: &&RegionId| {
+            self.grade(**id) == Grade::InService && self.returns.portion(**id) == Portion::ALL
+        };
+        let mut have: u64 = service.regions.iter().filter(is_whole).map(&weight).sum();
+        let others = service.regions.iter().filter(|region| !is_whole(region) && weight(region) > 0);
+        let mut reserves: Vec<_> =
+            others.filter_map(|region| Some((self.reserve(*region)?, *region))).collect();
+        if reserves.iter().all(|(reserve, _)| *reserve != Reserve::Failing) {
+            reserves.retain(|(reserve, _)| *reserve == Reserve::Recovered);
+        }
+        reserves.sort_by_key(|(it, id)| (*it, !self.readmitted.contains(id), !self.leaving.contains(id)));
+        for (reserve, region) in reserves {
+            if have * 100 >= needed {
+                break;
+            }
+            have += weight(&region);
+            match reserve {
+                Reserve::Working(_) => admission.early.push(region),
+                Reserve::Recovered | Reserve::Failing => admission.readmitted.push(region),
+            }
+        }
+        admission.readmitted.sort_unstable();
+        admission
     }
 
-    fn may_readmit(&self, region: RegionId) -> bool {
+    fn grade(&self, region: RegionId) -> Grade {
+        Grade::of(&self.eligibility[region], self.members.get(&region).is_none_or(Membership::is_in))
+    }
+
+    fn reserve(&self, region: RegionId) -> Option<Reserve> {
         let eligibility = &self.eligibility[region];
         let is_answered = self.readmitted.contains(&region);
-        match eligibility.fault {
-            _ if eligibility.drained || eligibility.quarantined || eligibility.held => false,
-            // A re-admitted region that recovers keeps its clients while it waits for its failback.
-            _ if eligibility.fit() => is_answered,
-            Fault::Reply => true,
-            Fault::Unclear => is_answered,
-            Fault::None | Fault::Other => false,
+        match self.grade(region) {
+            grade @ Grade::InService => Some(Reserve::Working(grade)),
+            _ if eligibility.held => None,
+            Grade::Waiting | Grade::Degraded if is_answered => Some(Reserve::Recovered),
+            grade @ (Grade::Waiting | Grade::Degraded) => Some(Reserve::Working(grade)),
+            Grade::Erroring => Some(Reserve::Failing),
+            Grade::Dead if is_answered && eligibility.fault == Fault::Unclear => Some(Reserve::Failing),
+            Grade::Remembered | Grade::Unconfirmed | Grade::Unready | Grade::Dead | Grade::Excluded => None,
         }
     }
 }

@@ -5,6 +5,9 @@
 //! last known health. A timeout counts against a region only after the self-check has ruled out a failure of this
 //! site's own network, where there is anything to compare with. Only a service's `all_down` setting can make its
 //! answer empty.
+//!
+//! A service's answer is decided in this order: its [`Roster`] says which regions are members, [`Grade::of`] ranks
+//! them, [`choose`] applies the policy to the best grade, and [`Pick::answerable`] gives the responses.
 
 mod assess;
 mod audience;
@@ -17,14 +20,19 @@ mod fastest;
 mod fault;
 mod flip;
 mod floor;
+mod grade;
 mod idle;
 mod layers;
 mod membership;
 mod note;
+mod offer;
+mod outages;
 mod portion;
 mod probe_targets;
 mod returns;
+mod roster;
 mod self_check;
+mod serving;
 mod several;
 mod steer;
 mod tree;
@@ -32,21 +40,25 @@ mod tree;
 pub use assess::{Assessment, CheckState, Why, assess};
 pub use audience::{Audience, UNKNOWN};
 pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max};
-pub use choice::{Among, Choice, Outcome, Pick, Rule, Sticky};
-pub use choose::{Dial, Scene, Serving, choose, has_records, initial, last_resort};
+pub use choice::{Choice, Outcome, Pick, Rule, Sticky};
+pub use choose::{Dial, Scene, choose, has_records, initial, last_resort};
 pub use duty::{Duty, Override, OverrideKind};
 pub use explain::{Reason, branch, describe_rule, reasons, share};
 pub use fastest::{explain_fastest, idle_fastest};
 pub use fault::Fault;
 pub use flip::{Flip, Known, RegionState};
-pub use floor::Floor;
+pub use grade::{Grade, Readiness};
 pub use idle::idle_rules;
 pub use layers::{Tally, breaks_in, recovers_in};
 pub use membership::{Eligibility, Membership};
 pub use note::Note;
+pub use offer::Offer;
+pub use outages::{Outage, OutageState, Outages};
 pub use portion::Portion;
 pub use probe_targets::{JITTER, ProbeTargets, TargetOwner, late_domains};
 pub use returns::{Progress, Return, Returns};
+pub use roster::{Evidence, Roster};
 pub use self_check::{Blindness, Doubt, Intake, ProbeEcho, RoundDoubt, SelfCheckState, Source};
+pub use serving::{Placement, Serving};
 pub use steer::{Allowance, SPILL_ROUND, Steer};
 pub use tree::Tree;

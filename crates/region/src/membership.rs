@@ -5,7 +5,7 @@
 //!   ┌────┐ ─────────────────────────────────► ┌─────┐
 //!   │ In │                                    │ Out │
 //!   └────┘ ◄───────────────────────────────── └─────┘
-//!            fit, and failback lets it: at once if it never was a member,
+//!            fit and ready, and failback lets it: at once if it never was a member,
 //!            after a time without a break, or when an operator releases it
 //! ```
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, rounded_span, show_span};
 use pointsman_config::Failback;
 
-use super::Fault;
+use super::{Fault, Readiness};
 
 /// Whether a region is a member of a service, so that the service may send clients there.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,16 +49,38 @@ pub struct Eligibility {
     pub quarantined: bool,
     /// How it fails.
     pub fault: Fault,
+    /// Whether the service has endpoints there.
+    pub readiness: Readiness,
     /// The shortest time in which its health could change, if every coming result contradicted it.
     pub could_change_in: Duration,
 }
 
 impl Eligibility {
-    /// Whether the region may serve: not drained, not quarantined, and not known to be bad unless it is forced.
+    /// A healthy region without orders.
+    pub const HEALTHY: Self = Self {
+        known: Some(Health::Healthy),
+        unmeasured: false,
+        drained: false,
+        forced: false,
+        held: false,
+        quarantined: false,
+        fault: Fault::None,
+        readiness: Readiness::Ready,
+        could_change_in: Duration::ZERO,
+    };
+
+    /// This region for a service that has no address there. Not even an order can send clients to it.
+    #[must_use]
+    pub fn without_address(self) -> Self {
+        let fault = self.fault.max(Fault::Other);
+        Self { known: Some(Health::Unreachable), unmeasured: false, forced: false, fault, ..self }
+    }
+
+    /// Whether the region may serve: not drained, not quarantined, and neither known to be bad nor unready unless it is
+    /// forced.
     pub fn fit(&self) -> bool {
-        !self.drained
-            && !self.quarantined
-            && (self.forced || self.known.is_none_or(|health| !health.is_bad()))
+        let works = self.known.is_none_or(|health| !health.is_bad()) && self.readiness != Readiness::Unready;
+        !self.drained && !self.quarantined && (self.forced || works)
     }
 
     /// Whether the region is known to be healthy at present, or forced by an operator.
@@ -101,15 +123,9 @@ impl Membership {
                     return;
                 }
                 let fit_for = now.since(*fit_since.get_or_insert(now));
-                let back = !*was_member
-                    || eligibility.forced
-                    || (!eligibility.held
-                        && (*released
-                            || match failback {
-                                Failback::Auto { after } => fit_for >= after,
-                                Failback::Manual => false,
-                            }));
-                if back {
+                let has_waited = matches!(failback, Failback::Auto { after } if fit_for >= after);
+                let is_due = !*was_member || (!eligibility.held && (*released || has_waited));
+                if eligibility.forced || (is_due && eligibility.readiness == Readiness::Ready) {
                     *self = Self::In;
                 }
             }
@@ -172,16 +188,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn eligibility(known: Health) -> Eligibility {
-        Eligibility {
-            known: Some(known),
-            unmeasured: false,
-            drained: false,
-            forced: false,
-            held: false,
-            quarantined: false,
-            fault: Fault::None,
-            could_change_in: SECOND,
-        }
+        Eligibility { known: Some(known), ..Eligibility::HEALTHY }
     }
 
     fn run(membership: &mut Membership, failback: Failback, eligibility: &[Eligibility]) -> String {

@@ -39,8 +39,6 @@ impl Note {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use pointsman_base::Health;
 
     use super::*;
@@ -48,16 +46,7 @@ mod tests {
 
     #[test]
     fn the_most_serious_note_wins() {
-        let plain = Eligibility {
-            known: Some(Health::Healthy),
-            unmeasured: false,
-            drained: false,
-            forced: false,
-            held: false,
-            quarantined: false,
-            fault: crate::Fault::None,
-            could_change_in: Duration::ZERO,
-        };
+        let plain = Eligibility::HEALTHY;
         let mut eligibility = Named::default();
         let [fine, lost, forced, unmeasured, unseen] = [
             plain,

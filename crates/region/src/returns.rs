@@ -25,9 +25,12 @@ pub struct Return {
     /// The region does not have all of its clients yet.
     #[serde(default)]
     ramps: bool,
-    /// The steps that the ramp has taken after its first. A clock that is set back takes none of them back.
-    #[serde(skip)]
+    /// The steps that the ramp has taken after its first. The store may have fewer; they follow from `at`.
+    #[serde(default)]
     steps: u8,
+    /// The region takes all of its clients while another one has a brief outage.
+    #[serde(skip)]
+    is_suspended: bool,
 }
 
 /// The returns that still matter. Empty for a service with neither `over` nor `after_max`.
@@ -55,17 +58,17 @@ impl Returns {
     }
 
     /// Records that a region has become a member. `is_cold`: it has had no clients until now.
-    pub fn joined(&mut self, region: RegionId, is_cold: bool, steering: &Steering, now: Timestamp) {
+    pub(crate) fn joined(&mut self, region: RegionId, is_cold: bool, steering: &Steering, now: Timestamp) {
         let relapses = self.of(region).map_or(0, |before| before.relapses);
         let ramps = is_cold && steering.ramp.is_some();
         self.0.retain(|(other, _)| *other != region);
         if ramps || steering.wait_max.is_some() {
-            self.0.push((region, Return { at: now, relapses, ramps, steps: 0 }));
+            self.0.push((region, Return { at: now, relapses, ramps, steps: 0, is_suspended: false }));
         }
     }
 
     /// Records that a region is no longer a member. `has_failed`: its health is the reason, and not an operator.
-    pub fn left(&mut self, region: RegionId, has_failed: bool) {
+    pub(crate) fn left(&mut self, region: RegionId, has_failed: bool) {
         for (_, last) in self.0.iter_mut().filter(|(other, _)| *other == region) {
             last.relapses = last.relapses.saturating_add(u8::from(has_failed));
             last.ramps = false;
@@ -73,13 +76,18 @@ impl Returns {
     }
 
     /// Ends the ramps of the regions that must take all of their clients now. Returns whether there was one.
-    pub fn end_ramps(&mut self, ends: impl Fn(RegionId) -> bool) -> bool {
+    pub(crate) fn end_ramps(&mut self, ends: impl Fn(RegionId) -> bool) -> bool {
         let ending = self.0.iter_mut().filter(|(region, last)| last.ramps && ends(*region));
         ending.map(|(_, last)| last.ramps = false).count() > 0
     }
 
+    /// Suspends or resumes all ramps. Their time keeps running.
+    pub(crate) fn suspend(&mut self, is_suspended: bool) {
+        self.0.iter_mut().for_each(|(_, last)| last.is_suspended = is_suspended);
+    }
+
     /// Advances the ramps, and forgets the returns of members that have been stable for long enough.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         steering: &Steering,
         is_member: impl Fn(RegionId) -> bool,
@@ -94,6 +102,11 @@ impl Returns {
             last.ramps &= passed < over;
             if last.ramps {
                 let steps = passed.as_millis() * u128::from(STEPS - 1) / over.as_millis().max(1);
+                // Neither a clock that is set back nor a longer `over` takes steps back, also after a restart.
+                if steps < last.steps.into() {
+                    let due = step_span(over) * last.steps.into() + Duration::from_millis(2);
+                    last.at = now.checked_sub(due).unwrap_or(now);
+                }
                 last.steps = last.steps.max(steps as u8);
             }
             let is_remembered = |most: Duration| !is_member(*region) || passed < over + most;
@@ -119,7 +132,7 @@ impl Returns {
 
     /// The portion of its clients that a region has got back.
     pub fn portion(&self, region: RegionId) -> Portion {
-        let ramp = self.of(region).filter(|last| last.ramps);
+        let ramp = self.of(region).filter(|last| last.ramps && !last.is_suspended);
         ramp.map_or(Portion::ALL, |last| Portion::of(f64::from(last.steps + 1) / f64::from(STEPS)))
     }
 

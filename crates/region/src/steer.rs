@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use pointsman_base::{Index as _, RegionId};
 
-use super::{Pick, Portion, Returns, Sticky, Tree};
+use super::{Outages, Pick, Portion, Returns, Sticky, Tree};
 
 /// The shortest time between two corrections of spill.
 pub const SPILL_ROUND: Duration = Duration::from_secs(30);
@@ -35,6 +35,10 @@ pub struct Allowance {
 pub struct Steer<'a> {
     /// The regions that have returned recently.
     pub returns: &'a Returns,
+    /// The regions that have failed recently.
+    pub outages: &'a Outages,
+    /// The regions whose brief outage has just ended. They count as still having their clients.
+    pub reinstated: &'a [RegionId],
     /// The regions that the floor has re-admitted.
     pub readmitted: &'a [RegionId],
     /// By the region's position; empty if the service does not spill.
@@ -43,7 +47,13 @@ pub struct Steer<'a> {
 
 impl Steer<'_> {
     /// The policy and health alone decide.
-    pub const NONE: Steer<'static> = Steer { returns: &Returns::NONE, readmitted: &[], allowances: &[] };
+    pub const NONE: Steer<'static> = Steer {
+        returns: &Returns::NONE,
+        outages: &Outages::NONE,
+        reinstated: &[],
+        readmitted: &[],
+        allowances: &[],
+    };
 
     /// The portion of its clients that a region takes because of its load.
     pub fn keep(&self, region: RegionId) -> Portion {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::RegionId;
 use pointsman_config::{Records, Service};
-use pointsman_region::{Audience, Choice, Pick, Portion, Sticky};
+use pointsman_region::{Audience, Choice, Offer, Pick, Portion, Sticky};
 use pointsman_wire::RecordType;
 
 use super::answers::{
@@ -51,9 +51,7 @@ impl Scratch {
 
 impl Compiler {
     /// Encodes what a service answers by this choice, which was made for this audience.
-    ///
-    /// If a pick names no region with records, all regions of the service are answered. An answer without records
-    /// requires [`Pick::Nodata`] or [`Pick::Servfail`].
+    /// [`Pick::answerable`] has the rules.
     pub fn answers(&mut self, service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
         let octets = Encoding::new(self, service, choice.ttl).encode(choice);
         Answers::new(octets, audience.narrows(choice).then(|| Arc::clone(audience)))
@@ -86,7 +84,9 @@ impl<'s> Encoding<'s> {
 
     fn encode(mut self, choice: &Choice) -> Arc<[u8]> {
         for outcome in &choice.outcomes {
-            let decision = self.decide(&outcome.pick);
+            let service = self.service;
+            let pick = outcome.pick.answerable(service.answers.keys().copied(), &|id| Offer::of(service, id));
+            let decision = self.decide(&pick);
             self.scratch.outcomes.push(decision);
         }
         let Scratch { entries, draws, records, outcomes, octets, .. } = &mut *self.scratch;
@@ -116,56 +116,37 @@ impl<'s> Encoding<'s> {
         Arc::from(octets.as_slice())
     }
 
-    /// The decision for a pick. If the pick has no records to give, all regions are answered.
+    /// The decision for an answerable pick.
     fn decide(&mut self, pick: &Pick) -> Decision {
-        self.given(pick).unwrap_or_else(|| {
-            let all: Vec<_> = self.service.answers.keys().copied().collect();
-            self.together(&all).unwrap_or(Decision::nothing(Decision::SERVFAIL))
-        })
-    }
-
-    /// The decision for a pick; `None` if it has no records to give.
-    fn given(&mut self, pick: &Pick) -> Option<Decision> {
         match pick {
-            Pick::Nodata => Some(Decision::nothing(Decision::NODATA)),
-            Pick::Servfail => Some(Decision::nothing(Decision::SERVFAIL)),
-            Pick::One(shares) => {
-                let parts = shares.iter().filter(|(_, share)| *share > 0);
-                let parts: Vec<_> =
-                    parts.filter_map(|(region, share)| Some((*share, self.variant(&[*region])?))).collect();
-                self.weighted(&parts)
+            Pick::Nodata => Decision::nothing(Decision::NODATA),
+            Pick::Servfail => Decision::nothing(Decision::SERVFAIL),
+            Pick::One(shares) => self.weighted(shares, |this, region| this.variant(&[*region])),
+            Pick::All(regions) => {
+                let mut regions = regions.clone();
+                regions.sort_unstable();
+                regions.dedup();
+                self.variant(&regions)
             }
-            Pick::All(regions) => self.together(regions),
-            Pick::Lot(parts) => {
-                let parts = parts.iter().filter(|(_, share)| *share > 0);
-                let parts: Vec<_> =
-                    parts.filter_map(|(pick, share)| Some((*share, self.given(pick)?))).collect();
-                self.weighted(&parts)
-            }
+            Pick::Lot(parts) => self.weighted(parts, Self::decide),
             Pick::Sticky(sticky) => self.sticky(sticky),
             Pick::Ranked(parts) => self.ranked(parts),
         }
     }
 
-    /// A draw by the client's rank. The clients of a part without records get the next part, or else the last one.
-    fn ranked(&mut self, parts: &[(Portion, Pick)]) -> Option<Decision> {
-        let given =
-            parts.iter().filter_map(|(end, pick)| Some([u32::from(end.ranks()), self.given(pick)?.0]));
-        let mut parts: Vec<[u32; 2]> = given.collect();
-        parts.last_mut()?[0] = u32::MAX;
+    /// A draw by the client's rank.
+    fn ranked(&mut self, parts: &[(Portion, Pick)]) -> Decision {
+        let parts: Vec<_> =
+            parts.iter().map(|(end, pick)| [end.ranks().into(), self.decide(pick).0]).collect();
         let decision = Decision::draw(Decision::RANKED, self.scratch.draws.len());
         self.scratch.draws.extend(parts.as_flattened().iter().flat_map(|number| number.to_ne_bytes()));
-        Some(decision)
+        decision
     }
 
     /// A draw that binds each client to one of several picks.
-    fn sticky(&mut self, sticky: &Sticky) -> Option<Decision> {
-        let among = sticky.among.iter().filter(|(_, weight, _)| *weight > 0);
+    fn sticky(&mut self, sticky: &Sticky) -> Decision {
         let (candidates, decisions): (Vec<_>, Vec<_>) =
-            among.filter_map(|(name, weight, pick)| Some(((*name, *weight), self.given(pick)?))).unzip();
-        if candidates.len() < 2 {
-            return decisions.first().copied();
-        }
+            sticky.among.iter().map(|(name, weight, pick)| ((*name, *weight), self.decide(pick))).unzip();
         let buckets = self.buckets.of(&candidates);
         let decision = Decision::draw(Decision::STICKY, self.scratch.draws.len());
         self.scratch.draws.reserve(STICKY_HEAD + decisions.len() * 4 + BUCKETS);
@@ -174,59 +155,39 @@ impl<'s> Encoding<'s> {
         self.scratch.draws.extend((decisions.len() as u16).to_ne_bytes());
         self.scratch.draws.extend(decisions.iter().flat_map(|decision| decision.0.to_ne_bytes()));
         self.scratch.draws.extend_from_slice(buckets.as_slice());
-        Some(decision)
-    }
-
-    /// All of these regions together. A name can have only one CNAME (RFC 1034 §3.6.2), so if any region has
-    /// one, a single region is drawn instead.
-    fn together(&mut self, regions: &[RegionId]) -> Option<Decision> {
-        let mut regions: Vec<_> = regions.iter().copied().filter(|region| self.gives(*region)).collect();
-        regions.sort_unstable();
-        regions.dedup();
-        let has_cname = |region: &RegionId| self.service.answers[region].set(RecordType::CNAME).is_some();
-        if regions.iter().any(has_cname) {
-            let parts: Vec<_> =
-                regions.iter().filter_map(|region| Some((1, self.variant(&[*region])?))).collect();
-            return self.weighted(&parts);
-        }
-        self.variant(&regions)
-    }
-
-    fn gives(&self, region: RegionId) -> bool {
-        self.service.answers.get(&region).is_some_and(|records| !records.is_empty())
+        decision
     }
 
     /// A weighted random choice among these parts. A single part needs no draw.
-    fn weighted(&mut self, parts: &[(u32, Decision)]) -> Option<Decision> {
-        let [(_, first), rest @ ..] = parts else { return None };
-        if rest.is_empty() {
-            return Some(*first);
+    fn weighted<P>(&mut self, parts: &[(P, u32)], decide: impl Fn(&mut Self, &P) -> Decision) -> Decision {
+        if let [(only, _)] = parts {
+            return decide(self, only);
         }
+        let parts: Vec<_> = parts.iter().map(|(part, share)| (*share, decide(self, part))).collect();
         let decision = Decision::draw(Decision::WEIGHTED, self.scratch.draws.len());
         self.scratch.draws.reserve(WEIGHTED_HEAD + parts.len() * PART);
         self.scratch.draws.extend((parts.len() as u32).to_ne_bytes());
         let mut upto = 0u64;
         for (share, decision) in parts {
-            upto += u64::from(*share);
+            upto += u64::from(share);
             self.scratch.draws.extend(upto.to_ne_bytes());
             self.scratch.draws.extend([decision.0, 0].map(u32::to_ne_bytes).as_flattened());
         }
-        Some(decision)
+        decision
     }
 
-    /// The records of these regions, in the order of the regions' ids; `None` if they have none.
-    fn variant(&mut self, regions: &[RegionId]) -> Option<Decision> {
+    /// The records of these regions, in the order of the regions' ids.
+    fn variant(&mut self, regions: &[RegionId]) -> Decision {
         let Scratch { variants, regions: known, .. } = &*self.scratch;
         if let Some((_, there)) = variants.iter().find(|(those, _)| known[those.clone()] == *regions) {
-            return Some(*there);
+            return *there;
         }
         let first = self.scratch.entries.len() / ENTRY;
         match regions {
-            [] => return None,
             [region] => {
                 let service = self.service;
                 let numbers = self.first_set(*region)..;
-                for (id, (rtype, rdatas)) in numbers.zip(service.answers.get(region)?.sets()) {
+                for (id, (rtype, rdatas)) in numbers.zip(service.answers[region].sets()) {
                     self.set(rtype, rdatas.iter().map(|rdata| &**rdata), id);
                     self.sources(rtype, regions);
                 }
@@ -247,11 +208,11 @@ impl<'s> Encoding<'s> {
             }
         }
         let count = self.scratch.entries.len() / ENTRY - first;
-        let decision = (count > 0).then(|| Decision::variant(first, count))?;
+        let decision = Decision::variant(first, count);
         let from = self.scratch.regions.len();
         self.scratch.regions.extend_from_slice(regions);
         self.scratch.variants.push((from..self.scratch.regions.len(), decision));
-        Some(decision)
+        decision
     }
 
     /// Appends to the last set which of these regions have records in it. `regions` must be sorted.

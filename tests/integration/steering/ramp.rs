@@ -138,6 +138,7 @@ fn contradictory_keys_are_refused() {
     for (regions, keys, message) in [
         ("abc", "failback: {auto: {over: 48h}}", "`over` can be at most"),
         ("abc", "failback: {auto: {after: 5m, after_max: 1m}}", "the wait cannot grow from 5m to 1m"),
+        ("abc", "failback: {auto: {forgive: 1h}}", "`forgive` can be at most 5m"),
         ("abc", "serve_at_least: 0%", "a whole percentage from 1% to 100%"),
         ("abc", "serve_at_least: 50", "with the percent sign"),
         ("abc", "serve_at_least: 50%, failback: manual", "which `failback: manual` forbids"),

@@ -127,7 +127,10 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
             ttl: binder.ttl(spec.ttl.as_ref()),
             all_down: AllDown::ServeAll,
             failback: Failback::Auto { after },
-            steering: Steering::default(),
+            steering: Steering {
+                forgive: spec.failback_after.is_none().then_some(Steering::FORGIVE),
+                ..Steering::default()
+            },
             objectives: Objectives::default(),
             place: tree.place.clone(),
         })

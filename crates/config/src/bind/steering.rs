@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{RegionId, listed, show_span};
+use pointsman_base::{CheckId, RegionId, listed, show_span};
 
 use super::Binder;
 use crate::model::{CheckKind, Failback, Layer, Layers, Steering, SwitchedBy};
@@ -13,6 +13,8 @@ use crate::spec::{self, Span};
 
 /// The longest ramp, and the longest wait of a region that keeps failing.
 const SPAN_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The longest outage that can be forgiven. A region that was out for longer is cold.
+const FORGIVE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The parts of a service that its steering is checked against.
 pub(super) struct Steered<'a> {
@@ -29,8 +31,11 @@ impl Binder<'_> {
         if let (Some(spec::Failback::Auto(auto)), Failback::Auto { after }) =
             (&spec.failback, service.failback)
         {
-            steering.ramp = auto.over.as_ref().and_then(|over| self.bounded_span("over", over));
+            steering.ramp = auto.over.as_ref().and_then(|over| self.bounded_span("over", over, SPAN_MAX));
             steering.wait_max = auto.after_max.as_ref().and_then(|most| self.wait_max(after, most));
+            steering.forgive = auto.forgive.as_ref().and_then(|limit| self.forgive(limit, service));
+        } else if spec.failback.is_none() && service.switched_by == SwitchedBy::Health {
+            steering.forgive = Some(Steering::FORGIVE);
         }
         steering.floor = spec.serve_at_least.as_ref().and_then(|floor| self.floor(floor, service));
         steering.spill =
@@ -39,9 +44,9 @@ impl Binder<'_> {
     }
 
     /// `None` for zero, which turns the option off.
-    fn bounded_span(&mut self, key: &str, span: &Placed<Span>) -> Option<Duration> {
-        if span.value.0 > SPAN_MAX {
-            self.diagnostics.error(&span.place, format!("`{key}` can be at most {}", show_span(SPAN_MAX)));
+    fn bounded_span(&mut self, key: &str, span: &Placed<Span>, most: Duration) -> Option<Duration> {
+        if span.value.0 > most {
+            self.diagnostics.error(&span.place, format!("`{key}` can be at most {}", show_span(most)));
             return None;
         }
         Some(span.value.0).filter(|span| !span.is_zero())
@@ -56,7 +61,26 @@ impl Binder<'_> {
                 .help("the wait doubles from `after` up to `after_max`, as in `{after: 1m, after_max: 30m}`");
             return None;
         }
-        self.bounded_span("after_max", most)
+        self.bounded_span("after_max", most, SPAN_MAX)
+    }
+
+    fn forgive(&mut self, span: &Placed<Span>, service: &Steered<'_>) -> Option<Duration> {
+        let limit = self.bounded_span("forgive", span, FORGIVE_MAX)?;
+        let checks = [Layer::Reach, Layer::Service].into_iter().flat_map(|it| self.checks_in(it, service));
+        let recoveries = checks.map(|id| {
+            let schedule = self.checks[id].schedule;
+            (schedule.rising() * schedule.rise, id)
+        });
+        if let Some((takes, check)) = recoveries.min().filter(|(takes, _)| *takes >= limit) {
+            let (name, takes) = (self.checks.name(check), show_span(takes));
+            self.diagnostics
+                .warn(
+                    &span.place,
+                    format!("`forgive` is too short: the fastest check, {name}, needs {takes} to pass again"),
+                )
+                .help("raise `forgive`, or give the checks a `retry_interval` or a lower `rise`");
+        }
+        Some(limit)
     }
 
     fn floor(&mut self, floor: &Placed<String>, service: &Steered<'_>) -> Option<u8> {
@@ -79,7 +103,21 @@ impl Binder<'_> {
                 .help("remove one of the two; `pointsman region hold` keeps a single region out");
             return None;
         }
-        if !service.regions.iter().any(|region| self.can_reply(*region, service)) {
+        let checks = self.checks_in(Layer::Service, service);
+        let kind = |check: &CheckId| &self.checks[*check].kind;
+        let vague =
+            checks.iter().filter(|id| matches!(kind(id), CheckKind::Http(it) if it.application.is_none()));
+        let vague: Vec<&str> = vague.map(|check| &**self.checks.name(*check)).collect();
+        if !vague.is_empty() {
+            let message = format!(
+                "`serve_at_least` may re-admit a dead application: {} cannot tell its replies from a proxy's",
+                listed(&vague)
+            );
+            self.diagnostics
+                .warn(&floor.place, message)
+                .help("set `application` in each `http` check, such as `application: {header: x-app-version}` or `application: {status: [500]}`");
+        }
+        if !checks.iter().any(|check| matches!(kind(check), CheckKind::Http(_) | CheckKind::Grpc(_))) {
             self.diagnostics
                 .warn(&floor.place, "`serve_at_least` has no effect: no region has an `http` or `grpc` check in its `service` layer")
                 .help("only a region that replies to such a check with an error is re-admitted");
@@ -91,10 +129,11 @@ impl Binder<'_> {
         Some(percent)
     }
 
-    fn can_reply(&self, region: RegionId, service: &Steered<'_>) -> bool {
-        let layers = std::iter::once(&self.regions[region].layers).chain(service.layers.get(&region));
-        let mut checks = layers.filter_map(|layers| layers.get(&Layer::Service)).flat_map(|it| it.deciding());
-        checks.any(|check| matches!(self.checks[check].kind, CheckKind::Http(_) | CheckKind::Grpc(_)))
+    /// The checks that decide one layer for a service, in all of its regions.
+    fn checks_in(&self, layer: Layer, service: &Steered<'_>) -> Vec<CheckId> {
+        let of_regions = service.regions.iter().map(|region| &self.regions[*region].layers);
+        let layers = of_regions.chain(service.layers.values()).filter_map(|layers| layers.get(&layer));
+        layers.flat_map(|checks| checks.deciding()).collect()
     }
 
     fn may_spill(&mut self, spill: &Placed<bool>, service: &Steered<'_>) -> bool {

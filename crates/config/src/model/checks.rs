@@ -302,6 +302,8 @@ pub struct HttpCheck {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// What the answer's body must be like. If nothing is expected, the body is not read.
     pub expect: HttpExpect,
+    /// How to tell the application's answers from those of a proxy in front of it.
+    pub application: Option<Box<HttpApplication>>,
     /// How many octets of the body are read; what is expected must be in them.
     pub body_bytes_max: usize,
     /// How many redirects are followed. With 0, a redirect is judged like any other answer.
@@ -325,10 +327,27 @@ impl HttpCheck {
             ca: None,
             identity: None,
             expect: HttpExpect::default(),
+            application: None,
             body_bytes_max: Self::BODY_BYTES,
             redirects: 0,
         }
     }
+
+    /// Whether any test needs the body of the answer.
+    pub fn reads_body(&self) -> bool {
+        self.expect.is_some() || self.application.as_ref().is_some_and(|it| it.body.is_some())
+    }
+}
+
+/// The marks of an answer that comes from the application. It must have all of them.
+#[derive(Clone, Debug)]
+pub struct HttpApplication {
+    /// Its status codes; empty for any.
+    pub status: Vec<StatusRange>,
+    /// The name of a header, and a text in its value, which may be empty. Both are in lower case.
+    pub header: Option<(String, String)>,
+    /// A test of its body.
+    pub body: Option<Match>,
 }
 
 /// What the body of an answer must be like.

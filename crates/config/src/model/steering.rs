@@ -9,6 +9,8 @@ pub struct Steering {
     pub ramp: Option<Duration>,
     /// The longest wait before the failback of a region that keeps failing; `None`: the wait does not grow.
     pub wait_max: Option<Duration>,
+    /// The longest first outage after which a region returns without a wait or a ramp; `None`: every outage counts.
+    pub forgive: Option<Duration>,
     /// The percentage of the service's capacity that stays in the answers while regions only reply with errors.
     pub floor: Option<u8>,
     /// Clients of a region that is above its target load are sent to their next choice.
@@ -16,6 +18,10 @@ pub struct Steering {
 }
 
 impl Steering {
+    /// The default of `forgive` for a service without `failback`. Checks pass some time after an outage has ended, and
+    /// this covers two default intervals and their retries.
+    pub(crate) const FORGIVE: Duration = Duration::from_secs(15);
+
     /// Whether a ramp, a floor or spill can change the policy's choice.
     pub fn moves_clients(&self) -> bool {
         self.ramp.is_some() || self.floor.is_some() || self.spill

@@ -95,11 +95,11 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
         ]),
         ("Schedule" | "Frame", "source") => Shape::OneOrMore(Box::new(Shape::Text)),
         ("TcpCheck", "send") => Shape::Either(vec![Shape::any_scalar(), shape_of::<spec::Octets>(forms)]),
-        ("TcpCheck", "expect") | ("HttpExpect", "body") => Shape::Named("match"),
+        ("TcpCheck", "expect") | ("HttpExpect" | "HttpApplication", "body") => Shape::Named("match"),
         ("HttpExpect", "json") => Shape::Optional(Box::new(Shape::Named("match"))),
         ("TlsCheck", "min_version") => Shape::Scalar(json!({"enum": [1.2, 1.3, "1.2", "1.3"]})),
         ("HttpCheck", "version") => Shape::Scalar(json!({"enum": ["auto", 1.1, 2, "1.1", "2"]})),
-        ("HttpCheck" | "RaftHttpQuorum", "status") => Shape::status(),
+        ("HttpCheck" | "HttpApplication" | "RaftHttpQuorum", "status") => Shape::status(),
         ("HttpCheck" | "Webhook", "headers")
         | ("ExecCheck" | "CanaryExec", "env")
         | ("Webhook" | "Slack", "url")

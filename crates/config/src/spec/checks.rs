@@ -98,6 +98,7 @@ pub struct HttpCheck {
     pub key: Option<Placed<PathBuf>>,
     #[serde(default)]
     pub expect: HttpExpect,
+    pub application: Option<Placed<HttpApplication>>,
     pub body_bytes_max: Option<Placed<usize>>,
     pub redirects: Option<Placed<usize>>,
 }
@@ -107,6 +108,14 @@ pub struct HttpCheck {
 pub struct HttpExpect {
     pub body: Option<Node>,
     pub json: Entries<Node>,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct HttpApplication {
+    pub status: Vec<Node>,
+    pub header: Option<Placed<String>>,
+    pub body: Option<Node>,
 }
 
 #[derive(Deserialize, Debug)]

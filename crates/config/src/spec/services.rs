@@ -134,6 +134,7 @@ pub struct AutoFailback {
     pub after: Option<Span>,
     pub after_max: Option<Placed<Span>>,
     pub over: Option<Placed<Span>>,
+    pub forgive: Option<Placed<Span>>,
 }
 
 #[derive(Deserialize, Debug, Default)]

@@ -1,12 +1,13 @@
 //! The daemon's inputs and outputs for `GlobalService` objects.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use pointsman_base::{RegionId, ServiceId};
 use pointsman_declared::{DeclaredView, Ledger, Pointing};
-use pointsman_region::{Choice, has_records};
+use pointsman_region::{Choice, Offer, Pick, has_records};
 
+use crate::traffic::{Shortcoming, Shortcomings};
 use crate::{Daemon, Setup};
 
 impl Daemon {
@@ -51,16 +52,19 @@ impl Daemon {
 
     pub(crate) fn apply_readiness(&mut self) {
         let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
-        let unready = self.objects.unready().filter_map(|(service, region, why)| {
+        let remembered =
+            self.objects.remembered().map(|(id, at, why)| (id, at, Shortcoming::Remembered(why)));
+        let unready = self.objects.unready().map(|(id, at, why)| (id, at, Shortcoming::Unready(why)));
+        let found = remembered.chain(unready).filter_map(|(service, region, shortcoming)| {
             let id = config.services.id(service).filter(|id| id.0 as usize >= of_files)?;
-            Some(((id, config.regions.id(region)?), why))
+            Some(((id, config.regions.id(region)?), shortcoming))
         });
-        let mut unready: BTreeMap<_, _> = unready.collect();
+        let mut found: Shortcomings = found.collect();
         for (id, service) in config.services.iter().skip(of_files) {
             let empty = service.answers.keys().filter(|region| !has_records(service, **region));
-            unready.extend(empty.map(|region| ((id, *region), "no object or no address")));
+            found.extend(empty.map(|region| ((id, *region), Shortcoming::NoAddress)));
         }
-        self.traffic.set_unready(unready);
+        self.traffic.set_shortcomings(found);
     }
 
     /// Where the names of objects point, by service.
@@ -72,13 +76,10 @@ impl Daemon {
             // With the addresses that the names of load balancers have.
             let filled =
                 choice.map_or(service, |_| self.aliases.given(&self.setup, &self.traffic, id).service);
-            let has_address = |region: &RegionId| filled.answers.get(region).is_some_and(|it| !it.is_empty());
-            let mut answered: Vec<_> =
-                choice.into_iter().flat_map(Choice::regions).filter(has_address).collect();
-            if answered.is_empty() {
-                // As the table does.
-                answered = service.regions.iter().copied().filter(has_address).collect();
-            }
+            let offer = |region: RegionId| Offer::of(filled, region);
+            let has_address = |region: &RegionId| offer(*region) != Offer::Nothing;
+            let chosen = Pick::All(choice.map(Choice::regions).unwrap_or_default());
+            let answered = chosen.answerable(service.regions.iter().copied(), &offer).regions();
             let obstacles = service.regions.iter().filter_map(|region| {
                 Some(format!("{}: {}", name(*region), self.obstacle(id, *region, has_address(region))?))
             });
@@ -101,13 +102,16 @@ impl Daemon {
     fn obstacle(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
         let place = self.traffic.place_of(service, region)?;
         let health = self.traffic.eligibility_of(region)?.known.filter(|health| health.is_bad());
-        Some(match (health, self.traffic.unready(service, region)) {
+        let is_out = self.traffic.out_of(service).any(|out| out == region);
+        // Each start and each interrupted watch would otherwise change the status of all objects.
+        let counts = |it: &Shortcoming| is_out || !matches!(it, Shortcoming::Remembered(_));
+        Some(match (health, self.traffic.shortcoming(service, region).filter(counts)) {
             _ if place.quarantined => "quarantined".to_owned(),
             _ if place.drained => "drained".to_owned(),
             (Some(health), _) => format!("region health is {health}"),
-            (None, Some(why)) => why.to_owned(),
+            (None, Some(shortcoming)) => shortcoming.describe(),
             _ if !place.fit() || !has_address => "its load balancer's name has no address".to_owned(),
-            _ if self.traffic.out_of(service).any(|out| out == region) => "waits for failback".to_owned(),
+            _ if is_out => "waits for failback".to_owned(),
             _ => return None,
         })
     }

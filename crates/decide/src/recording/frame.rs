@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Health, Index as _, RegionId, Timestamp};
+use pointsman_config::StickyPrefix;
 use pointsman_region::{self as region, Override};
 use serde::{Deserialize, Serialize};
 
@@ -231,6 +232,29 @@ impl Pick {
             }
             region::Pick::Nodata => Self::Nodata,
             region::Pick::Servfail => Self::Servfail,
+        }
+    }
+
+    /// The pick that was recorded, with positions in [`Site::regions`] as the IDs of regions.
+    pub fn read(&self, service_salt: u64) -> region::Pick {
+        let inner = |pick: &Self| pick.read(service_salt);
+        match self {
+            Self::All(regions) => {
+                region::Pick::All(regions.iter().copied().map(RegionId::from_position).collect())
+            }
+            Self::Lot(parts) => {
+                region::Pick::Lot(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
+            }
+            Self::Sticky { among, prefix: (ipv4, ipv6), salt } => region::Pick::Sticky(region::Sticky {
+                among: among.iter().map(|(name, weight, pick)| (*name, *weight, inner(pick))).collect(),
+                prefix: StickyPrefix { ipv4: *ipv4, ipv6: *ipv6 },
+                salt: salt.unwrap_or(service_salt),
+            }),
+            Self::Ranked(parts) => {
+                region::Pick::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect())
+            }
+            Self::Nodata => region::Pick::Nodata,
+            Self::Servfail => region::Pick::Servfail,
         }
     }
 }

@@ -14,6 +14,7 @@ use super::protocol::Head;
 use super::site_report::{Sighting, SiteReport};
 use super::{CLOCKS, Changes, Sites};
 use crate::event::SitesEvent;
+use crate::steering::PoolReport;
 use crate::trigger::TriggerState;
 use crate::{Daemon, Event, view};
 
@@ -64,6 +65,7 @@ impl Daemon {
             due: self.contested_triggers(),
             stalled: self.stalled_triggers().take(LISTED_MAX).collect(),
             unable: unable.map(|(service, regions)| (service.clone(), regions.clone())).collect(),
+            spill: self.balancer.reports().to_vec(),
             copy: sites.and_then(|sites| sites.recovery.as_ref()?.report().cloned()),
         }
     }
@@ -169,6 +171,14 @@ impl Daemon {
 }
 
 impl Sites {
+    /// The spill of the other connected sites; `None` if the store cannot be reached.
+    pub(crate) fn peer_pools(&self) -> Option<Vec<(&str, &PoolReport)>> {
+        let others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
+        let pools =
+            others.flat_map(|(site, report)| report.spill.iter().map(move |pool| (site.as_str(), pool)));
+        self.alone().is_none().then(|| pools.collect())
+    }
+
     /// The keys of this site's own that must be written now. `served`: the newest write whose updates are served.
     pub(super) fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
         if self.alone().is_some() {

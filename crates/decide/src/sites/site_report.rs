@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::copy_report::CopyReport;
 use crate::anycast::Cause;
+use crate::steering::PoolReport;
 
 /// What a site says about itself to all others.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -61,6 +62,9 @@ pub struct SiteReport {
     /// Services whose dial it cannot follow, each with the regions that its configuration lacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unable: BTreeMap<String, Vec<String>>,
+    /// Its spill, for the other sites to copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) spill: Vec<PoolReport>,
     /// Its copy of the shared state, while the store is behind some site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) copy: Option<CopyReport>,

@@ -11,13 +11,14 @@ use serde_json::Value;
 
 use super::before_loss::{BeforeLoss, Peaks};
 use super::flows::Flows;
+use super::sharing::PoolReport;
 use super::spill::Spill;
 
 /// The key of the stored state. Each site has its own.
 pub(crate) const KEY: &str = "steering/load";
 
 /// What a site derives from load.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Balancer {
     pub(super) stored: Stored,
     pub(super) peaks: Peaks,
@@ -26,6 +27,12 @@ pub(crate) struct Balancer {
     /// The loads that were anticipated since the last round, and are not measured yet.
     pub(super) expected: BTreeMap<RegionId, f64>,
     pub(super) next_round: Option<Mono>,
+    /// Its loads are simulated, and do not react to keeps.
+    pub(super) has_no_rounds: bool,
+    /// What this site tells the others.
+    pub(super) reports: Vec<PoolReport>,
+    /// For each region whose keep is a copy: the site that steers it.
+    pub(super) sources: BTreeMap<String, String>,
     /// The time of the last conclusion, for plans, which are made without a time.
     pub(super) concluded: Mono,
     /// Finding these visits every service, so they are kept for as long as the number of `Traffic` stays the same.
@@ -38,6 +45,16 @@ pub(crate) struct Balancer {
 pub(super) struct Stored {
     pub(super) spill: Spill,
     pub(super) before_loss: BeforeLoss,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) before_outage: Option<BeforeOutage>,
+}
+
+/// What to return to if an outage is forgiven.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct BeforeOutage {
+    pub(super) spill: Spill,
+    /// The regions that have left since.
+    pub(super) gone: BTreeSet<String>,
 }
 
 impl Balancer {
@@ -45,6 +62,15 @@ impl Balancer {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         let stored = state.get(KEY).and_then(|value| Stored::deserialize(value).ok());
         Self { stored: stored.unwrap_or_default(), ..Self::default() }
+    }
+
+    /// For a simulation: it anticipates losses, but neither corrects keeps nor copies them.
+    pub(crate) fn without_rounds(self) -> Self {
+        Self { has_no_rounds: true, ..self }
+    }
+
+    pub(crate) fn reports(&self) -> &[PoolReport] {
+        &self.reports
     }
 
     /// The stored state; `None` if there is nothing to store.

@@ -20,7 +20,7 @@ type Loads = BTreeMap<String, f64>;
 pub(super) struct BeforeLoss(BTreeMap<String, Loads>);
 
 /// The highest loads of the working regions, in the previous period and in this one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Peaks {
     periods: [Loads; 2],
     began: Mono,

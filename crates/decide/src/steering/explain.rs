@@ -88,13 +88,17 @@ impl Daemon {
     pub(super) fn describe_load(&self, region: RegionId, now: Mono) -> String {
         let config = &self.setup.config;
         let settings = &config.regions[region];
-        match (self.readings.fresh(config, region, now), settings.capacity, &settings.load) {
+        let load = match (self.readings.fresh(config, region, now), settings.capacity, &settings.load) {
             (Some(reading), Some(capacity), Some(load)) => {
                 let (value, target) =
                     (show_load(reading.value), show_load(load.target * f64::from(capacity)));
                 format!("its load is {value} of {capacity}, with a target of {target}")
             }
             _ => "its load is not known".to_owned(),
+        };
+        match self.balancer.sources.get(&**config.regions.name(region)) {
+            Some(site) => format!("{load}; the site {site} sets its keep"),
+            None => load,
         }
     }
 }

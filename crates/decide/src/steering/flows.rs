@@ -10,7 +10,7 @@ use std::sync::Arc;
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{
-    Among, Audience, Choice, Eligibility, Membership, Pick, Portion, Rule, Scene, Steer, Tree, choose,
+    Audience, Choice, Eligibility, Grade, Membership, Pick, Portion, Rule, Scene, Steer, Tree, choose,
 };
 
 use crate::{Setup, Traffic};
@@ -76,9 +76,9 @@ impl<'a> Routes<'a> {
         }
         (service.switched_by == SwitchedBy::Health, service.steering.spill).hash(&mut hasher);
         (scene.dial.map(|dial| &dial.shares), scene.steer.readmitted).hash(&mut hasher);
-        for (region, member) in scene.members {
-            let Eligibility { known, drained, .. } = scene.eligibility[*region];
-            (member.is_in(), known, drained, scene.steer.returns.portion(*region)).hash(&mut hasher);
+        for &region in scene.members.keys() {
+            (scene.grade(region), scene.eligibility[region].known, scene.steer.returns.portion(region))
+                .hash(&mut hasher);
         }
         hasher.finish()
     }
@@ -111,16 +111,13 @@ impl<'a> Routes<'a> {
         let scene = Scene { steer: Steer { allowances: &[], ..scene.steer }, ..scene };
         let choice = choose(service, self.trees(id), &scene);
         let takes = |home: &Pick, region: &RegionId| {
-            let is_member = scene.members.get(region).is_none_or(Membership::is_in);
+            let is_member = scene.grade(*region) == Grade::InService;
             let is_degraded = scene.eligibility[*region].known == Some(Health::Degraded);
             home.has(*region) || scene.steer.readmitted.contains(region) || (is_member && !is_degraded)
         };
         let each = self.trees(id).iter().zip(0..).filter_map(|(tree, class)| {
             let outcome = choice.outcome(class)?;
-            let is_free = matches!(
-                outcome.rule,
-                Rule::Policy { among: Among::Members | Among::Readmitted, dialled: false }
-            );
+            let is_free = matches!(outcome.rule, Rule::Policy { dialled: false, .. });
             let reach =
                 if is_free && service.steering.spill { tree.spill_reach(&outcome.pick) } else { Vec::new() };
             Some((

@@ -1,8 +1,9 @@
 //! Steering by load: the controller of spill, and the forecast of where a region's load would go.
 //!
 //! `flows` derives from the policies where clients can go, `spill` turns load into the portion of clients that each
-//! region keeps, `forecast` adds up the load after a loss, and `daemon` connects them with the rest of the state. Load
-//! only ever changes portions and refuses orders; it never changes health and never starts a workflow.
+//! region keeps, `round` decides when, and `sharing` makes sites agree on it. `forecast` adds up the load after a loss,
+//! and `daemon` connects them with the rest of the state. Load only ever changes portions and refuses orders; it never
+//! changes health and never starts a workflow.
 
 mod balancer;
 mod before_loss;
@@ -11,9 +12,12 @@ mod explain;
 mod flows;
 mod forecast;
 mod guard;
+mod round;
+mod sharing;
 mod spill;
 mod view;
 
 pub(crate) use balancer::{Balancer, KEY};
 pub use forecast::{Destination, LossForecast, Range};
+pub(crate) use sharing::PoolReport;
 pub use view::SteeringView;

@@ -7,7 +7,7 @@
 //! A large cache moves as a whole, so often no keep meets the target exactly. A controller that still aimed at it would
 //! move that cache back and forth for ever. So a region starts to take clients back only well below its target.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::Mono;
@@ -112,6 +112,17 @@ impl Spill {
         };
         let frozen = |region: &str| self.0.get(region)?.frozen.as_ref().map(portions);
         regions.iter().map(|region| Allowance { keep: self.keep(region), frozen: frozen(region) }).collect()
+    }
+
+    /// The keeps of some regions.
+    pub(super) fn part(&self, regions: &BTreeSet<String>) -> Self {
+        Self(regions.iter().filter_map(|name| Some((name.clone(), self.0.get(name)?.clone()))).collect())
+    }
+
+    /// Replaces the keeps of some regions by those of another site.
+    pub(super) fn adopt(&mut self, regions: &BTreeSet<String>, other: &Self) {
+        self.forget(|region| regions.contains(region));
+        self.0.extend(other.part(regions).0);
     }
 
     /// Gives regions all of their clients back at once.

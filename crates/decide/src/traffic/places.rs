@@ -1,21 +1,45 @@
 //! The eligibility of regions for services that have checks of their own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Health, Named, RegionId, ServiceId};
 use pointsman_config::Config;
-use pointsman_region::{Eligibility, Fault};
+use pointsman_region::{Eligibility, Readiness};
 
 use crate::HealthTracker;
 
+/// What Kubernetes reports against a region, for one service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Shortcoming {
+    /// It is ready only by memory, for this reason.
+    Remembered(&'static str),
+    /// It has no ready endpoint, for this reason.
+    Unready(&'static str),
+    NoAddress,
+}
+
+/// The shortcomings of all services and regions that have one.
+pub(crate) type Shortcomings = BTreeMap<(ServiceId, RegionId), Shortcoming>;
+
+impl Shortcoming {
+    pub(crate) fn describe(self) -> String {
+        match self {
+            Self::Remembered(why) => format!("last seen ready, but {why}"),
+            Self::Unready(why) => why.to_owned(),
+            Self::NoAddress => "no object or no address".to_owned(),
+        }
+    }
+}
+
 /// What decides about regions for services that have layers of their own: the worse of the region's health and of the
-/// health that the service's own layers give it. Where a service has no address or no ready endpoint, the region
+/// health that the service's own layers give it. Where a service has no address, the region
 /// counts as unreachable for it.
-pub(super) fn own_eligibility<'a>(
+pub(super) fn own_eligibility(
     config: &Config,
     senses: &HealthTracker,
-    unusable: impl Iterator<Item = &'a (ServiceId, RegionId)>,
+    nameless: &BTreeSet<(ServiceId, RegionId)>,
+    shortcomings: &Shortcomings,
     eligibility: &Named<RegionId, Eligibility>,
 ) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
     let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
@@ -34,17 +58,24 @@ pub(super) fn own_eligibility<'a>(
             (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
         let span = senses.place_could_change_in(config, service, region);
         eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
-        if config.services[service].steering.floor.is_some() && eligibility.known.is_some_and(Health::is_bad)
-        {
+        if eligibility.known.is_some_and(Health::is_bad) {
             let layers = std::iter::once(&config.regions[region].layers)
                 .chain(config.services[service].layers.get(&region));
             eligibility.fault = layers.map(|layers| senses.fault(layers)).max().unwrap_or_default();
         }
     }
-    for &(service, region) in unusable {
+    for &(service, region) in nameless {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
-        (eligibility.known, eligibility.unmeasured) = (Some(Health::Unreachable), false);
-        eligibility.fault = Fault::Other;
+        // The target's last addresses are still known, so the region can be forced.
+        *eligibility = Eligibility { forced: eligibility.forced, ..eligibility.without_address() };
+    }
+    for (&(service, region), shortcoming) in shortcomings {
+        let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
+        match shortcoming {
+            Shortcoming::Remembered(_) => eligibility.readiness = Readiness::Remembered,
+            Shortcoming::Unready(_) => eligibility.readiness = Readiness::Unready,
+            Shortcoming::NoAddress => *eligibility = eligibility.without_address(),
+        }
     }
     own
 }

@@ -1,23 +1,23 @@
-//! The state of one service: which regions are its members, and how they return.
+//! The state of one service, and its stored form.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
-use pointsman_config::{Config, Service};
+use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_region::{
-    Allowance, Choice, Dial, Eligibility, Floor, Membership, Note, Progress, Return, Returns, Scene, Serving,
-    Steer,
+    Allowance, Choice, Dial, Eligibility, Evidence, Grade, Membership, Note, Outage, Placement, Return,
+    Roster, Scene, Serving, Steer, Tree, choose,
 };
 use serde::{Deserialize, Serialize};
 
 /// The state of one service.
 #[derive(Debug, Default, Clone)]
 pub(super) struct ServiceState {
-    pub members: BTreeMap<RegionId, Membership>,
+    pub roster: Roster,
     pub dial: Option<Dial>,
     pub chosen: Option<Choice>,
-    /// The regions that were answered under the previous configuration, or before clients were reclassified.
-    pub before: Vec<RegionId>,
+    /// Where its clients are. Once there is a choice, this is empty unless the next choice depends on it.
+    pub placement: Placement,
     /// Names of regions that lost their place in the service and are not in its policy now.
     pub elsewhere: BTreeSet<String>,
     /// See [`ServiceMemory::left`].
@@ -28,9 +28,6 @@ pub(super) struct ServiceState {
     pub note: Note,
     /// See [`Traffic::last_resort`](super::Traffic::last_resort).
     pub last_resort: Vec<RegionId>,
-    pub returns: Returns,
-    /// The regions that its floor has re-admitted.
-    pub readmitted: Vec<RegionId>,
 }
 
 /// The part of a service's state that is kept in the store.
@@ -54,6 +51,23 @@ pub struct ServiceMemory {
     /// The regions that the service's floor has re-admitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmitted: Vec<String>,
+    /// The recent outages of regions, if the service forgives brief ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outages: BTreeMap<String, Outage>,
+    /// See [`Placement`]; the empty name stands for any home.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub placement: BTreeMap<String, Vec<String>>,
+}
+
+/// What a service's answer is decided from, besides its own state.
+#[derive(Clone, Copy)]
+pub(super) struct Inputs<'a> {
+    pub config: &'a Config,
+    pub service: &'a Service,
+    pub trees: &'a [Tree],
+    pub eligibility: &'a Named<RegionId, Eligibility>,
+    pub allowances: &'a [Allowance],
+    pub now: Now,
 }
 
 impl ServiceState {
@@ -67,86 +81,102 @@ impl ServiceState {
 
     /// Starts from the stored state.
     pub fn restored(config: &Config, id: ServiceId, memory: ServiceMemory) -> Self {
+        Self::resumed(config, id, memory, [])
+    }
+
+    /// Like [`Self::restored`], with memberships that are more exact than the stored ones.
+    pub fn resumed<'a>(
+        config: &Config,
+        id: ServiceId,
+        memory: ServiceMemory,
+        members: impl IntoIterator<Item = (&'a str, Membership)>,
+    ) -> Self {
         let region =
             |name: &str| config.regions.id(name).filter(|it| config.services[id].regions.contains(it));
-        let mut state = Self {
+        let regions = |names: &[String]| names.iter().filter_map(|name| region(name)).collect::<Vec<_>>();
+        let out = regions(&memory.out).into_iter().map(|region| (region, Membership::restored_out()));
+        let exact = members.into_iter().filter_map(|(name, member)| Some((region(name)?, member)));
+        let roster = Roster::restored(
+            out.chain(exact).collect(),
+            memory.returns.iter().filter_map(|(name, last)| Some((region(name)?, *last))).collect(),
+            memory.outages.iter().filter_map(|(name, last)| Some((region(name)?, *last))).collect(),
+            regions(&memory.readmitted),
+        );
+        Self {
+            roster,
             dial: memory.dial,
+            placement: memory.placement.iter().map(|(home, names)| (region(home), regions(names))).collect(),
+            elsewhere: memory.out.into_iter().filter(|name| region(name).is_none()).collect(),
             left: memory.left,
-            returns: memory.returns.iter().filter_map(|(name, last)| Some((region(name)?, *last))).collect(),
-            readmitted: memory.readmitted.iter().filter_map(|name| region(name)).collect(),
             ..Self::default()
+        }
+    }
+
+    /// The stored state, without what was ordered.
+    pub fn history(&self, config: &Config) -> ServiceMemory {
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let names = |regions: &[RegionId]| regions.iter().copied().map(name).collect();
+        let steer = self.roster.steer(&[]);
+        let homes = self.placement.iter().map(|(home, at)| (home.map(name).unwrap_or_default(), names(at)));
+        ServiceMemory {
+            out: self.out().map(name).chain(self.elsewhere.iter().cloned()).collect(),
+            returns: steer.returns.iter().map(|(region, last)| (name(region), last)).collect(),
+            readmitted: names(steer.readmitted),
+            outages: steer.outages.iter().map(|(region, last)| (name(region), last)).collect(),
+            placement: homes.collect(),
+            ..ServiceMemory::default()
+        }
+    }
+
+    /// The regions that have lost their place.
+    pub fn out(&self) -> impl Iterator<Item = RegionId> {
+        let out = self.roster.members().iter().filter(|(_, member)| member.was_member_and_lost_it());
+        out.map(|(region, _)| *region)
+    }
+
+    /// The regions that some client gets.
+    pub fn answered(&self) -> Vec<RegionId> {
+        let placed = || self.placement.iter().flat_map(|(_, regions)| regions).copied().collect();
+        self.chosen.as_ref().map_or_else(placed, Choice::regions)
+    }
+
+    /// Drops the choice, because its classes of clients no longer apply. `answered`: the regions that have clients.
+    pub fn reclassify(&mut self, answered: Vec<RegionId>) {
+        self.chosen = None;
+        if self.placement == Placement::default() {
+            self.placement = Placement::anywhere(answered);
+        }
+    }
+
+    /// Applies the evidence, and chooses. The daemon, previews and `diff` all decide here. Also returns whether the
+    /// stored state has changed.
+    pub fn decide(&mut self, inputs: &Inputs<'_>) -> (Choice, bool) {
+        let Inputs { config, service, trees, eligibility, allowances, now } = *inputs;
+        let serving = self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice);
+        let has_changed =
+            self.roster.step(service, &Evidence { regions: &config.regions, eligibility, serving, now });
+        let scene = self.scene(config, eligibility, self.steer(service, allowances), now.mono);
+        let choice = choose(service, trees, &scene);
+        let only_keeps = |region: &RegionId| match scene.grade(*region) {
+            Grade::InService => eligibility[*region].known == Some(Health::Degraded),
+            Grade::Remembered => true,
+            grade => grade.passes() && choice.has(*region),
         };
-        for name in memory.out {
-            match region(&name) {
-                Some(region) => drop(state.members.insert(region, Membership::restored_out())),
-                None => drop(state.elsewhere.insert(name)),
-            }
-        }
-        state
-    }
-
-    /// Advances the ramps and the memory of returns.
-    pub fn advance(&mut self, service: &Service, now: Timestamp) -> Progress {
-        let is_member = |region| self.members.get(&region).is_none_or(Membership::is_in);
-        self.returns.advance(&service.steering, is_member, now)
-    }
-
-    /// Decides which regions have their place in the service; returns whether the stored state has changed.
-    pub fn step(
-        &mut self,
-        config: &Config,
-        service: &Service,
-        eligibility: &Named<RegionId, Eligibility>,
-        now: Now,
-    ) -> bool {
-        let mut fully_fit = 0u32;
-        service.regions.iter().for_each(|region| fully_fit += u32::from(eligibility[*region].fully_fit()));
-        let (mut moved, mut has_lost_one, mut leaving) = (false, false, Vec::new());
-        for &region in &service.regions {
-            let eligibility = &eligibility[region];
-            let alone = fully_fit == u32::from(eligibility.fully_fit());
-            let member = self.members.entry(region).or_insert_with(|| Membership::initial(eligibility));
-            let before = member.is_in();
-            member.step(eligibility, self.returns.failback(service, region), alone, now.mono);
-            match (before, member.is_in()) {
-                (false, true) => {
-                    let is_answered =
-                        self.chosen.as_ref().map_or(self.before.contains(&region), |it| it.has(region));
-                    self.returns.joined(region, !is_answered, &service.steering, now.wall);
-                }
-                (true, false) => {
-                    self.returns.left(region, !eligibility.drained && !eligibility.quarantined);
-                    has_lost_one |=
-                        self.returns.any_ramps() && self.chosen.as_ref().is_some_and(|it| it.has(region));
-                    leaving.extend(service.steering.floor.map(|_| region));
-                }
-                _ => continue,
-            }
-            moved = true;
-        }
-        if self.returns.any_ramps() {
-            let is_alone = self.members.values().filter(|member| member.is_in()).count() < 2;
-            moved |= self.returns.end_ramps(|region| {
-                let is_member = self.members.get(&region).is_some_and(Membership::is_in);
-                // A ramp keeps clients where they are. It must not send those of a lost region past their first choice.
-                !is_member
-                    || has_lost_one
-                    || eligibility[region].forced
-                    || (is_alone && self.readmitted.is_empty())
-            });
-        }
-        let (regions, members) = (&config.regions, &self.members);
-        let floor = Floor { regions, eligibility, members, readmitted: &self.readmitted, leaving: &leaving };
-        let readmitted = floor.readmit(service);
-        moved |= readmitted != self.readmitted;
-        self.readmitted = readmitted;
-        moved
+        let placement =
+            match service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps) {
+                true => Placement::of(&choice, trees),
+                false => Placement::default(),
+            };
+        // What `reclassify` has filled in was never stored.
+        let homes = |(home, _): &(Option<RegionId>, &[RegionId])| home.is_some();
+        let has_moved = !placement.iter().eq(self.placement.iter().filter(homes));
+        self.placement = placement;
+        (choice, has_changed || has_moved)
     }
 
     /// `allowances`: those of all regions, whether or not the service spills.
     pub fn steer<'a>(&'a self, service: &Service, allowances: &'a [Allowance]) -> Steer<'a> {
-        let allowances = if service.steering.spill { allowances } else { &[] };
-        Steer { returns: &self.returns, readmitted: &self.readmitted, allowances }
+        self.roster.steer(if service.steering.spill { allowances } else { &[] })
     }
 
     pub fn scene<'a>(
@@ -159,12 +189,9 @@ impl ServiceState {
         Scene {
             regions: &config.regions,
             eligibility,
-            members: &self.members,
+            members: self.roster.members(),
             dial: self.dial(),
-            serving: match &self.chosen {
-                Some(choice) => Serving::Choice(choice),
-                None => Serving::Regions(&self.before),
-            },
+            serving: self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice),
             change_ahead: self.change_ahead,
             steer,
             now,

@@ -333,7 +333,7 @@ impl<'a> Inventory<'a> {
             ttl,
             all_down,
             failback,
-            steering: Steering { ramp, wait_max, floor, spill },
+            steering: Steering { ramp, wait_max, forgive, floor, spill },
             objectives,
             // Changed answers show these.
             names: _,
@@ -368,6 +368,7 @@ impl<'a> Inventory<'a> {
             },
             optional("failback over", ramp.map(show_span)),
             optional("failback after_max", wait_max.map(show_span)),
+            optional("failback forgive", forgive.map(show_span)),
             optional("serve_at_least", floor.map(|percent| format!("{percent}%"))),
             shown("spill", spill),
             optional("rto", objectives.rto.map(show_span)),

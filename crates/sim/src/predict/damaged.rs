@@ -42,7 +42,11 @@ impl Damaged {
     pub fn new(setup: &Setup, present: Option<&Present>) -> Self {
         let mut world = World::default();
         for (check, (verdict, reason)) in present.iter().flat_map(|present| &present.checks) {
-            let word = if *verdict == Verdict::Fail { "fail" } else { "unknown" };
+            let word = match verdict {
+                Verdict::Fail if present.is_some_and(|present| present.replying.contains(check)) => "error",
+                Verdict::Fail => "fail",
+                _ => "unknown",
+            };
             world.check(check, &format!("{word}: {reason}"));
         }
         let groups = &setup.config.groups;
@@ -174,7 +178,7 @@ impl Surroundings for Damaged {
             CheckKind::Push(_) => (Duration::ZERO, Finding::Fail("no report".to_owned())),
             _ => (check.schedule.timeout, Finding::Fail("no answer".to_owned())),
         };
-        (took, Sample { finding, heard: false, took, ..sample })
+        (took, Sample { finding, heard: false, replied: false, took, ..sample })
     }
 
     fn round(&mut self, config: &Config, id: GroupId, at: Mono) -> (Duration, Round) {

@@ -38,7 +38,14 @@ pub(super) fn assumptions(
     );
     add(
         config.services.values().any(|service| service.steering.spill),
-        "The timeline and the answers do not show the spill that follows. The forecast of load considers it.",
+        match is_live {
+            true => {
+                "Spill reacts once, when a region is withdrawn. Its later rounds depend on load, and are not simulated."
+            }
+            false => {
+                "The timeline and the answers do not show the spill that follows. The forecast of load considers it."
+            }
+        },
     );
     add(!config.clusters.is_empty(), "A majority of voters elects a new leader at once.");
     add(

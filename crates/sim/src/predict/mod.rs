@@ -35,6 +35,8 @@ use super::simulation::{INSTANT, Simulation};
 pub const HORIZON: Duration = Duration::from_secs(3600);
 /// The shortest undisturbed time before the loss, and the shortest time without a change that ends a run.
 const QUIET_MIN: Duration = Duration::from_secs(60);
+/// The clock of a live start is this old, so that a wait for failback can have begun before the simulation.
+const UPTIME: Duration = Duration::from_secs(30 * 86_400);
 /// Maximum number of steps at a time; a run with more is treated as an endless loop.
 const STEPS_MAX: usize = 1_000_000;
 
@@ -103,6 +105,8 @@ pub(crate) fn play(
 
     let quiet = quiet_span(setup);
     let mut simulation = Simulation::new(wall.saturating_sub(quiet).unwrap_or(wall));
+    let began = Mono(if present.is_some() { UPTIME } else { Duration::ZERO });
+    simulation.now.mono = began;
     simulation.etcd = config.store.etcd.as_ref().map(|etcd| Store::new(etcd.lease));
     for name in &names {
         let kept =
@@ -112,12 +116,18 @@ pub(crate) fn play(
     }
     let mut run = Run { simulation, world: Damaged::new(setup, present), history: None, observer };
     if present.is_some_and(|present| present.store_fails) {
-        run.run_before(Mono(quiet / 2))?;
+        run.run_before(began + quiet / 2)?;
         run.lose_store();
     }
-    run.run_before(Mono(quiet))?;
+    run.run_before(began + quiet)?;
+    if let Some(present) = present {
+        for site in 0..names.len() {
+            run.simulation.sites[site].daemon.assume(present, loads, run.simulation.now);
+            run.simulation.wake(site);
+        }
+    }
     survivors().for_each(|site| run.simulation.probe_everything(site));
-    let zero = Mono(quiet + INSTANT);
+    let zero = began + quiet + INSTANT;
     run.run_before(zero)?;
 
     let daemon = &run.simulation.sites[observer].daemon;
@@ -216,16 +226,19 @@ impl Run {
         }
     }
 
-    /// The longest time for which a region that has recovered may still wait for its automatic failback.
+    /// The longest time for which a region that has recovered may still wait for its automatic failback, or for the
+    /// end of its ramp.
     fn failback_wait(&self) -> Duration {
         let daemon = &self.simulation.sites[self.observer].daemon;
         let config = &daemon.setup().config;
         let held = config.regions.ids().flat_map(|region| daemon.traffic().held_services(region));
-        let waits = held.filter_map(|service| match config.services[service].failback {
-            Failback::Auto { after } => Some(after),
+        let waits = held.map(|id| &config.services[id]).filter_map(|service| match service.failback {
+            Failback::Auto { after } => Some(service.steering.wait_max.unwrap_or(after)),
             Failback::Manual => None,
         });
-        waits.max().unwrap_or_default()
+        let ramping =
+            config.services.iter().filter(|(id, _)| daemon.traffic().steer(config, *id).returns.any_ramps());
+        waits.chain(ramping.filter_map(|(_, service)| service.steering.ramp)).max().unwrap_or_default()
     }
 
     fn lose_store(&mut self) {

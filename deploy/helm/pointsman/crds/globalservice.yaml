@@ -53,7 +53,7 @@ spec:
                     min: {type: string, maxLength: 32}
                     max: {type: string, maxLength: 32}
                 failbackAfter:
-                  description: How long a region must be healthy and ready before it is answered again. The default is 1m.
+                  description: How long a region must be healthy and ready before it is answered again. The default is 1m, and no wait after a first outage of up to 15s.
                   type: string
                   maxLength: 32
                 targetRef:

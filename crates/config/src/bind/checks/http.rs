@@ -3,7 +3,8 @@
 use pointsman_base::SourceSpan;
 
 use crate::bind::Binder;
-use crate::model::{HttpCheck, HttpExpect, HttpMethod, HttpVersion, StatusRange};
+use crate::model::{HttpApplication, HttpCheck, HttpExpect, HttpMethod, HttpVersion, StatusRange};
+use crate::read::Placed;
 use crate::spec;
 use crate::yaml::{Node, Value};
 
@@ -41,6 +42,7 @@ impl Binder<'_> {
                 .error(place, "HEAD has no body, neither in the request nor in the answer")
                 .help("use GET, or leave `expect` and `body` out");
         }
+        let application = http.application.map(|it| Box::new(self.application(&it, http.method)));
         let connect = http.connect.as_ref().and_then(|text| self.host_port(text));
         let url = self.url(&http.url);
         let identity = self.client_certificate_for(url.as_ref(), http.cert, http.key);
@@ -55,9 +57,42 @@ impl Binder<'_> {
             ca: http.ca.map(|path| self.path(&path)),
             identity,
             expect,
+            application,
             body_bytes_max: self.within(&http.body_bytes_max, 1..=BODY_BYTES_MAX, HttpCheck::BODY_BYTES),
             redirects: self.within(&http.redirects, 0..=REDIRECTS_MAX, 0),
         })
+    }
+
+    fn application(&mut self, spec: &Placed<spec::HttpApplication>, method: HttpMethod) -> HttpApplication {
+        let spec::HttpApplication { status, header, body } = &spec.value;
+        if status.is_empty() && header.is_none() && body.is_none() {
+            self.diagnostics
+                .error(&spec.place, "`application` does not say how to recognise the application")
+                .help("set `status`, `header` or `body`, as in `application: {header: x-app-version}`");
+        }
+        if let Some(body) = body.as_ref().filter(|_| method == HttpMethod::Head) {
+            self.diagnostics
+                .error(&body.place, "the answer to HEAD has no body")
+                .help("use GET, or `header`");
+        }
+        HttpApplication {
+            status: status.iter().filter_map(|node| self.status(node)).collect(),
+            header: header.as_ref().map(|header| self.header_mark(header)),
+            body: body.as_ref().and_then(|node| self.matching(node)),
+        }
+    }
+
+    fn header_mark(&mut self, header: &Placed<String>) -> (String, String) {
+        let text = header.value.to_ascii_lowercase();
+        let (name, part) = text.split_once(':').unwrap_or((&text, ""));
+        // RFC 9110 §5.6.2
+        let is_token = |it: char| it.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(it);
+        if name.is_empty() || !name.chars().all(is_token) {
+            self.diagnostics.error(&header.place, "`header` does not begin with the name of a header").help(
+                "write a name, such as `x-app-version`, or add a part of the value: `\"server: uvicorn\"`",
+            );
+        }
+        (name.to_owned(), part.trim().to_owned())
     }
 
     /// YAML reads `1.1` and `2` as numbers, `"1.1"` as a text.

@@ -1,0 +1,210 @@
+//! The part of the daemon's state that decides answers, by name, so that it can be applied to another configuration.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp};
+use pointsman_config::{Config, SwitchedBy};
+use pointsman_region::{Allowance, Eligibility, Fault, Membership, Portion, Readiness};
+use serde::{Deserialize, Serialize};
+
+use super::service::ServiceState;
+use super::{ServiceMemory, Traffic};
+
+fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Health, orders, waits, ramps, floors and spill. Only what is unusual is listed, so the default is a good day.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Conditions {
+    /// By the region's name.
+    pub regions: BTreeMap<String, RegionCondition>,
+    /// By the service's name.
+    pub services: BTreeMap<String, ServiceCondition>,
+    /// The keep of each region that spills.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub keeps: BTreeMap<String, Portion>,
+    /// See [`Allowance::frozen`].
+    #[serde(skip_serializing_if = "is_usual")]
+    pub frozen: BTreeMap<String, BTreeMap<String, Portion>>,
+    /// When they were observed, if any service has a history.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub at: Option<Timestamp>,
+}
+
+/// What is unusual about a region.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RegionCondition {
+    /// `None`: healthy, or not known yet.
+    pub health: Option<Health>,
+    /// An operator keeps traffic off the region.
+    pub drained: bool,
+    /// An operator keeps traffic on the region.
+    pub forced: bool,
+    /// The region has an open obligation.
+    pub quarantined: bool,
+    /// An operator holds the region out.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub held: bool,
+    /// `health` is the last known one.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub unmeasured: bool,
+    /// How it fails.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub fault: Fault,
+}
+
+/// What is unusual about a service.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceCondition {
+    /// The regions that are worse for this service than for others, because of its own checks.
+    pub health: BTreeMap<String, Health>,
+    /// The regions that are fit again and wait for failback.
+    pub waiting: Vec<String>,
+    /// The regions that are answered, if anything but its dial is unusual.
+    pub answered: Vec<String>,
+    /// The shares of its dial; empty if the policy decides.
+    pub dial: BTreeMap<String, u32>,
+    /// The regions that differ for this service in more than their health.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub places: BTreeMap<String, PlaceCondition>,
+    /// The regions that are not members.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub absent: BTreeMap<String, Absence>,
+    /// Its stored state, without orders.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub history: ServiceMemory,
+}
+
+/// A region, as one service sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlaceCondition {
+    pub(super) unmeasured: bool,
+    pub(super) fault: Fault,
+    pub(super) readiness: Readiness,
+}
+
+/// A [`Membership::Out`] that does not depend on the clock of a process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Absence {
+    was_member: bool,
+    fit_for: Option<Duration>,
+    released: bool,
+}
+
+impl PlaceCondition {
+    fn of(&Eligibility { unmeasured, fault, readiness, .. }: &Eligibility) -> Self {
+        Self { unmeasured, fault, readiness }
+    }
+}
+
+impl Conditions {
+    /// The state of a service under these conditions, without its dial.
+    pub(super) fn state_of(&self, config: &Config, id: ServiceId, now: Mono) -> ServiceState {
+        let Some(service) = self.services.get(&**config.services.name(id)) else {
+            return ServiceState::default();
+        };
+        let answered = service.answered.iter().map(|name| (name.as_str(), Membership::In));
+        // An earlier release lists only these.
+        let waiting = service.waiting.iter().map(|name| (name.as_str(), Membership::restored_out()));
+        let absent = service.absent.iter().map(|(name, &Absence { was_member, fit_for, released })| {
+            (
+                name.as_str(),
+                Membership::Out { was_member, fit_since: fit_for.map(|span| now - span), released },
+            )
+        });
+        let members = answered.chain(waiting).chain(absent);
+        let mut state = ServiceState::resumed(config, id, service.history.clone(), members);
+        state.reclassify(service.answered.iter().filter_map(|name| config.regions.id(name)).collect());
+        state
+    }
+
+    /// The allowance of each region; empty if all of them keep all of their clients.
+    pub(super) fn allowances(&self, config: &Config) -> Vec<Allowance> {
+        let keep =
+            |keeps: &BTreeMap<String, Portion>, name: &str| keeps.get(name).copied().unwrap_or(Portion::ALL);
+        let all = |keeps| config.regions.names().map(|name| keep(keeps, name)).collect();
+        let names = config.regions.names().filter(|_| !self.keeps.is_empty());
+        names
+            .map(|name| Allowance { keep: keep(&self.keeps, name), frozen: self.frozen.get(name).map(all) })
+            .collect()
+    }
+}
+
+impl Traffic {
+    /// The conditions as of the last step.
+    pub(crate) fn conditions(&self, config: &Config) -> Conditions {
+        let mut conditions = Conditions::default();
+        let Some(now) = self.stepped else { return conditions };
+        for (id, region) in self.eligibility.iter() {
+            let name = || config.regions.name(id).to_string();
+            let Eligibility { known, drained, forced, quarantined, held, unmeasured, fault, .. } = *region;
+            let health = known.filter(|health| *health != Health::Healthy);
+            let unmeasured = unmeasured && known.is_some();
+            let condition = RegionCondition { health, drained, forced, quarantined, held, unmeasured, fault };
+            conditions.regions.extend((!is_usual(&condition)).then(|| (name(), condition)));
+            let Some(Allowance { keep, frozen }) = self.allowances.get(id.position()) else { continue };
+            conditions.keeps.extend((*keep < Portion::ALL).then(|| (name(), *keep)));
+            let named = |keeps: Vec<Portion>| config.regions.names().map(str::to_owned).zip(keeps).collect();
+            conditions.frozen.extend(frozen.clone().map(|keeps| (name(), named(keeps))));
+        }
+        for id in config.services.ids() {
+            let condition = self.service_condition(config, id, now.mono);
+            if !is_usual(&condition.history) {
+                conditions.at = Some(now.wall);
+            }
+            if !is_usual(&condition) {
+                conditions.services.insert(config.services.name(id).to_string(), condition);
+            }
+        }
+        conditions
+    }
+
+    fn service_condition(&self, config: &Config, id: ServiceId, now: Mono) -> ServiceCondition {
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let state = &self.services[id];
+        let follows_health = config.services[id].switched_by == SwitchedBy::Health;
+        let mut condition = ServiceCondition::default();
+        for (&region, member) in state.roster.members() {
+            let general = &self.eligibility[region];
+            let own = &self.eligibility_in(id)[region];
+            let worse = own.known.filter(|health| *health != Health::Healthy && own.known > general.known);
+            condition.health.extend(worse.map(|health| (name(region), health)));
+            if own.known.is_some() && PlaceCondition::of(own) != PlaceCondition::of(general)
+                || own.readiness != Readiness::Ready
+            {
+                condition.places.insert(name(region), PlaceCondition::of(own));
+            }
+            if let Membership::Out { was_member, fit_since, released } = *member {
+                let absence =
+                    Absence { was_member, fit_for: fit_since.map(|since| now.since(since)), released };
+                condition.absent.extend(follows_health.then(|| (name(region), absence)));
+                condition.waiting.extend((was_member && own.fit()).then(|| name(region)));
+            }
+        }
+        if follows_health {
+            condition.history = state.history(config);
+        }
+        if !is_usual(&condition) {
+            condition.answered = state.answered().into_iter().map(name).collect();
+        }
+        condition.dial = state.dial().map(|dial| dial.shares.clone()).unwrap_or_default();
+        condition
+    }
+
+    /// Replaces the waits, ramps and floors by those of another daemon.
+    pub(crate) fn assume(&mut self, config: &Config, conditions: &Conditions, now: Mono) {
+        for (id, state) in self.services.iter_mut() {
+            if config.services[id].switched_by == SwitchedBy::Health {
+                *state = ServiceState { dial: state.dial.take(), ..conditions.state_of(config, id, now) };
+            }
+        }
+        self.touched = true;
+    }
+}

@@ -1,0 +1,88 @@
+//! Decides the answers of any configuration under a daemon's conditions, as that daemon would after a reload.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
+use pointsman_config::Config;
+use pointsman_region::{Allowance, Choice, Dial, Eligibility, Fault, Tree, has_records};
+
+use super::service::Inputs;
+use super::{Conditions, RegionCondition};
+
+/// The present on a clock that is older than any wait.
+const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
+
+/// One configuration under some conditions.
+#[derive(Debug)]
+pub struct Outlook<'a> {
+    config: &'a Config,
+    conditions: &'a Conditions,
+    eligibility: Named<RegionId, Eligibility>,
+    allowances: Vec<Allowance>,
+}
+
+impl<'a> Outlook<'a> {
+    /// `lost`: the name of one more region that has just failed.
+    pub fn new(config: &'a Config, conditions: &'a Conditions, lost: Option<&str>) -> Self {
+        let eligibility = config.regions.map(|id, _| {
+            let name = &**config.regions.name(id);
+            let mut region = conditions.regions.get(name).copied().unwrap_or_default();
+            if lost == Some(name) {
+                region = RegionCondition { health: Some(Health::Unreachable), fault: Fault::Other, ..region };
+            }
+            let RegionCondition { health, drained, forced, quarantined, held, unmeasured, fault } = region;
+            let known = health.or(Some(Health::Healthy));
+            Eligibility {
+                known,
+                drained,
+                forced,
+                quarantined,
+                held,
+                unmeasured,
+                fault,
+                ..Eligibility::HEALTHY
+            }
+        });
+        Self { config, conditions, eligibility, allowances: conditions.allowances(config) }
+    }
+
+    /// What decides for each region whether it may serve a service.
+    pub fn eligibility(&self, id: ServiceId) -> Cow<'_, Named<RegionId, Eligibility>> {
+        let service = &self.config.services[id];
+        let condition = self.conditions.services.get(&**self.config.services.name(id));
+        let mut all = Cow::Borrowed(&self.eligibility);
+        for &region in &service.regions {
+            let name = &**self.config.regions.name(region);
+            let place = condition.and_then(|it| it.places.get(name));
+            let mut own = all[region];
+            own.readiness = place.map(|place| place.readiness).unwrap_or_default();
+            // A check that the change removes no longer counts.
+            if service.layers.contains_key(&region) || service.aliases.contains_key(&region) {
+                own.known = own.known.max(condition.and_then(|it| it.health.get(name)).copied());
+                own.fault = place.map_or(own.fault, |place| own.fault.max(place.fault));
+                own.unmeasured = place.map_or(own.unmeasured, |place| place.unmeasured);
+            }
+            if !has_records(service, region) {
+                own = own.without_address();
+            }
+            if own != all[region] {
+                all.to_mut()[region] = own;
+            }
+        }
+        all
+    }
+
+    /// What a service answers. `trees`: its policy for each class of clients.
+    pub fn choice(&self, id: ServiceId, trees: &[Tree], dial: Option<Dial>) -> Choice {
+        let Self { config, conditions, allowances, .. } = self;
+        let now = Now { mono: NOW, wall: conditions.at.unwrap_or_default() };
+        let service = &config.services[id];
+        let mut state = conditions.state_of(config, id, NOW);
+        state.dial = dial;
+        state.roster.advance(service, now.wall);
+        state
+            .decide(&Inputs { config, service, trees, eligibility: &self.eligibility(id), allowances, now })
+            .0
+    }
+}

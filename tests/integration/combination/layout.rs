@@ -1,0 +1,252 @@
+//! Random configurations.
+
+use std::sync::Arc;
+
+use fastrand::Rng;
+use pointsman_decide::Setup;
+
+use super::policy::{Policy, Region};
+
+pub const SITES: [&str; 3] = ["x", "y", "z"];
+/// The longest brief outage, in seconds.
+pub const FORGIVE: u64 = 15;
+/// What the view answers for `web`.
+pub const VIEW_ADDRESS: &str = "10.0.0.1";
+
+/// The services: one of the files, one of a Kubernetes object, and one that a workflow switches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Service {
+    Web,
+    App,
+    Db,
+}
+
+impl Service {
+    pub fn host(self) -> &'static str {
+        match self {
+            Self::Web => "web.x.test",
+            Self::App => "app.k.x.test",
+            Self::Db => "db.x.test",
+        }
+    }
+}
+
+/// The clients that policies tell apart, by the first octet of their networks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Clients {
+    Near = 11,
+    Other = 12,
+}
+
+pub const CLIENTS: [Clients; 2] = [Clients::Near, Clients::Other];
+
+/// Times are in seconds.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Failback {
+    Unset,
+    Manual,
+    Auto { after: u64, grows: bool, over: u64, forgives: bool },
+}
+
+impl Failback {
+    /// The shortest and the longest wait.
+    pub fn waits(self) -> [u64; 2] {
+        match self {
+            Self::Unset => [60; 2],
+            Self::Manual => [u64::MAX; 2],
+            Self::Auto { after, grows, .. } => [after, if grows { 4 * after } else { after }],
+        }
+    }
+
+    pub fn ramp(self) -> u64 {
+        if let Self::Auto { over, .. } = self { over } else { 0 }
+    }
+
+    pub fn forgives(self) -> bool {
+        matches!(self, Self::Unset | Self::Auto { forgives: true, .. })
+    }
+}
+
+/// The keys of a service that follows health.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Keys {
+    pub policy: Policy,
+    /// A `geo` rule for the near clients.
+    pub near: Option<Policy>,
+    pub failback: Failback,
+    pub floor: Option<usize>,
+    pub spill: bool,
+    pub all_down: &'static str,
+}
+
+impl Keys {
+    fn plain(regions: &[Region], rng: &mut Rng) -> Self {
+        let mut regions = regions.to_vec();
+        rng.shuffle(&mut regions);
+        let policy = Policy::random(&regions, rng);
+        // A restart tells clients apart only by their first region.
+        regions.reverse();
+        let near = rng.bool().then(|| Policy::random(&regions[..rng.usize(1..=regions.len())], rng));
+        Self { policy, near, failback: Failback::Unset, floor: None, spill: false, all_down: "serve_all" }
+    }
+
+    fn random(regions: &[Region], rng: &mut Rng) -> Self {
+        let after = [0, 20, 60][rng.usize(..3)];
+        let over = [0, 100, 400][rng.usize(..3)];
+        let auto = Failback::Auto { after, grows: after > 0 && rng.bool(), over, forgives: rng.bool() };
+        let failback = [Failback::Manual, Failback::Unset, Failback::Unset, auto][rng.usize(..8).min(3)];
+        Self {
+            failback,
+            floor: rng.choice([34, 50, 100]).filter(|_| failback != Failback::Manual && rng.bool()),
+            spill: rng.u8(..3) == 0,
+            all_down: ["serve_all", "serve_first", "nodata", "servfail"][rng.usize(..4)],
+            ..Self::plain(regions, rng)
+        }
+    }
+
+    fn simpler(&self) -> [Self; 5] {
+        [
+            Self { near: None, ..self.clone() },
+            Self { floor: None, ..self.clone() },
+            Self { spill: false, ..self.clone() },
+            Self { failback: Failback::Unset, ..self.clone() },
+            Self { all_down: "serve_all", ..self.clone() },
+        ]
+    }
+
+    pub fn policy_of(&self, clients: Clients) -> Policy {
+        let near = self.near.iter().filter(|_| clients == Clients::Near);
+        Policy::Failover(near.chain([&self.policy]).cloned().collect())
+    }
+
+    pub fn policy_text(&self) -> String {
+        let Self { policy, near: Some(near), .. } = self else { return self.policy.to_string() };
+        format!(r#"{{"geo": {{"rules": [{{"networks": ["near"], "to": {near}}}], "default": {policy}}}}}"#)
+    }
+
+    pub fn text(&self) -> String {
+        let failback = match self.failback {
+            Failback::Unset => String::new(),
+            Failback::Manual => ", failback: manual".to_owned(),
+            Failback::Auto { after, grows, over, forgives } => {
+                let most = if grows { format!(", after_max: {}s", 4 * after) } else { String::new() };
+                let forgive = if forgives { format!(", forgive: {FORGIVE}s") } else { String::new() };
+                format!(", failback: {{auto: {{after: {after}s, over: {over}s{most}{forgive}}}}}")
+            }
+        };
+        let floor = self.floor.map(|floor| format!(", serve_at_least: {floor}%")).unwrap_or_default();
+        let Self { spill, all_down, .. } = self;
+        format!("policy: {}, spill: {spill}, all_down: {all_down}{failback}{floor}", self.policy_text())
+    }
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Layout {
+    pub regions: Vec<Region>,
+    pub sites: usize,
+    /// A reload switches between these two versions.
+    pub web: [Keys; 2],
+    pub app: Option<Keys>,
+    /// `web` has checks of its own.
+    pub own_checks: bool,
+    /// `web` answers with CNAME records.
+    pub cnames: bool,
+    /// The clients of 10/8 have a view with other records for `web`.
+    pub view: bool,
+}
+
+impl Layout {
+    pub fn random(rng: &mut Rng) -> Self {
+        let regions: Vec<_> = ('a'..).take(rng.usize(2..=4)).collect();
+        let set = Failback::Auto { after: 20, grows: false, over: 0, forgives: false };
+        let app =
+            Keys { failback: if rng.bool() { set } else { Failback::Unset }, ..Keys::plain(&regions, rng) };
+        let web = [(); 2].map(|()| Keys::random(&regions, rng));
+        let combines = |keys: &Keys| ["all", "several"].iter().any(|it| keys.policy_text().contains(it));
+        Self {
+            sites: [1, 1, 1, 2, 3][rng.usize(..5)],
+            app: rng.bool().then_some(app),
+            own_checks: rng.u8(..4) == 0,
+            cnames: rng.bool() && !web.iter().any(combines),
+            web,
+            view: rng.bool(),
+            regions,
+        }
+    }
+
+    pub fn simpler(&self) -> Vec<Self> {
+        let [first, second] = &self.web;
+        let mut all = vec![
+            Self { sites: (self.sites - 1).max(1), ..self.clone() },
+            Self { app: None, ..self.clone() },
+            Self { own_checks: false, ..self.clone() },
+            Self { cnames: false, view: false, ..self.clone() },
+        ];
+        all.extend(first.simpler().map(|it| Self { web: [it, second.clone()], ..self.clone() }));
+        all.extend(second.simpler().map(|it| Self { web: [first.clone(), it], ..self.clone() }));
+        all.extend(self.app.iter().flat_map(Keys::simpler).map(|it| Self { app: Some(it), ..self.clone() }));
+        all.retain(|layout| layout != self);
+        all
+    }
+
+    fn services(&self, version: usize) -> String {
+        let each = |value: &dyn Fn(Region) -> String| {
+            self.regions.iter().map(|it| format!("{it}: {}", value(*it))).collect::<Vec<_>>().join(", ")
+        };
+        let addresses = each(&address);
+        let answers =
+            if self.cnames { each(&|it| format!("{{cname: {it}.cdn.test.}}")) } else { addresses.clone() };
+        let own = each(&|it| format!("{{service: [{{http: 'http://127.0.0.{}:9/own'}}]}}", it as u8));
+        let layers = if self.own_checks { format!("layers: {{{own}}}, ") } else { String::new() };
+        format!(
+            "services:\n  web: {{names: [web.x.test], answers: {{{answers}}}, {layers}{}}}\n  \
+             db: {{names: [db.x.test], answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
+            self.web[version].text(),
+            self.regions,
+        )
+    }
+
+    /// The setup of the first site. `version`: of `web`; `None` for a configuration without services.
+    pub fn load(&self, version: Option<usize>) -> Arc<Setup> {
+        let mut text = format!(
+            "version: 1\nmode: answer\nsite: {{name: x}}\nsites: {:?}\nlisten: {{dns: ['127.0.0.1:0']}}\n\
+             zones: [{{name: x.test, file: x.zone{}}}]\ngeo: {{networks: [networks.txt]}}\n\
+             defaults: {{check: {{interval: 5s, fall: 2, rise: 3, retry_interval: 300ms}}}}\n\
+             global_services: {{claims: [{{namespaces: [shop], names: ['*.k.x.test']}}]}}\nregions:\n",
+            &SITES[..self.sites],
+            if self.view { ", views: {office: office.zone}" } else { "" },
+        );
+        // It gives the other regions new numbers.
+        if version == Some(1) {
+            text += "  a0: {}\n";
+        }
+        for &region in &self.regions {
+            let at = format!("127.0.0.{}:9", region as u8);
+            text += &format!(
+                "  {region}: {{capacity: 100, load: {{push: {{token: {{file: token}}}}}}, kubernetes: {{context: {region}}}, \
+                 layers: {{service: [{{http: 'http://{at}/'}}], quorum: [{{tcp: '{at}'}}], replication: [{{tcp: '{at}'}}]}}}}\n"
+            );
+        }
+        text.extend(version.map(|version| self.services(version)));
+        if self.sites > 1 {
+            text += "store: {etcd: {endpoints: ['http://127.0.0.1:9']}}\n";
+        }
+        let files = [
+            ("p.yaml", text.as_str()),
+            ("x.zone", "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n"),
+            ("office.zone", &format!("$TTL 60\nweb A {VIEW_ADDRESS}\n")),
+            ("networks.txt", "10.0.0.0/8 office\n11.0.0.0/8 near\n"),
+        ];
+        let name = format!("pointsman-combination-{}-{:?}", std::process::id(), std::thread::current().id());
+        let directory = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&directory).unwrap();
+        files.iter().for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
+        let loaded = pointsman_sys::load_for_analysis(&directory.join("p.yaml"));
+        std::fs::remove_dir_all(directory).unwrap();
+        loaded.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
+    }
+}
+
+pub fn address(region: Region) -> String {
+    format!("192.0.2.{}", region as u8)
+}

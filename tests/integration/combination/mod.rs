@@ -1,0 +1,62 @@
+//! All features that change answers, together: random configurations and events, played through the daemon's own
+//! decisions. A feature that changes answers must join this test; docs/development/testing.md says how.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod agreement;
+mod clusters;
+mod history;
+mod layout;
+mod play;
+mod policy;
+mod rules;
+mod scenario;
+mod sites;
+
+use std::collections::BTreeSet;
+
+use pointsman_test_support::seeds;
+
+use self::play::play;
+use self::rules::{Breach, Rule};
+use self::scenario::Scenario;
+
+/// The simplest scenario that still breaks the same rule.
+fn shrink(mut scenario: Scenario, mut breach: Breach) -> (Scenario, Breach) {
+    loop {
+        let same = |simpler: Scenario| {
+            let again = play(&simpler).err().filter(|again| again.rule == breach.rule)?;
+            Some((simpler, again))
+        };
+        match scenario.simpler().into_iter().find_map(same) {
+            Some(found) => (scenario, breach) = found,
+            None => return (scenario, breach),
+        }
+    }
+}
+
+/// A long run reports this many seeds before it gives up.
+const FAILURES_MAX: usize = 8;
+
+#[test]
+fn clients_get_the_best_region_whatever_is_combined() {
+    let failures = seeds(150).filter_map(|seed| {
+        let scenario = Scenario::of(seed);
+        let breach = play(&scenario).err()?;
+        let (scenario, Breach { rule, what }) = shrink(scenario, breach);
+        Some(format!("seed {seed} breaks {rule:?}: {what}\n{scenario}\n\n"))
+    });
+    let failures: String = failures.take(FAILURES_MAX).collect();
+    assert!(failures.is_empty(), "{failures}Repeat one with `make combinations SEED=N SEEDS=1`.");
+}
+
+#[test]
+fn the_scenarios_reach_every_rule() {
+    let mut missing = BTreeSet::from(Rule::ALL);
+    for seed in 1_000_000..1_000_500 {
+        missing = &missing - &play(&Scenario::of(seed)).unwrap();
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no scenario reaches {missing:?}");
+}

@@ -1,0 +1,426 @@
+//! Plays a scenario: each event goes to the daemons and to the oracles, and then the rules are checked.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_decide::Setup;
+use pointsman_diff::Preview;
+use pointsman_region::OverrideKind;
+
+use super::agreement::{Listing, Resolver, Variants, WhatIf, check_explain};
+use super::clusters::Clusters;
+use super::history::{History, Known};
+use super::layout::{CLIENTS, Clients, Failback, Layout, Service};
+use super::policy::{Region, Shares, are_equal};
+use super::rules::{Breach, Oracle, Rule, Verdict, dialled};
+use super::scenario::{Api, Event, Order, Scenario, State};
+use super::sites::{PROBES, START, Site, Sites};
+
+/// With this load, the loss of a region overloads another one.
+const USUAL_LOAD: f64 = 50.0;
+const LOW_LOAD: f64 = 10.0;
+
+/// Returns the rules that applied.
+pub fn play(scenario: &Scenario) -> Result<BTreeSet<Rule>, Breach> {
+    let mut run = Run::start(&scenario.layout);
+    for (nth, event) in scenario.events.iter().enumerate() {
+        run.apply(event);
+        run.check_agreement(nth % scenario.layout.sites);
+        if let Some(breach) = run.verdict.breach {
+            return Err(Breach { what: format!("at {event:?}, {}", breach.what), ..breach });
+        }
+    }
+    run.finish();
+    run.verdict.breach.map_or(Ok(run.verdict.applied), Err)
+}
+
+struct Run<'a> {
+    layout: &'a Layout,
+    setups: [OnceCell<Arc<Setup>>; 2],
+    without_services: Arc<Setup>,
+    version: usize,
+    sites: Sites,
+    clusters: Clusters,
+    resolver: Resolver,
+    /// By site.
+    oracles: BTreeMap<(usize, Service), Oracle>,
+    /// The orders in force.
+    overrides: BTreeMap<Region, OverrideKind>,
+    dials: BTreeMap<Service, Vec<(Region, u32)>>,
+    verdict: Verdict,
+}
+
+impl<'a> Run<'a> {
+    fn start(layout: &'a Layout) -> Self {
+        let files = layout.load(Some(0));
+        let mut clusters = Clusters::default();
+        if let Some(app) = &layout.app {
+            layout
+                .regions
+                .iter()
+                .for_each(|region| clusters.set(&files, app, *region, Api::Ready, START.wall));
+        }
+        let setup = files.with_declared(Arc::clone(&clusters.ledger), None);
+        let services = [(Service::Web, &layout.web[0])]
+            .into_iter()
+            .chain(layout.app.iter().map(|it| (Service::App, it)));
+        let oracles = services.flat_map(|(service, keys)| {
+            (0..layout.sites).map(move |site| ((site, service), Oracle::new(keys, &layout.regions)))
+        });
+        let mut run = Self {
+            layout,
+            sites: Sites::start(layout, &setup, USUAL_LOAD),
+            setups: [files.into(), OnceCell::new()],
+            without_services: layout.load(None),
+            version: 0,
+            clusters,
+            resolver: Resolver::new(),
+            oracles: oracles.collect(),
+            overrides: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            verdict: Verdict::default(),
+        };
+        run.check();
+        run
+    }
+
+    fn setup(&self, version: usize) -> Arc<Setup> {
+        let files = self.setups[version].get_or_init(|| self.layout.load(Some(version)));
+        files.with_declared(Arc::clone(&self.clusters.ledger), None)
+    }
+
+    fn services(&self) -> impl Iterator<Item = Service> + use<> {
+        [Service::Web, Service::Db].into_iter().chain(self.layout.app.as_ref().map(|_| Service::App))
+    }
+
+    fn spills(&self) -> bool {
+        self.layout.web[self.version].spill
+    }
+
+    /// The histories of a region, each with its site and service.
+    fn histories(&mut self, region: Region) -> impl Iterator<Item = (usize, Service, &mut History)> {
+        self.oracles
+            .iter_mut()
+            .map(move |(&(site, service), it)| (site, service, it.regions.get_mut(&region).unwrap()))
+    }
+
+    fn apply(&mut self, event: &Event) {
+        let sites = self.layout.sites;
+        match *event {
+            Event::Wait(seconds) => self.wait(seconds),
+            Event::Turn(region, State::Unknown) => {
+                self.moving_nothing(|run| run.turn(None, region, State::Unknown))
+            }
+            Event::Turn(region, State::Dead) => self.lose(region),
+            Event::Turn(region, state) => self.turn(None, region, state),
+            Event::TurnAt(site, region, state) => self.turn(Some(site % sites), region, state),
+            Event::Blip(region, seconds) => self.blip(region, seconds),
+            Event::Cluster(region, Api::Silent)
+                if self.histories(region).all(|it| it.2.is_back == Known::Yes) =>
+            {
+                self.moving_nothing(|run| run.report(region, Api::Silent));
+            }
+            Event::Cluster(region, api) => self.report(region, api),
+            Event::Load(region, load) => {
+                self.sites
+                    .all
+                    .iter_mut()
+                    .filter(|it| it.is_connected)
+                    .for_each(|it| it.loads.extend([(region, load)]));
+            }
+            Event::Order(ref order) => self.order(order),
+            Event::Reload { version } if version == self.version => {
+                self.moving_nothing(|run| run.reload(version))
+            }
+            Event::Reload { version } => self.reload(version),
+            Event::Restart(site) => self.restart(site % sites),
+            Event::CutOff(site) => self.moving_nothing(|run| run.sites.cut_off(site % sites)),
+            Event::Reconnect => self.reconnect(),
+            Event::WhatIf(region) => self.what_if(region),
+        }
+    }
+
+    fn wait(&mut self, mut seconds: u64) {
+        while seconds > 0 {
+            let step = seconds.min(if seconds > 90 { 105 } else { 30 });
+            seconds -= step;
+            self.sites.now = self.sites.now.after(Duration::from_secs(step));
+            self.sites.probe(1);
+            self.check();
+        }
+    }
+
+    /// `only`: the one site that sees it.
+    fn turn(&mut self, only: Option<usize>, region: Region, state: State) {
+        let sees = |site: usize| only.is_none_or(|only| only == site);
+        for site in (0..self.layout.sites).filter(|site| sees(*site)) {
+            self.sites.all[site].states.insert(region, state);
+        }
+        let own_checks = self.layout.own_checks;
+        for (_, service, History { facts, .. }) in self.histories(region).filter(|it| sees(it.0)) {
+            facts.is_measured = state != State::Unknown;
+            facts.state = match state {
+                State::Unknown => facts.state,
+                State::WebDead if service != Service::Web || !own_checks => State::Healthy,
+                state => state,
+            };
+        }
+        self.sites.probe(PROBES);
+        self.check();
+    }
+
+    fn lose(&mut self, region: Region) {
+        let listing = self.listing(0);
+        self.turn(None, region, State::Dead);
+        // `diff` shows a loss before spill reacts to it.
+        if !self.spills() {
+            self.check_forecast(Rule::Diff, 0, |service, clients| {
+                listing.variants(service, clients, Some(region))
+            });
+        }
+    }
+
+    fn blip(&mut self, region: Region, seconds: u64) {
+        let keeps = |run: &Self| run.sites.all.iter().map(Site::keeps).collect::<Vec<_>>();
+        let before = keeps(self);
+        let is_calm = (0..self.layout.sites).all(|site| self.is_calm(site))
+            && self.oracles.iter().all(|(key, oracle)| key.1 != Service::Web || oracle.has_clients(region));
+        self.turn(None, region, State::Dead);
+        self.wait(seconds);
+        let now = self.sites.seconds();
+        let is_forgiven =
+            self.histories(region).all(|it| it.1 != Service::Web || it.2.is_forgiven(now) == Known::Yes);
+        let has_shed = keeps(self) != before && !self.oracles.values().any(|it| it.has_clients(region));
+        self.turn(None, region, State::Healthy);
+        if is_calm && is_forgiven && has_shed {
+            let after = keeps(self);
+            self.verdict
+                .check(Rule::SpillReturns, before == after, || format!("{before:?} became {after:?}"));
+        }
+    }
+
+    fn report(&mut self, region: Region, api: Api) {
+        let Some(app) = &self.layout.app else { return };
+        self.clusters.set(self.sites.all[0].daemon.setup(), app, region, api, self.sites.now.wall);
+        self.sites.all.iter_mut().for_each(|site| site.daemon.set_ledger(Arc::clone(&self.clusters.ledger)));
+        for (.., History { facts, .. }) in self.histories(region).filter(|it| it.1 == Service::App) {
+            facts.is_confirmed = matches!(api, Api::Ready | Api::Unready);
+            facts.is_ready = if facts.is_confirmed { api == Api::Ready } else { facts.is_ready };
+        }
+        self.sites.settle();
+        self.check();
+    }
+
+    /// Orders are given while all sites are connected; `simulate` tests the other cases.
+    fn order(&mut self, order: &Order) {
+        let Some(request) = self.sites.request(order) else { return };
+        self.reconnect();
+        // Other sites tell two releases apart by their times.
+        self.wait(1);
+        let leader = self.sites.leader.unwrap();
+        let listing = self.listing(leader);
+        let preview =
+            Preview::from(self.sites.all[leader].daemon.forecast_order(&request, self.sites.now).unwrap());
+        let is_accepted = self.sites.order(request);
+        self.verdict
+            .check(Rule::Preview, is_accepted == preview.refusal.is_none(), || format!("{preview:?}"));
+        if is_accepted {
+            self.note(order);
+        }
+        self.check();
+        // Another site may set the keeps, from other loads.
+        if self.layout.sites == 1 || !self.spills() {
+            self.check_forecast(Rule::Preview, leader, |service, clients| {
+                listing.after(&preview.answers, service, clients)
+            });
+        }
+    }
+
+    fn note(&mut self, order: &Order) {
+        match *order {
+            Order::Override(region, kind) => {
+                self.overrides.insert(region, kind);
+                self.histories(region).for_each(|it| it.2.facts.order = Some(kind));
+            }
+            Order::Release(region) => {
+                self.overrides.remove(&region);
+                for (.., history) in self.histories(region) {
+                    history.facts.order = None;
+                    history.released();
+                }
+            }
+            Order::Dial(service, ref shares) => {
+                self.dials.insert(service, shares.clone());
+                self.oracles
+                    .iter_mut()
+                    .filter(|(key, _)| key.1 == service)
+                    .for_each(|it| it.1.dial.clone_from(shares));
+                for (region, _) in shares.iter().filter(|(_, share)| *share > 0) {
+                    self.histories(*region).filter(|it| it.1 == service).for_each(|it| it.2.released());
+                }
+            }
+        }
+    }
+
+    fn reload(&mut self, version: usize) {
+        let setup = self.setup(version);
+        let listing = Listing::of(&setup, &self.without_services, &self.sites.all[0]);
+        self.sites.reload(&setup);
+        let is_new = std::mem::replace(&mut self.version, version) != version;
+        for (_, oracle) in self.oracles.iter_mut().filter(|(key, _)| key.1 == Service::Web && is_new) {
+            oracle.keys = self.layout.web[version].clone();
+            oracle
+                .regions
+                .values_mut()
+                .for_each(|it| it.reloaded(oracle.keys.failback, self.sites.seconds()));
+        }
+        self.check();
+        if self.layout.sites == 1 || !self.spills() {
+            self.check_forecast(Rule::Diff, 0, |service, clients| listing.variants(service, clients, None));
+        }
+    }
+
+    fn restart(&mut self, site: usize) {
+        self.moving_nothing(|run| run.sites.restart(site));
+        for (_, oracle) in self.oracles.iter_mut().filter(|(key, _)| key.0 == site) {
+            oracle.regions.values_mut().for_each(History::restarted);
+        }
+        self.moving_nothing(|run| run.sites.probe(PROBES));
+        self.check();
+    }
+
+    fn reconnect(&mut self) {
+        (0..self.layout.sites).for_each(|site| self.sites.connect(site));
+        self.check();
+    }
+
+    fn what_if(&mut self, lost: Region) {
+        // A prediction starts from the newest loads, and a real loss from the highest of the last minute.
+        self.sites.probe(1);
+        self.wait(if self.spills() { 60 } else { 0 });
+        let site = &self.sites.all[0];
+        let what_if = WhatIf::of(site, lost, self.sites.now);
+        self.services()
+            .for_each(|it| what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict));
+        // Otherwise the end depends on when the loss is detected.
+        let is_steady = self.oracles.values().all(Oracle::is_steady)
+            && site.states.values().all(|state| *state != State::Unknown)
+            && (!self.spills() || (self.layout.sites == 1 && site.loads.values().all(Option::is_some)));
+        self.turn(None, lost, State::Dead);
+        for service in self.services().filter(|_| is_steady) {
+            what_if.check(|it| &it.after, &self.sites.all[0], service, self.sites.now, &mut self.verdict);
+        }
+    }
+
+    /// Repairs everything, and compares the answers with those of a fresh start.
+    fn finish(&mut self) {
+        self.services()
+            .for_each(|it| self.resolver.check_recording(&self.sites.all[0], it, &mut self.verdict));
+        self.reconnect();
+        for &region in &self.layout.regions {
+            self.apply(&Event::Load(region, Some(LOW_LOAD)));
+            if self.sites.all.iter().any(|site| site.states[&region] != State::Healthy) {
+                self.turn(None, region, State::Healthy);
+            }
+            self.report(region, Api::Ready);
+            // These wait for an operator, however long the region is healthy.
+            let is_manual = self.layout.web[self.version].failback == Failback::Manual;
+            if self.overrides.get(&region).map_or(is_manual, |kind| *kind == OverrideKind::Hold) {
+                self.order(&Order::Override(region, OverrideKind::Hold));
+                self.order(&Order::Release(region));
+            }
+        }
+        for _ in 0..60 {
+            if !self.oracles.values().all(Oracle::is_steady)
+                || self.sites.all.iter().any(|it| !it.keeps().is_empty())
+            {
+                self.wait(105);
+            }
+        }
+        let mut fresh = Sites::start(self.layout, &self.setup(self.version), LOW_LOAD);
+        let dials = self.dials.iter().map(|(service, shares)| Order::Dial(*service, shares.clone()));
+        for order in dials.chain(self.overrides.iter().map(|(region, kind)| Order::Override(*region, *kind)))
+        {
+            fresh.order(fresh.request(&order).unwrap());
+        }
+        self.check_answers(Rule::FreshStart, &self.answers(&fresh));
+    }
+
+    fn answers(&self, sites: &Sites) -> Vec<Shares> {
+        let of_site =
+            |site| self.services().flat_map(move |it| CLIENTS.map(|clients| Site::shares(site, it, clients)));
+        sites.all.iter().flat_map(of_site).collect()
+    }
+
+    fn check_answers(&mut self, rule: Rule, expected: &[Shares]) {
+        for (got, expected) in self.answers(&self.sites).iter().zip(expected) {
+            self.verdict.check(rule, are_equal(got, expected), || format!("{got:?} instead of {expected:?}"));
+        }
+    }
+
+    fn moving_nothing(&mut self, act: impl FnOnce(&mut Self)) {
+        let before = self.answers(&self.sites);
+        act(self);
+        self.check_answers(Rule::NothingMoves, &before);
+    }
+
+    /// Whether a site is connected, and has all regions of `web` in service without an override.
+    fn is_calm(&self, site: usize) -> bool {
+        let is_calm = |it: &History| it.is_whole(self.sites.seconds()) && it.facts.state == State::Healthy;
+        self.sites.all[site].is_connected
+            && self.overrides.is_empty()
+            && self.oracles[&(site, Service::Web)].regions.values().all(is_calm)
+    }
+
+    fn check(&mut self) {
+        for (&(site, service), oracle) in &mut self.oracles {
+            let site = &self.sites.all[site];
+            let answers = CLIENTS.map(|clients| (clients, site.shares(service, clients))).into();
+            oracle.check(answers, &site.keeps(), self.sites.seconds(), &mut self.verdict);
+        }
+        let dial = self.dials.get(&Service::Db).filter(|dial| !dial.is_empty());
+        let switched = dial.map_or_else(|| [('a', 1.0)].into(), |dial| dialled(dial, &self.layout.regions));
+        for got in self.sites.all.iter().map(|site| site.shares(Service::Db, Clients::Other)) {
+            self.verdict.check(Rule::Switched, are_equal(&got, &switched), || format!("db answers {got:?}"));
+        }
+        let calm = (0..self.layout.sites).filter(|site| self.spills() && self.is_calm(*site));
+        let calm: Vec<_> =
+            calm.map(|site| CLIENTS.map(|it| self.sites.all[site].shares(Service::Web, it))).collect();
+        for pair in calm.windows(2) {
+            let agree = pair[0].iter().zip(&pair[1]).all(|(one, other)| are_equal(one, other));
+            self.verdict.check(Rule::SitesAgree, agree, || format!("{pair:?}"));
+        }
+    }
+
+    fn listing(&self, site: usize) -> Listing {
+        Listing::of(self.sites.all[site].daemon.setup(), &self.without_services, &self.sites.all[site])
+    }
+
+    /// Compares the answers of a site with what was said about them beforehand.
+    fn check_forecast(&mut self, rule: Rule, site: usize, forecast: impl Fn(Service, Clients) -> Variants) {
+        let listing = self.listing(site);
+        for (service, clients) in
+            self.services().flat_map(|service| CLIENTS.map(|clients| (service, clients)))
+        {
+            let [said, got] = [forecast(service, clients), listing.variants(service, clients, None)];
+            self.verdict
+                .check(rule, said == got, || format!("{service:?} answers {got:?} instead of {said:?}"));
+        }
+    }
+
+    fn check_agreement(&mut self, at: usize) {
+        let listing = self.listing(at);
+        let site = &self.sites.all[at];
+        for service in self.services() {
+            self.resolver.check_dns(site, service, &listing, &mut self.verdict);
+            if let Some(oracle) = self.oracles.get(&(at, service)) {
+                check_explain(site, service, oracle, self.sites.now, &mut self.verdict);
+            }
+        }
+        if self.layout.view {
+            self.resolver.check_view(site, self.sites.now, &mut self.verdict);
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Drives the daemons. Their stores respond at once; `simulate` tests slow and faulty ones.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Index as _, Mono, Now, Prefix, ServiceId, Timestamp};
+use pointsman_config::{CheckKind, Layer};
+use pointsman_decide::recording::Frame;
+use pointsman_decide::{Changes, Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup, SharedEvent};
+use pointsman_health::{Finding, LoadSample, Reading, Sample};
+use pointsman_sim::SimulatedStore;
+use pointsman_wire::Name;
+use serde_json::json;
+
+use super::layout::{Clients, Layout, SITES, Service};
+use super::policy::{Region, Shares};
+use super::scenario::{Order, State};
+
+/// This many results change any verdict.
+pub const PROBES: usize = 3;
+pub const START: Now =
+    Now { mono: Mono(Duration::from_secs(1000)), wall: Timestamp::constant(1_800_000_000, 0) };
+
+pub struct Site {
+    pub daemon: Daemon,
+    pub states: BTreeMap<Region, State>,
+    pub loads: BTreeMap<Region, Option<f64>>,
+    pub is_connected: bool,
+    /// The recording of its answers.
+    pub frames: Vec<Frame>,
+    store: SimulatedStore,
+}
+
+pub struct Sites {
+    pub all: Vec<Site>,
+    pub now: Now,
+    pub leader: Option<usize>,
+    epoch: u64,
+    etcd: BTreeMap<String, String>,
+}
+
+pub fn network(clients: Clients) -> Prefix {
+    Prefix::host(Ipv4Addr::new(clients as u8, 0, 0, 0).into())
+}
+
+pub fn region(name: &str) -> Region {
+    name.parse().unwrap()
+}
+
+impl Site {
+    pub fn id(&self, service: Service) -> Option<ServiceId> {
+        self.daemon.setup().service_of(&Name::parse(service.host()).unwrap())
+    }
+
+    /// `agreement` checks that DNS answers accordingly.
+    pub fn shares(&self, service: Service, clients: Clients) -> Shares {
+        let setup = self.daemon.setup();
+        let id = self.id(service).unwrap();
+        let class = setup.audiences[id.position()].class_of(&network(clients)).number;
+        let shares = self.daemon.traffic().choice(id).unwrap().outcome(class).unwrap().pick.shares();
+        shares.into_iter().map(|(id, share)| (region(setup.config.regions.name(id)), share)).collect()
+    }
+
+    /// The keeps of the regions that spill.
+    pub fn keeps(&self) -> Shares {
+        let views = self.daemon.setup().config.regions.names().zip(self.daemon.steering_views());
+        views.filter(|(_, view)| view.keep < 1.0).map(|(name, view)| (region(name), view.keep)).collect()
+    }
+
+    fn probe(&mut self, now: Now) {
+        let config = Arc::clone(&self.daemon.setup().config);
+        for (check, about) in config.checks.iter() {
+            let state = self.states[&region(config.regions.name(about.region.unwrap()))];
+            let is_own = matches!(&about.kind, CheckKind::Http(http) if http.url.path() == "/own");
+            let finding = match (state, about.layer) {
+                (State::Unknown, _) => Finding::Unknown,
+                (State::WebDead, _) if is_own => Finding::Fail,
+                (State::Dead | State::Errors, Layer::Service)
+                | (State::NoQuorum, Layer::Quorum)
+                | (State::Degraded, Layer::Replication) => Finding::Fail,
+                _ => Finding::Pass,
+            }(String::new());
+            let replied = state == State::Errors || matches!(finding, Finding::Pass(_));
+            let sample = Sample { check, finding, heard: true, dated: false, replied, took: Duration::ZERO };
+            self.daemon.sample(&sample, now);
+        }
+        for (name, value) in self.loads.iter().filter_map(|(name, load)| Some((name, (*load)?))) {
+            let region = config.regions.id(&name.to_string()).unwrap();
+            self.daemon.load(LoadSample { region, result: Ok(Reading { value, age: Duration::ZERO }) }, now);
+        }
+    }
+}
+
+impl Sites {
+    pub fn start(layout: &Layout, setup: &Arc<Setup>, load: f64) -> Self {
+        let start = |name: &&str| {
+            let mut store = SimulatedStore::default();
+            Site {
+                daemon: store.begin(&setup.named(name), 1, START),
+                states: layout.regions.iter().map(|it| (*it, State::Healthy)).collect(),
+                loads: layout.regions.iter().map(|it| (*it, Some(load))).collect(),
+                is_connected: layout.sites == 1,
+                frames: Vec::new(),
+                store,
+            }
+        };
+        let all = SITES[..layout.sites].iter().map(start).collect();
+        let leader = (layout.sites == 1).then_some(0);
+        let mut sites = Self { all, now: START, leader, epoch: 100, etcd: BTreeMap::new() };
+        sites.probe(1);
+        (0..layout.sites).for_each(|site| sites.connect(site));
+        sites
+    }
+
+    pub fn seconds(&self) -> u64 {
+        self.now.mono.0.as_secs()
+    }
+
+    pub fn probe(&mut self, times: usize) {
+        for _ in 0..times {
+            self.all.iter_mut().for_each(|site| site.probe(self.now));
+            self.settle();
+        }
+    }
+
+    /// Lets the sites decide until none has anything to write.
+    pub fn settle(&mut self) {
+        let is_busy = |_| (0..self.all.len()).filter(|site| self.conclude(*site)).count() > 0;
+        assert!(!(0..30).all(is_busy), "the sites keep writing");
+    }
+
+    fn conclude(&mut self, at: usize) -> bool {
+        let site = &mut self.all[at];
+        site.daemon.conclude(self.now);
+        site.daemon.record_answers(self.now);
+        let aftermath = site.daemon.aftermath(self.now);
+        let mut has_written = aftermath.write.is_some();
+        if let Some(mut write) = aftermath.write {
+            site.frames.append(&mut write.frames);
+            site.daemon.stored(site.store.write(write), self.now);
+        }
+        if let Some(work) = aftermath.shared.filter(|_| site.is_connected) {
+            let writes = [work.own].into_iter().chain(work.write.map(|write| write.changes));
+            for changes in writes.filter(|changes| !changes.is_empty()) {
+                self.change(&changes);
+                has_written = true;
+            }
+        }
+        has_written
+    }
+
+    fn change(&mut self, changes: &Changes) {
+        for (key, text) in changes {
+            match text {
+                Some(text) => drop(self.etcd.insert(key.clone(), text.clone())),
+                None => self.etcd.retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
+            }
+        }
+        for site in self.all.iter_mut().filter(|site| site.is_connected) {
+            site.daemon.shared(SharedEvent::Changed(changes.clone()), self.now);
+        }
+    }
+
+    pub fn cut_off(&mut self, site: usize) {
+        if self.all.len() > 1 && std::mem::take(&mut self.all[site].is_connected) {
+            self.all[site].daemon.shared(SharedEvent::Away("no route".to_owned()), self.now);
+            let leased =
+                ["sites", "applied", "clocks", "offers"].map(|kind| format!("{kind}/{}", SITES[site]));
+            let led = self.leader.take_if(|leader| *leader == site).map(|_| "leader".to_owned());
+            self.change(&leased.into_iter().chain(led).map(|key| (key, None)).collect());
+            self.elect();
+        }
+    }
+
+    pub fn connect(&mut self, site: usize) {
+        if !std::mem::replace(&mut self.all[site].is_connected, true) {
+            self.all[site].daemon.shared(SharedEvent::Joined(self.etcd.clone()), self.now);
+            self.elect();
+        }
+    }
+
+    fn elect(&mut self) {
+        if let (None, Some(site)) = (self.leader, self.all.iter().position(|site| site.is_connected)) {
+            self.leader = Some(site);
+            self.epoch += 1;
+            let value = json!({"site": SITES[site], "instance": "1"}).to_string();
+            self.change(&vec![("leader".to_owned(), Some(value))]);
+            self.all[site]
+                .daemon
+                .shared(SharedEvent::Elected { epoch: self.epoch, resumed: false }, self.now);
+        }
+        self.settle();
+    }
+
+    /// Starts a new process, which has not probed anything yet.
+    pub fn restart(&mut self, at: usize) {
+        let was_connected = self.all[at].is_connected;
+        self.cut_off(at);
+        let site = &mut self.all[at];
+        site.daemon = site.store.begin(&site.daemon.setup_to_resume(), 1, self.now);
+        self.settle();
+        if was_connected {
+            self.connect(at);
+        }
+    }
+
+    pub fn reload(&mut self, setup: &Arc<Setup>) {
+        for (site, name) in self.all.iter_mut().zip(SITES) {
+            site.daemon.reconfigure(setup.named(name), String::new());
+        }
+        self.settle();
+    }
+
+    /// The request for an order, with the flags of all guards; `None` if its service does not exist.
+    pub fn request(&self, order: &Order) -> Option<OrderRequest> {
+        let what = match order {
+            Order::Override(region, kind) => OrderKind::Override {
+                region: region.to_string(),
+                kind: *kind,
+                expires: self.now.wall + Duration::from_secs(48 * 3600),
+                even_if_empty: true,
+                even_if_overloaded: true,
+            },
+            Order::Release(region) => OrderKind::Release { region: region.to_string() },
+            Order::Dial(service, shares) => {
+                let site = &self.all[0];
+                let service = site.daemon.setup().config.services.name(site.id(*service)?).to_string();
+                let shares: BTreeMap<_, _> =
+                    shares.iter().map(|(it, share)| (it.to_string(), *share)).collect();
+                match shares.is_empty() {
+                    true => OrderKind::ReleaseDial { service },
+                    false => OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() },
+                }
+            }
+        };
+        let what = Guard::ALL.into_iter().fold(what, OrderKind::overriding);
+        Some(pointsman_decide::Order { owner: "ada".into(), reason: "test".into(), what }.into())
+    }
+
+    /// Returns whether the leader has accepted the order.
+    pub fn order(&mut self, request: OrderRequest) -> bool {
+        let result = self.all[self.leader.unwrap()].daemon.order(request, self.now);
+        self.settle();
+        result.is_ok()
+    }
+}
