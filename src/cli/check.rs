@@ -336,7 +336,11 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         ),
     }
     match guarantee.dwell_min {
-        Some(dwell) => line("a failed region stays out for at least", rounded_span(dwell), ""),
+        Some(dwell) => line(
+            "a failed region stays out for at least",
+            rounded_span(dwell),
+            "unless a brief outage is forgiven",
+        ),
         None => line(
             "a failed region stays out",
             "held".to_owned(),

@@ -42,3 +42,8 @@ pub fn compare(old: &Setup, new: &Setup, conditions: &Conditions) -> Diff {
     let settings = settings::changes(old, new, &answers, &groups);
     Diff { answers, records, dials: dial_changes(&old.config, &new.config, conditions), settings }
 }
+
+/// Only [`Diff::answers`] of [`compare`].
+pub fn compare_answers(old: &Setup, new: &Setup, conditions: &Conditions) -> Vec<AnswerChange> {
+    answers::changes(old, new, conditions, &clients::Groups::new(&old.world, &new.world))
+}

@@ -36,11 +36,13 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
         let is_expected = passes(check, answer.status);
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
             contact.replied = is_from_application(check, &answer);
-            if check.application.is_some() && !is_expected {
-                let sender = if contact.replied { "the application" } else { "not the application" };
-                contact.note("sender", || sender.to_owned());
-            }
-            return Ok(with_redirects(&redirects_followed, judge(check, &answer, contact)));
+            let finding = match judge(check, &answer, contact) {
+                Finding::Fail(why) if check.application.is_some() && !contact.replied => {
+                    Finding::Fail(format!("{why}; the reply does not match `application`"))
+                }
+                finding => finding,
+            };
+            return Ok(with_redirects(&redirects_followed, finding));
         }
         let next = match next(&hop, &answer) {
             Ok(next) => next,

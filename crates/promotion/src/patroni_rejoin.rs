@@ -332,6 +332,10 @@ mod tests {
             let has_copy = phase == Some(Phase::Copying { copy: 7 }) && it.copy == Some(7);
             let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster;
             let holds = match it.next() {
+                Next::Unblock { detaches } => {
+                    let may_detach = it.patroni.is_standby_cluster && it.patroni.leader != Some(1);
+                    it.standing(0) == Silent && !it.patroni.is_paused && (may_detach || !detaches)
+                }
                 Next::Done => phase.is_none() && it.members.iter().all(|(_, it)| *it == CaughtUp),
                 Next::ExamineMember(id) => {
                     it.standing(id) == Apart && it.is_stalled && !is_paused && leader.is_some_and(is_sound)

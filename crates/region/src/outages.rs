@@ -87,6 +87,12 @@ impl Outages {
         }
     }
 
+    /// Records that a region with clients has failed, whose earlier failure has moved none of them.
+    pub(crate) fn begin_as_first(&mut self, region: RegionId, now: Timestamp) {
+        self.0.retain(|(other, _)| *other != region);
+        self.begin(region, true, now);
+    }
+
     /// Counts a brief outage that has lasted longer than `limit`, or any if there is none. Returns whether it did.
     pub(crate) fn lapse(&mut self, region: RegionId, limit: Option<Duration>, now: Timestamp) -> bool {
         let Some(outage) = self.of(region).filter(|it| it.state == OutageState::Brief) else { return false };

@@ -42,6 +42,8 @@ struct Changes {
     is_stored: bool,
     /// A region that had clients is out for more than a brief outage.
     has_lost_one: bool,
+    /// A region that had clients during its wait has become a member.
+    has_confirmed_one: bool,
     /// The regions that were members until now; only for a service with a floor.
     leaving: Vec<RegionId>,
 }
@@ -100,7 +102,14 @@ impl Roster {
         for &region in &service.regions {
             let is_alone = fully_fit == usize::from(is_fully_fit(region));
             self.leave(service, evidence, region, &mut changes);
-            changes.is_stored |= self.rejoin(service, evidence, region, is_alone);
+            let is_brief = self.outages.is_brief(region);
+            if self.rejoin(service, evidence, region, is_alone) {
+                changes.is_stored = true;
+                changes.has_confirmed_one |= !is_brief && evidence.serving.answers(region);
+            }
+        }
+        if changes.has_confirmed_one && service.failback != Failback::Manual {
+            self.confirm_serving(service, evidence);
         }
         let has_ended = self.end_ramps(evidence, changes.has_lost_one);
         let has_admitted = self.keep_floor(service, evidence, &changes.leaving);
@@ -164,6 +173,18 @@ impl Roster {
         has_joined
     }
 
+    /// Regions that share the clients during their waits return together. Otherwise the first one would get all
+    /// clients, and the others would then ramp as if they were cold.
+    fn confirm_serving(&mut self, service: &Service, evidence: &Evidence<'_>) {
+        for &region in &service.regions {
+            let eligibility = &evidence.eligibility[region];
+            let waits = Grade::of(eligibility, self.members[&region].is_in()) == Grade::Waiting;
+            if waits && !eligibility.held && evidence.serving.answers(region) {
+                self.join(service, region, false, evidence.now.wall);
+            }
+        }
+    }
+
     fn join(&mut self, service: &Service, region: RegionId, ramps: bool, now: Timestamp) {
         self.members.insert(region, Membership::In);
         self.reinstated.extend(self.outages.has_displaced(region).then_some(region));
@@ -198,6 +219,14 @@ impl Roster {
             }
         }
         self.returns.end_ramps(|region| admission.early.contains(&region));
+        // The fix of a health endpoint comes with a restart, which must not cost a re-admitted region its clients.
+        for &region in self.readmitted.iter().filter(|_| service.steering.forgive.is_some()) {
+            if Grade::of(&eligibility[region], false) == Grade::Dead
+                && eligibility[region].fault == Fault::Other
+            {
+                self.outages.begin_as_first(region, evidence.now.wall);
+            }
+        }
         self.readmitted = admission.readmitted;
         if has_changed {
             self.end_ramps(evidence, false);

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use pointsman_base::{Now, Prefix};
 use pointsman_decide::Setup;
 use pointsman_decide::recording::{Question, replay};
-use pointsman_diff::{AnswerChange, compare};
+use pointsman_diff::{AnswerChange, compare_answers};
 use pointsman_dns::{Asker, Transport, WorkerState};
 use pointsman_sim::predict::{Loss, Prediction, ServiceOutcome, Start, predict};
 use pointsman_wire::{Message, Name, RecordType, ask};
@@ -124,7 +124,7 @@ impl Listing {
         // As the command line gets them.
         let conditions =
             serde_json::from_slice(&serde_json::to_vec(&site.daemon.conditions()).unwrap()).unwrap();
-        Self(compare(setup, without_services, &conditions).answers)
+        Self(compare_answers(setup, without_services, &conditions))
     }
 
     pub fn variants(&self, service: Service, clients: Clients, lost: Option<Region>) -> Variants {

@@ -144,6 +144,10 @@ impl History {
         }
     }
 
+    pub fn may_be_forgiven(&mut self, now: u64) {
+        self.forgiven_until[0] = now + FORGIVE;
+    }
+
     pub fn released(&mut self) {
         if self.is_back < Known::Yes {
             self.is_released = Known::Yes;
@@ -165,12 +169,12 @@ impl History {
         self.failed_at = 0;
     }
 
-    /// Follows a change of `facts`, or of the time. `floor_may_act`: there is a region that a floor could re-admit.
-    pub fn update(&mut self, failback: Failback, had_clients: bool, floor_may_act: bool, now: u64) {
+    /// Follows a change of `facts`, or of the time. `may_skip_wait`: the floor or another region may end its wait.
+    pub fn update(&mut self, failback: Failback, had_clients: bool, may_skip_wait: bool, now: u64) {
         let was_back = self.is_back;
         match self.facts.is_fit() {
             false => self.fail(failback, now),
-            true if was_back < Known::Yes => self.recover(failback, had_clients, floor_may_act, now),
+            true if was_back < Known::Yes => self.recover(failback, had_clients, may_skip_wait, now),
             true => {}
         }
         if was_back.min(self.is_back) < Known::Yes {
@@ -206,7 +210,7 @@ impl History {
         self.ramps_since = None;
     }
 
-    fn recover(&mut self, failback: Failback, had_clients: bool, floor_may_act: bool, now: u64) {
+    fn recover(&mut self, failback: Failback, had_clients: bool, may_skip_wait: bool, now: u64) {
         let facts = self.facts;
         let is_healthy = facts.state == State::Healthy && facts.is_measured;
         let [earliest, latest] = self.waits_since;
@@ -215,7 +219,7 @@ impl History {
             |bound: usize| self.waits_since[bound].is_some_and(|at| now - at >= failback.waits()[bound]);
         let waited = [Known::No, Known::Perhaps, Known::Yes][(0..2).filter(|it| has_waited(*it)).count()];
         let regular = if facts.is_confirmed { waited.max(self.is_released) } else { Known::No };
-        let early = self.is_forgiven(now).max(if floor_may_act { Known::Perhaps } else { Known::No });
+        let early = self.is_forgiven(now).max(if may_skip_wait { Known::Perhaps } else { Known::No });
         let returns = match facts.order {
             Some(OverrideKind::Force) => Known::Yes,
             Some(OverrideKind::Hold) => Known::No,

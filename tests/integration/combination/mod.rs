@@ -14,11 +14,15 @@ mod sites;
 
 use std::collections::BTreeSet;
 
+use pointsman_region::SPILL_ROUND;
 use pointsman_test_support::seeds;
 
+use self::layout::Layout;
 use self::play::play;
+use self::policy::Policy;
 use self::rules::{Breach, Rule};
 use self::scenario::Scenario;
+use self::sites::Sites;
 
 /// The simplest scenario that still breaks the same rule.
 fn shrink(mut scenario: Scenario, mut breach: Breach) -> (Scenario, Breach) {
@@ -59,4 +63,20 @@ fn the_scenarios_reach_every_rule() {
         }
     }
     panic!("no scenario reaches {missing:?}");
+}
+
+#[test]
+fn a_restored_store_does_not_bring_old_keeps_back() {
+    let is_suitable =
+        |it: &Layout| it.sites == 3 && it.web[0].spill && matches!(it.web[0].policy, Policy::Sticky(_));
+    let layout = (0..).map(|seed| Scenario::of(seed).layout).find(is_suitable).unwrap();
+    let mut sites = Sites::start(&layout, &layout.load(Some(0)), 10.0);
+    let backup = sites.reports();
+    sites.all.iter_mut().for_each(|site| site.loads.extend([('a', Some(200.0))]));
+    sites.now = sites.now.after(SPILL_ROUND);
+    sites.probe(1);
+    let keeps = sites.all[0].keeps();
+    assert!(keeps.contains_key(&'a'));
+    sites.restore(backup);
+    assert!(sites.all.iter().all(|site| site.keeps() == keeps));
 }

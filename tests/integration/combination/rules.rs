@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_region::OverrideKind;
 
 use super::history::{Grade, History, Known};
-use super::layout::{CLIENTS, Clients, Keys};
+use super::layout::{CLIENTS, Clients, Failback, Keys};
 use super::policy::{Region, Shares, are_equal, mix};
 use super::scenario::State;
 
@@ -181,9 +181,25 @@ impl Oracle {
         };
         let ramps_may_end = floor_may_act || self.regions.values().any(is_leaving);
         let answered = self.having(|region, _| self.has_clients(region));
+        let together = self.having(|region, it| it.is_back < Known::Yes && answered.contains(&region));
         for (region, history) in &mut self.regions {
             let is_forgiven = history.is_back < Known::Yes && history.is_forgiven(now) > Known::No;
-            history.update(self.keys.failback, answered.contains(region), floor_may_act, now);
+            let may_join_others = together.len() > 1
+                && together.contains(region)
+                && history.facts.is_confirmed
+                && self.keys.failback != Failback::Manual;
+            let may_be_readmitted =
+                self.keys.floor.is_some() && (history.is_back == Known::Perhaps || errs(history));
+            let is_stopping = history.before.state != history.facts.state && !history.facts.is_fit();
+            history.update(
+                self.keys.failback,
+                answered.contains(region),
+                floor_may_act || may_join_others,
+                now,
+            );
+            if may_be_readmitted && is_stopping && self.keys.failback.forgives() {
+                history.may_be_forgiven(now);
+            }
             if history.best() == Grade::InService
                 || is_forgiven
                 || !dialled(&self.dial, &[*region]).is_empty()

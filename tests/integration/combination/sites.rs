@@ -181,6 +181,18 @@ impl Sites {
         }
     }
 
+    /// The reports that etcd has.
+    pub fn reports(&self) -> BTreeMap<String, String> {
+        self.etcd.clone().into_iter().filter(|(key, _)| key.starts_with("sites/")).collect()
+    }
+
+    /// Restores etcd from a backup that differs only in the reports.
+    pub fn restore(&mut self, reports: BTreeMap<String, String>) {
+        (0..self.all.len()).for_each(|site| self.cut_off(site));
+        self.etcd.extend(reports);
+        (0..self.all.len()).rev().for_each(|site| self.connect(site));
+    }
+
     fn elect(&mut self) {
         if let (None, Some(site)) = (self.leader, self.all.iter().position(|site| site.is_connected)) {
             self.leader = Some(site);
@@ -236,7 +248,9 @@ impl Sites {
             }
         };
         let what = Guard::ALL.into_iter().fold(what, OrderKind::overriding);
-        Some(pointsman_decide::Order { owner: "ada".into(), reason: "test".into(), what }.into())
+        // Other sites do not notice a dial that equals the last one in everything.
+        let reason = format!("test {}", self.seconds());
+        Some(pointsman_decide::Order { owner: "ada".into(), reason, what }.into())
     }
 
     /// Returns whether the leader has accepted the order.

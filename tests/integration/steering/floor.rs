@@ -37,6 +37,17 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
 }
 
 #[test]
+fn a_readmitted_region_keeps_its_clients_over_the_restart_that_fixes_it() {
+    let mut site = Site::new(&setup("ABC", "{all: [a, b, c]}", "serve_at_least: 100%"));
+    site.turn("ab", State::Errors);
+    site.run(60);
+    site.turn("ab", State::Refuses);
+    assert_eq!(site.answered(), "c");
+    site.turn("ab", State::Healthy);
+    assert_eq!(site.answered(), "abc");
+}
+
+#[test]
 fn a_last_resort_does_not_count_and_a_dial_keeps_the_floor() {
     let mut site = Site::new(&setup("ABC", "{weighted: {a: 1, b: 1, c: 0}}", "serve_at_least: 60%"));
     site.turn("a", State::Errors);

@@ -114,6 +114,29 @@ fn the_only_fit_region_and_operators_skip_the_ramp() {
 }
 
 #[test]
+fn regions_that_share_the_clients_while_they_wait_return_together() {
+    let mut site = Site::new(&setup("abc", "{sticky: {among: [a, b, c]}}", RAMP));
+    let before = site.answers(10);
+    for region in ["a", "b", "c"] {
+        site.turn(region, State::Dead);
+        site.turn(region, State::Healthy);
+    }
+    for _ in 0..15 {
+        assert!(site.answers(10) == before);
+        site.tick();
+    }
+}
+
+#[test]
+fn the_forecast_knows_that_a_loss_ends_a_ramp() {
+    let mut site = returning("{sticky: {among: [a, b, c]}}");
+    site.report(&[2.0, 69.0, 69.0]);
+    let forecast = site.daemon.loss_forecasts(site.now.mono).remove(1);
+    assert_eq!((&*forecast.lost[0], &*forecast.destinations[0].region), ("b", "a"));
+    assert_near(forecast.destinations[0].load.unwrap().high, 70.0);
+}
+
+#[test]
 fn the_wait_doubles_while_a_region_keeps_failing() {
     let mut site = Site::new(&setup("abc", LIST, "failback: {auto: {after: 1m, after_max: 5m}}"));
     let wait = |site: &mut Site| {

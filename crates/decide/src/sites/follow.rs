@@ -79,7 +79,11 @@ impl Daemon {
         sites.compare_with(Content::of(durable), now.mono);
         // Readings of clocks that were in the store already are of unknown age.
         let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
+        let tables = sites.peers.tables.clone();
         self.apply_site_keys(rest.map(|(key, text)| (key, Some(text))).collect(), now);
+        if let Some(sites) = &mut self.sites {
+            sites.drop_outdated_spill(tables);
+        }
         self.review_store(true, now);
     }
 
@@ -383,6 +387,7 @@ impl Sites {
         };
         let before = self.peers.reports.get(site).filter(|_| site != self.name);
         let lost = before.map(|before| report.lost_since(before)).unwrap_or_default();
+        self.peers.tables.insert(site.to_owned(), report.table);
         self.peers.reports.insert(site.to_owned(), report);
         self.peers.away.remove(site);
         lost

@@ -50,7 +50,7 @@ mod updates;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use pointsman_base::{Mono, Named, RegionId, Timestamp, stable_hash};
+use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_region::RegionState;
 use pointsman_sign::SharedKeys;
 use pointsman_wire::Name;
@@ -158,6 +158,8 @@ struct Peers {
     /// Separate from the reports, which are large, because every order changes this at every site.
     applied: BTreeMap<String, Head>,
     offers: BTreeMap<String, Offers>,
+    /// The table of each site's last report. Unlike the reports, it is kept while the store cannot be reached.
+    tables: BTreeMap<String, Generation>,
     /// Sites without a report, and since when.
     away: BTreeMap<String, Timestamp>,
 }

@@ -171,12 +171,22 @@ impl Daemon {
 }
 
 impl Sites {
-    /// The spill of the other connected sites; `None` if the store cannot be reached.
+    /// The spill of the other connected sites; `None` if this site cannot use the store.
     pub(crate) fn peer_pools(&self) -> Option<Vec<(&str, &PoolReport)>> {
         let others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
         let pools =
             others.flat_map(|(site, report)| report.spill.iter().map(move |pool| (site.as_str(), pool)));
-        self.alone().is_none().then(|| pools.collect())
+        self.cut_off().is_none().then(|| pools.collect())
+    }
+
+    /// A restored store has old reports, whose keeps must not be copied. `tables`: of the reports seen before.
+    pub(super) fn drop_outdated_spill(&mut self, tables: BTreeMap<String, Generation>) {
+        for (site, table) in tables {
+            if let Some(report) = self.peers.reports.get_mut(&site).filter(|report| report.table < table) {
+                report.spill.clear();
+                self.peers.tables.insert(site, table);
+            }
+        }
     }
 
     /// The keys of this site's own that must be written now. `served`: the newest write whose updates are served.

@@ -138,7 +138,11 @@ impl<'a> Routes<'a> {
             let Some(chosen) = self.traffic.choice(id) else { continue };
             let readmitted: Vec<_> =
                 present.steer.readmitted.iter().copied().filter(|id| !gone.contains(id)).collect();
-            let steer = Steer { readmitted: &readmitted, ..present.steer };
+            let mut steer = Steer { readmitted: &readmitted, ..present.steer };
+            // The ramps end when a region with clients leaves.
+            if gone.iter().any(|region| chosen.has(*region)) {
+                steer.returns = Steer::NONE.returns;
+            }
             // All of the regions are out of service, except for `serving`.
             let assume = |serving: Option<RegionId>| {
                 let (mut eligibility, mut members) = (present.eligibility.clone(), present.members.clone());
