@@ -82,7 +82,9 @@ impl Kind {
             Self::Mariadb => {
                 install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
                 install.arg(format!("--extra-file={}", place.join("users.sql").display()));
-                install.args(["--innodb-flush-log-at-trx-commit=0", "--innodb-log-file-size=8M"]);
+                // Another size than the servers', so that each starts a new log. The last block of this one is padded
+                // with old records, which a server that maps its log in /dev/shm can take for new ones after a restart.
+                install.args(["--innodb-flush-log-at-trx-commit=0", "--innodb-log-file-size=4M"]);
                 // Two servers that share a directory for temporary files delete each other's tables there.
                 install.env("TMPDIR", place);
             }
