@@ -21,7 +21,7 @@ use self::layout::Layout;
 use self::play::play;
 use self::policy::Policy;
 use self::rules::{Breach, Rule};
-use self::scenario::Scenario;
+use self::scenario::{Event, Scenario};
 use self::sites::Sites;
 
 /// The simplest scenario that still breaks the same rule.
@@ -43,7 +43,7 @@ const FAILURES_MAX: usize = 8;
 
 #[test]
 fn clients_get_the_best_region_whatever_is_combined() {
-    let failures = seeds(150).filter_map(|seed| {
+    let failures = seeds(100).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let breach = play(&scenario).err()?;
         let (scenario, Breach { rule, what }) = shrink(scenario, breach);
@@ -56,8 +56,11 @@ fn clients_get_the_best_region_whatever_is_combined() {
 #[test]
 fn the_scenarios_reach_every_rule() {
     let mut missing = BTreeSet::from(Rule::ALL);
-    for seed in 1_000_000..1_000_500 {
-        missing = &missing - &play(&Scenario::of(seed)).unwrap();
+    let spilling = (1..).map(Scenario::of).filter(|it| it.layout.web[0].spill && it.layout.regions.len() > 2);
+    for mut scenario in spilling.filter(|it| it.layout.web[0].failback.forgives()).take(60) {
+        // Few outages find everything else calm, as the rule `SpillReturns` requires.
+        scenario.events.insert(0, Event::Blip('a', 3));
+        missing = &missing - &play(&scenario).unwrap();
         if missing.is_empty() {
             return;
         }

@@ -78,14 +78,13 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     site.order(drain(&site, 'a')).unwrap();
     assert_has(&site.order(drain(&site, 'b')).unwrap_err(), "c at 140 of 100");
 
-    // In rolling maintenance, the region that was released last is still on its ramp.
+    // In rolling maintenance, the region that was released last is still on its ramp. The next drain ends that ramp.
     let keys = "spill: true, failback: {auto: {after: 0s, over: 10m}}";
     let mut site = loaded("{sticky: {among: [a, b, c]}}", keys, &[70.0, 70.0, 5.0]);
     site.order(drain(&site, 'c')).unwrap();
     site.order(OrderKind::Release { region: "c".into() }).unwrap();
-    assert_has(&site.order(drain(&site, 'b')).unwrap_err(), "too much");
-    site.run(600);
     site.order(drain(&site, 'b')).unwrap();
+    assert!(site.percent(10, 'c') > 45.0);
 
     let mut site = loaded(IN_A_ROW, "", &[55.0]);
     assert_has(&site.order(drain(&site, 'a')).unwrap_err(), "the load of b is not known");

@@ -175,6 +175,18 @@ fn a_flip_applies_the_forecast_in_the_same_table() {
 }
 
 #[test]
+fn keeps_return_after_a_brief_outage_but_not_after_a_repeated_one() {
+    let mut site = loaded(IN_A_ROW, &[55.0, 50.0, 45.0]);
+    for afterwards in [100.0, 100.0 * 80.0 / 105.0] {
+        site.turn("a", State::Dead);
+        assert!(site.percent(11, 'b') < 80.0);
+        site.restart();
+        site.turn("a", State::Healthy);
+        assert_near(site.percent(11, 'b'), afterwards);
+    }
+}
+
+#[test]
 fn losses_are_anticipated_while_kubernetes_objects_change() {
     let policy =
         "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: {failover: [b, c, d]}}}";

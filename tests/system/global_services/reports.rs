@@ -71,7 +71,9 @@ fn a_region_without_endpoints_is_explained_with_its_own_health() {
     let text = explained(&daemon);
     assert!(!text.contains("unreachable"), "{text}");
     assert!(
-        text.contains("healthy; answered by the all-down policy; in Kubernetes: no ready endpoints"),
+        text.contains(
+            "healthy; chosen, because no region is known to be ready; in Kubernetes: no ready endpoints"
+        ),
         "{text}"
     );
 }

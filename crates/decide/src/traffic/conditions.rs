@@ -191,7 +191,8 @@ impl Traffic {
         if follows_health {
             condition.history = state.history(config);
         }
-        if !is_usual(&condition) {
+        let is_degraded = |region: &RegionId| self.eligibility[*region].known == Some(Health::Degraded);
+        if !is_usual(&condition) || state.roster.members().keys().any(is_degraded) {
             condition.answered = state.answered().into_iter().map(name).collect();
         }
         condition.dial = state.dial().map(|dial| dial.shares.clone()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Records what the daemons decide after the loss: as facts over time, and as a timeline for people.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
@@ -229,17 +229,21 @@ impl History {
         self.at = simulation.now.mono.since(self.zero);
         let daemon = &simulation.sites[self.observer].daemon;
         let has_news = !happenings.is_empty();
-        let mut answered = Vec::new();
+        let config = &daemon.setup().config;
+        let mut answered = BTreeSet::new();
         for (site, happening) in happenings {
             let Happening::Event(event) = happening else { continue };
             match *event {
                 Event::Leader { leads: true, site, .. } => self.add(EntryKind::Site, &site, "leader", ""),
                 _ if site != self.observer => {}
-                Event::Answers { services, .. } => answered.extend(services),
+                Event::Answers { services, .. } => {
+                    answered.extend(services.iter().filter_map(|it| config.services.id(&it.service)))
+                }
+                // A new keep changes shares without an event for each service.
+                Event::Spill { .. } => answered.extend(config.services.ids()),
                 event => self.record_event(daemon, &event),
             }
         }
-        let config = &daemon.setup().config;
         for (id, state) in daemon.senses().regions.iter() {
             if self.regions[id].set(self.at, state.health()) {
                 let why = state.why().to_string();
@@ -250,11 +254,13 @@ impl History {
             self.record_workflows(simulation);
         }
         let mut moved: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for answer in answered {
-            let Some(id) = config.services.id(&answer.service) else { continue };
+        for id in answered {
             let choice = choice_of(daemon, id);
             if !same_picks(self.services[id].last(), &choice) {
-                moved.entry(describe_choice(config, &choice)).or_default().push(answer.service);
+                moved
+                    .entry(describe_choice(config, &choice))
+                    .or_default()
+                    .push(config.services.name(id).to_string());
             }
             self.services[id].set(self.at, choice);
         }
