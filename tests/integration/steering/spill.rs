@@ -178,7 +178,7 @@ fn a_flip_applies_the_forecast_in_the_same_table() {
 fn keeps_return_after_a_brief_outage_but_not_after_a_repeated_one() {
     let mut site = loaded(IN_A_ROW, &[55.0, 50.0, 45.0]);
     for afterwards in [100.0, 100.0 * 80.0 / 105.0] {
-        site.turn("a", State::Dead);
+        site.turn("a", State::Refuses);
         assert!(site.percent(11, 'b') < 80.0);
         site.restart();
         site.turn("a", State::Healthy);

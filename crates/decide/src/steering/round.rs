@@ -89,8 +89,9 @@ impl Balancer {
         let earlier = self.stored.before_outage.take().unwrap_or_else(unchanged);
         let left = earlier.gone.iter().filter_map(|name| config.regions.id(name)).chain(gone.iter().copied());
         let mut states: BTreeMap<_, _> = left.map(|id| (id, traffic.outage(config, id))).collect();
-        let forgiven = states.extract_if(.., |_, state| *state == OutageState::Forgiven);
-        let forgiven: Vec<_> = forgiven.map(|(id, _)| id).collect();
+        let forgiven: Vec<_> =
+            states.keys().copied().filter(|id| states[id] == OutageState::Forgiven).collect();
+        states.retain(|id, _| !forgiven.contains(id));
         if !forgiven.is_empty() {
             self.stored.spill.clone_from(&earlier.spill);
             self.expected.clear();
