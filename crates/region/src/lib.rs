@@ -7,7 +7,7 @@
 //! answer empty.
 //!
 //! A service's answer is decided in this order: its [`Roster`] says which regions are members, [`Grade::of`] ranks
-//! them, [`choose`] applies the policy to the best grade, and [`Pick::answerable`] gives the responses.
+//! them, [`choose()`] applies the policy to the best grade, and [`Pick::answerable`] gives the responses.
 
 mod assess;
 mod audience;

@@ -110,9 +110,10 @@ impl Steer<'_> {
     ) -> Pick {
         let rank = limits.rank;
         let has_returned = |region| may(region) && rank < self.returns.portion(region);
-        // A ramp may use the whole policy: its clients stay where they were during the outage.
+        // A ramp may use the whole policy: its clients stay where they were during the outage. It gives none to a
+        // degraded region that has none, which would keep them after the ramp.
         let ramped = match home.any(|region| !has_returned(region)) {
-            true => tree.prefer(&has_returned, stays),
+            true => tree.prefer(&|region| has_returned(region) && (stays(region) || home.has(region)), stays),
             false => Some(home.clone()),
         };
         let Some(ramped) = ramped else { return home.clone() };

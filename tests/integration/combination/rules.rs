@@ -207,7 +207,7 @@ impl Oracle {
                 history.keeps.extend(CLIENTS);
             }
         }
-        let whole = self.having(|_, it| it.is_whole(now));
+        let whole = self.having(|_, it| it.is_whole(now) && it.facts.state != State::Degraded);
         for (region, history) in &mut self.regions {
             if ramps_may_end
                 || whole.is_empty()
