@@ -156,7 +156,7 @@ impl ServiceState {
         let has_changed =
             self.roster.step(service, &Evidence { regions: &config.regions, eligibility, serving, now });
         let scene = self.scene(config, eligibility, self.steer(service, allowances), now.mono);
-        let choice = choose(service, trees, &scene);
+        let mut choice = choose(service, trees, &scene);
         let only_keeps = |region: &RegionId| match scene.grade(*region) {
             Grade::InService => eligibility[*region].known == Some(Health::Degraded),
             Grade::Remembered => true,
@@ -164,7 +164,12 @@ impl ServiceState {
         };
         let placement =
             match service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps) {
-                true => Placement::of(&choice, trees),
+                true => {
+                    // A region that has just got clients may take more. Otherwise that would happen at some later step,
+                    // without a cause, and previews would miss it.
+                    choice = choose(service, trees, &Scene { serving: Serving::Choice(&choice), ..scene });
+                    Placement::of(&choice, trees)
+                }
                 false => Placement::default(),
             };
         // What `reclassify` has filled in was never stored.
