@@ -191,6 +191,7 @@ fn the_floor_tells_the_application_from_haproxy() {
         REGIONS.iter().all(|region| daemon.region(region)["why"].as_str().unwrap().contains("503"))
     });
     assert_eq!(hosts(&daemon), "");
+    assert_has(daemon.region("b")["why"].as_str().unwrap(), "does not match `application`");
 }
 
 /// Ten caches with equally many clients put a load of 120 on region a, whose capacity is 100.

@@ -16,7 +16,7 @@ pub enum Serving<'a> {
 }
 
 /// The regions that clients get, in a form that outlives their classes. A service may have thousands of classes, so
-/// clients are told apart only by their *home*: the first region of their policy. `None` stands for any home.
+/// clients are grouped by their *home*: the first region of their policy. `None` means any home.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placement(BTreeMap<Option<RegionId>, Vec<RegionId>>);
 

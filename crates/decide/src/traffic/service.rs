@@ -54,7 +54,7 @@ pub struct ServiceMemory {
     /// The recent outages of regions, if the service forgives brief ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outages: BTreeMap<String, Outage>,
-    /// See [`Placement`]; the empty name stands for any home.
+    /// The regions that clients get, by the first region of their policy; see [`Placement`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placement: BTreeMap<String, Vec<String>>,
 }
@@ -117,7 +117,8 @@ impl ServiceState {
         let name = |region: RegionId| config.regions.name(region).to_string();
         let names = |regions: &[RegionId]| regions.iter().copied().map(name).collect();
         let steer = self.roster.steer(&[]);
-        let homes = self.placement.iter().map(|(home, at)| (home.map(name).unwrap_or_default(), names(at)));
+        // What `reclassify` fills in lasts only until the next step, which would not remove it from the store.
+        let homes = self.placement.iter().filter_map(|(home, at)| Some((name(home?), names(at))));
         ServiceMemory {
             out: self.out().map(name).chain(self.elsewhere.iter().cloned()).collect(),
             returns: steer.returns.iter().map(|(region, last)| (name(region), last)).collect(),
