@@ -81,7 +81,7 @@ if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
     }
 fi
 # The released versions, from this repository's history: later versions must be compatible with them.
-for released in 90f9a3a fe94a44; do
+for released in 90f9a3a fe94a44 c53c162f; do
     if [ -x "$cache/bin/pointsman-$released" ]; then
         continue
     fi

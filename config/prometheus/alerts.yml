@@ -136,6 +136,22 @@ groups:
           summary: "No failover can start: etcd has lost shared state"
           description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorebehind"
+      - alert: PointsmanNoSharedState
+        expr: pointsman_shared_state{condition="none"} == 1 and ignoring (condition) pointsman_serving == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} answers some names with SERVFAIL: it has no shared state"
+          description: "Restore its link to etcd. `pointsman status` at that site names the cause."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmannosharedstate"
+      - alert: PointsmanRolloverBlocked
+        expr: max by (site) (pointsman_site_blocked_rollovers) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A DNSSEC key rollover waits for site {{ $labels.site }}"
+          description: "Reconnect that site, or remove it from `sites`. Signatures are still renewed."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanrolloverblocked"
       - alert: PointsmanStoreFillingUp
         expr: max(pointsman_store_size_bytes / pointsman_store_quota_bytes) > 0.75
         for: 10m

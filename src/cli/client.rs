@@ -50,10 +50,16 @@ pub(super) fn get<T: DeserializeOwned>(
 
 /// Gives an order, and returns the daemon's answer.
 pub(super) fn order(common: &Common, request: &OrderRequest) -> Result<OrderAnswer, Exit> {
-    if matches!(request.order.what, OrderKind::Adopt | OrderKind::AdoptCopy { .. }) {
+    if matches!(request.order.what, OrderKind::Adopt | OrderKind::AdoptCopy { .. } | OrderKind::StartEmpty) {
         remote::ensure_one_site(&common.remote)?;
     }
     ask(common, Method::POST, "/v1/orders", &[], Some(request))
+}
+
+/// Fetches a backup of the site.
+pub(super) fn backup(common: &Common) -> Result<Vec<u8>, Exit> {
+    let request = request(Method::GET, "/v1/backup", &[], None::<&()>).map_err(Exit::Missing)?;
+    body_of(deliver(common, request, UPGRADE_WAIT)??)
 }
 
 /// Asks what an order would change.
@@ -107,7 +113,11 @@ fn ask_for<T: DeserializeOwned>(
     body: Option<&impl Serialize>,
 ) -> Result<T, Exit> {
     let request = request(method, path, query, body).map_err(Exit::Missing)?;
-    let (status, answer) = deliver(common, request, timeout)??;
+    parse(&body_of(deliver(common, request, timeout)??)?)
+}
+
+/// The body of a successful response.
+fn body_of((status, answer): (StatusCode, Vec<u8>)) -> Result<Vec<u8>, Exit> {
     if !status.is_success() {
         let problem: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let detail = match problem["detail"].as_str() {
@@ -115,12 +125,13 @@ fn ask_for<T: DeserializeOwned>(
             None => String::from_utf8_lossy(&answer).into_owned(),
         };
         let exit = if status.is_client_error() { Exit::No(detail) } else { Exit::Missing(detail) };
-        return Err(match problem.get("diagnostics") {
-            Some(diagnostics) => exit.with_field("diagnostics", diagnostics.clone()),
+        let field = ["diagnostics", "kind"].into_iter().find_map(|name| Some((name, problem.get(name)?)));
+        return Err(match field {
+            Some((name, value)) => exit.with_field(name, value.clone()),
             None => exit,
         });
     }
-    parse(&answer)
+    Ok(answer)
 }
 
 /// Fetches a view whose HTTP status is part of the result. The inner error says why the daemon cannot be reached.
@@ -181,6 +192,7 @@ fn parse<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Exit> {
 
 /// Sends one request over the socket, and returns status and body of the answer.
 async fn send(socket: &Path, request: Outgoing, timeout: Duration) -> Result<(StatusCode, Vec<u8>), Exit> {
+    let mut may_have_acted = false;
     let exchanged = async {
         let stream = UnixStream::connect(socket).await.map_err(|why| match why.kind() {
             ErrorKind::PermissionDenied => {
@@ -188,10 +200,14 @@ async fn send(socket: &Path, request: Outgoing, timeout: Duration) -> Result<(St
             }
             _ => why.to_string(),
         })?;
+        may_have_acted = !request.method().is_safe();
         exchange(stream, request).await
     };
     let exchanged = tokio::time::timeout(timeout, exchanged).await;
     exchanged.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| {
+        if may_have_acted {
+            return Exit::outcome_unknown(socket.display(), &why);
+        }
         Exit::Missing(format!("the daemon cannot be reached at {}: {why}\nis it running?", socket.display()))
     })
 }

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use pointsman_base::Diagnostics;
+use pointsman_decide::RefusedKind;
 use serde_json::{Value, json};
 
 use super::args::{Common, Output};
@@ -50,6 +51,24 @@ impl Exit {
     /// Adds facts that the text output has already shown.
     pub(super) fn with_field(self, name: &'static str, value: Value) -> Self {
         Self::Detailed(Box::new(self), Box::new(Details { text: String::new(), field: (name, value) }))
+    }
+
+    /// Rewrites the message of a negative result.
+    pub(super) fn map_refusal(self, rewrite: impl Fn(&str) -> String) -> Self {
+        match self {
+            Self::No(message) => Self::No(rewrite(&message)),
+            Self::Detailed(exit, details) => Self::Detailed(Box::new(exit.map_refusal(rewrite)), details),
+            other => other,
+        }
+    }
+
+    /// The exit for a request that may have changed something, and got no response.
+    pub(super) fn outcome_unknown(daemon: impl std::fmt::Display, why: &str) -> Self {
+        let message = format!(
+            "the request was sent to {daemon}, and its outcome is unknown: {why}\n\
+             check the status before you repeat the command"
+        );
+        Self::Missing(message).with_field("kind", json!(RefusedKind::OutcomeUnknown))
     }
 
     /// The message, for a command that continues.

@@ -3,16 +3,27 @@
 
 use pointsman_base::Timestamp;
 use pointsman_config::{Config, Dnssec, ZoneFile};
+use pointsman_decide::OrderKind;
 use pointsman_io::Clock;
 use pointsman_sign::{KeyRing, KeyState, KeyTransition, KeyView, ParentView, Role, WaitFor, ZoneView};
 use pointsman_sys::{self as sys, KeyDirectory};
 use pointsman_wire::{Name, RecordType, ShowRdata};
 
-use super::args::{Common, KeyRole, KeysCommand, Output};
+use super::args::{Common, KeyFilesCommand, KeyRole, KeysCommand, Output};
 use super::exit::{Done, Exit};
+use super::order;
 use super::text::{Cell, Paint, Table, ago, colour, complain, painted, print, print_json, print_message};
 
 pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
+    match command {
+        KeysCommand::Continue { without, why } => {
+            order::give(common, why, OrderKind::RollWithout { site: without })
+        }
+        KeysCommand::OnFiles(command) => on_files(common, command),
+    }
+}
+
+fn on_files(common: &Common, command: KeyFilesCommand) -> Done {
     let (config, warnings) = sys::load_config(&common.config).map_err(|diagnostics| {
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         Exit::unusable(&diagnostics, format!("{} {what}", common.config.display()))
@@ -20,27 +31,27 @@ pub(super) fn run(common: &Common, command: KeysCommand) -> Done {
     complain(&warnings.render(colour(true)));
     let context = KeyContext { config, now: Clock.now().wall, output: common.output };
     match command {
-        KeysCommand::List => context.list(),
-        KeysCommand::Status { zone } => context.status(&zone),
-        KeysCommand::Ds { zone } => context.ds(&zone),
-        KeysCommand::Generate { zone } => context.generate(&zone),
-        KeysCommand::Import { zone, files } => context.change(&zone, |directory, ring, dnssec| {
+        KeyFilesCommand::List => context.list(),
+        KeyFilesCommand::Status { zone } => context.status(&zone),
+        KeyFilesCommand::Ds { zone } => context.ds(&zone),
+        KeyFilesCommand::Generate { zone } => context.generate(&zone),
+        KeyFilesCommand::Import { zone, files } => context.change(&zone, |directory, ring, dnssec| {
             let layout = dnssec.policy.layout;
             let taken = directory.import(ring, layout, &files, context.now)?;
             let tags: Vec<_> = taken.iter().map(|key| format!("{} {}", key.role, key.tag)).collect();
             Ok(format!("has imported active keys: {}", tags.join(", ")))
         }),
-        KeysCommand::Roll { zone, role } => context.roll(&zone, role),
-        KeysCommand::DsSeen { zone, tag } => context.change(&zone, |_, ring, _| {
+        KeyFilesCommand::Roll { zone, role } => context.roll(&zone, role),
+        KeyFilesCommand::DsSeen { zone, tag } => context.change(&zone, |_, ring, _| {
             let turns = ring.ds_seen(tag, context.now).map_err(|why| why.to_string())?;
             Ok(if turns.is_empty() { format!("the parent points at {tag}: noted") } else { describe_turns(&turns) })
         }),
-        KeysCommand::Advance { zone } => context.advance(&zone),
-        KeysCommand::Unsign { zone, ds_gone: true, .. } if context.forgets(&zone)? => {
+        KeyFilesCommand::Advance { zone } => context.advance(&zone),
+        KeyFilesCommand::Unsign { zone, ds_gone: true, .. } if context.forgets(&zone)? => {
             print_message(common.output, &format!("{zone} now counts as a zone that never had keys"));
             Ok(())
         }
-        KeysCommand::Unsign { zone, ds_gone, cancel } => context.change(&zone, |_, ring, dnssec| {
+        KeyFilesCommand::Unsign { zone, ds_gone, cancel } => context.change(&zone, |_, ring, dnssec| {
             let said = match (ds_gone, cancel) {
                 (_, true) => ring.stay_signed().map(|()| "it stays signed".to_owned()),
                 (true, _) => ring.ds_gone(context.now).map(|()| {
@@ -113,11 +124,16 @@ impl KeyContext {
         let mut said =
             change(&directory, &mut ring, dnssec).map_err(|why| Exit::No(format!("{zone}: {why}")))?;
         if self.many_sites() {
-            // The change counts as served from now on: `propagation` covers the time until all sites have the
-            // files.
-            ring.put_in_force(self.now);
+            // Keys that are copied by hand count as served from now on: `propagation` covers the time until all sites
+            // have the files. For shared keys, the leader site knows when they do.
+            let serve = |ring: &mut KeyRing| {
+                if !self.config.store.shares_keys() {
+                    ring.put_in_force(self.now);
+                }
+            };
+            serve(&mut ring);
             let turns = ring.step(&dnssec.policy, self.now);
-            ring.put_in_force(self.now);
+            serve(&mut ring);
             if !turns.is_empty() {
                 said = [said, describe_turns(&turns)]
                     .into_iter()
@@ -145,6 +161,15 @@ impl KeyContext {
     }
 
     fn generate(&self, zone: &str) -> Done {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime =
+            runtime.map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
+        // A first installation may generate its keys before etcd runs.
+        if let Err(why) = runtime.block_on(pointsman_control::fetch_keys(&self.config)) {
+            complain(&format!(
+                "warning: {why}\nif another site has keys for {zone}, do not serve new ones: validators would reject them\n"
+            ));
+        }
         self.change(zone, |directory, ring, dnssec| {
             let mut made = Vec::new();
             while let Some(role) = ring.wants(&dnssec.policy, self.now) {
@@ -312,7 +337,7 @@ fn waits(zone: &ZoneView, key: &KeyView, now: Timestamp) -> String {
         false => format!(" until {}", shown(until)),
     });
     match wait.what {
-        WaitFor::Service => "the daemon to serve it".to_owned(),
+        WaitFor::Service => "every site to serve it".to_owned(),
         WaitFor::Caches => format!("caches to learn of it{until}"),
         WaitFor::Parent => {
             let (name, tag) = (&zone.zone, key.record.tag);

@@ -4,6 +4,7 @@ mod agent;
 mod agent_test;
 mod api;
 mod args;
+mod backup;
 mod change;
 mod check;
 mod client;
@@ -100,6 +101,8 @@ pub fn run() -> ExitCode {
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
         Command::Store(command) => store::run(&common, command),
+        Command::Backup { file } => backup::backup(&common, &file),
+        Command::Restore { file } => backup::restore(&common, &file),
         Command::Reload(arguments) => change::reload(&common, &arguments),
         Command::Diff(arguments) => change::diff(&common, &arguments),
         Command::Upgrade { wait } => upgrade::run(&common, wait),

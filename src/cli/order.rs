@@ -51,6 +51,9 @@ pub(super) fn print_answer(common: &Common, answer: &OrderAnswer, mut fields: Va
     match common.output {
         Output::Json => {
             fields["message"] = answer.said.as_str().into();
+            if let Some(kind) = answer.kind {
+                fields["kind"] = json!(kind);
+            }
             if answer.repeated {
                 fields["repeated"] = true.into();
             }
@@ -113,10 +116,8 @@ pub(super) fn send(common: &Common, why: Why, what: OrderKind) -> Result<OrderAn
     if matches!(what, OrderKind::Steer { question: Some(_), .. }) || why.idempotency_key.is_some() {
         require_support(common)?;
     }
-    let answer = client::order(common, &request(common, why, what)).map_err(|exit| match exit {
-        Exit::No(said) => Exit::No(pasted(&said)),
-        other => other,
-    })?;
+    let answer =
+        client::order(common, &request(common, why, what)).map_err(|exit| exit.map_refusal(pasted))?;
     Ok(OrderAnswer { said: pasted(&answer.said), ..answer })
 }
 

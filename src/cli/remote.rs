@@ -73,12 +73,7 @@ pub(super) async fn send(
                 return Ok(answer);
             }
             Err(why) if is_read => failures.push(format!("  {server}: {why}")),
-            Err(why) => {
-                return Err(Exit::Missing(format!(
-                    "the request was sent to {server}, and its outcome is unknown: {why}\n\
-                     check the status before you repeat the command"
-                )));
-            }
+            Err(why) => return Err(Exit::outcome_unknown(server, &why)),
         }
     }
     Err(Exit::Missing(format!("the API cannot be reached:\n{}", failures.join("\n"))))

@@ -53,9 +53,8 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     let (config, _) = sys::load_config(&common.config).map_err(refused)?;
     let restored = sys::restore_key_permissions(&config);
     let stamps = if config.follow { sys::ConfigFiles::current_stamps(&common.config) } else { Vec::new() };
-    if let Err(why) = runtime.block_on(control::fetch_keys(&config)) {
-        complain(&format!("{why}\n"));
-    }
+    let fetched =
+        runtime.block_on(control::fetch_keys(&config)).inspect_err(|why| complain(&format!("{why}\n")));
     let ((setup, warnings), origin) =
         sys::load_at_start(&common.config, &config, accepted).map_err(refused)?;
     drop(config);
@@ -92,6 +91,11 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         )));
     }
     drop(passed);
+    let setup = sys::expect_shared_keys(setup, fetched.is_ok());
+    // A predecessor may still sign with keys whose files are gone.
+    if let Some(zone) = setup.awaits_keys.first().filter(|_| predecessor.is_some() && sockets.is_some()) {
+        return Err(Exit::Missing(format!("{zone} has no keys: {}", sys::FIND_KEYS)));
+    }
     let (setup, made) = sys::make_keys(&setup, None).map_err(refused)?;
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
     for warning in made.iter() {

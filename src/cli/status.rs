@@ -1,5 +1,6 @@
 //! `status`: shows the daemon's state, problems first.
 
+use pointsman_decide::Knowledge;
 use pointsman_decide::view::Status;
 use pointsman_workflow::{ExecutionView, ObligationView};
 
@@ -38,9 +39,11 @@ fn show_status(status: &Status, (executions, obligations): &Work, filter: &Filte
         status.site,
         format!("{:?}", status.mode).to_lowercase(),
         status.generation,
-        match status.serving {
-            true => paint("serving", Paint::Good, colour),
-            false => paint("not serving", Paint::Warn, colour),
+        match &status.shared_state {
+            _ if !status.serving => paint("not serving", Paint::Warn, colour),
+            Some(Knowledge::None(_)) => paint("serving without the shared state", Paint::Bad, colour),
+            Some(Knowledge::Older(_)) => paint("serving from an older copy", Paint::Warn, colour),
+            Some(Knowledge::Current) | None => paint("serving", Paint::Good, colour),
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );

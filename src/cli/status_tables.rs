@@ -3,6 +3,7 @@
 use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_cluster::{Evidence, MemberReport, Standing};
 use pointsman_config::{Lag, SwitchedBy};
+use pointsman_decide::anycast::Cause;
 use pointsman_decide::problems::{Entry, Regions, Routing, Severity};
 use pointsman_decide::view::{GeoView, ProofView, ServiceView, Status};
 use pointsman_decide::{AliasState, AliasView};
@@ -65,6 +66,7 @@ fn sites(status: &Status) -> Table {
                 (false, _) if site.away_since.is_none() => ("unknown", Paint::Warn),
                 (false, _) => ("away", Paint::Bad),
                 (true, false) => ("not serving", Paint::Warn),
+                (true, true) if site.anycast == Some(Cause::NoSharedState) => ("no state", Paint::Bad),
                 (true, true) if site.leads => ("leads", Paint::Good),
                 (true, true) => ("serves", Paint::Good),
             };

@@ -15,18 +15,18 @@ until: 9m
 expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   30s        order    dial storefront us-east=100 1m
-  30s        reply    storefront is dialled: us-east 100; its policy decides again at 1970-01-01T00:01:30Z
   30s        answers  table 2: storefront = us-east for 10s (dialled by alice until 1970-01-01T00:01:30Z: scenario)
+  30s5ms     reply    storefront is dialled: us-east 100; its policy decides again at 1970-01-01T00:01:30Z
   1m30s      released storefront: expired: scenario
   1m30s      answers  table 3: storefront = eu-west for 10s (policy failover)
   2m         order    dial storefront us-east=70 eu-west=30
-  2m         reply    storefront is dialled: eu-west 30, us-east 70; `pointsman dial storefront --release` lets its policy decide again
   2m         answers  table 4: storefront = eu-west 30 + us-east 70 for 10s (dialled by alice: scenario)
+  2m5ms      reply    storefront is dialled: eu-west 30, us-east 70; `pointsman dial storefront --release` lets its policy decide again
   3m         world    the process is killed and started again
   3m         answers  table 1001: storefront = eu-west 30 + us-east 70 for 10s (dialled by alice: scenario); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   4m         order    undial storefront
-  4m         reply    the policy of storefront decides again; it was dialled: eu-west 30, us-east 70 by alice: scenario
   4m         answers  table 1002: storefront = eu-west for 10s (policy failover)
+  4m5ms      reply    the policy of storefront decides again; it was dialled: eu-west 30, us-east 70 by alice: scenario
   5m         order    undial storefront
   5m         refused  `storefront` is not dialled: its policy decides
   6m         order    undial petstore
@@ -36,8 +36,8 @@ expect: |
   6m         order    dial storefront us-east=100 100h
   6m         refused  `--expires` can be at most 72h, so that a forgotten order ends
   7m         order    dial storefront us-east=100
-  7m         reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
   7m         answers  table 1003: storefront = us-east for 10s (dialled by alice: scenario)
+  7m5ms      reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
   8m         world    eu-west/service/http finds fail: status 503
   8m         world    us-east/service/http finds fail: status 503
   8m         answers  table 1004: storefront = us-east for 5s (dialled by alice: scenario); petstore = eu-west for 5s (not dialled yet: the policy's first choice)

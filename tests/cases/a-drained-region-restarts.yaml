@@ -11,10 +11,10 @@ until: 8m
 expect: |
   0s         answers  table 1: shop = fra for 10s (not dialled yet: the policy's first choice)
   1m         order    drain fra 2h
-  1m         reply    fra: drain by alice until 1970-01-01T02:01:00Z: scenario
+  1m         duty     fra active -> drained
+  1m5ms      reply    fra: drain by alice until 1970-01-01T02:01:00Z: scenario
                       still there until you move it: shop and the writer of shop-db
                         pointsman workflow run failover --from fra --to ams --reason scenario
-  1m         duty     fra active -> drained
   2m         world    fra/reach/tcp finds fail: refused
   2m         world    shop-db is xs
   2m         answers  table 3: shop = fra for 5s (not dialled yet: the policy's first choice)

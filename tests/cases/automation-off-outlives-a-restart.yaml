@@ -13,9 +13,9 @@ expect: |
   1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      order    automation off 2m
-  1m30s      reply    automation is off until 1970-01-01T00:03:30Z: no workflow starts or continues; answers still follow health
   1m30s      automation off: scenario
   1m30s      trigger  petstore-failover blocked: automation is off (alice: scenario, until 1970-01-01T00:03:30Z)
+  1m30s5ms   reply    automation is off until 1970-01-01T00:03:30Z: no workflow starts or continues; answers still follow health
   1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: automation is off (alice: scenario, until 1970-01-01T00:03:30Z). To override: pointsman automation on --reason 'eu-west is lost'
   1m40s      world    the process is killed and started again
   1m40s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s

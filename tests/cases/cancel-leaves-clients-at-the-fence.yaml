@@ -26,7 +26,7 @@ expect: |
                       pointsman dial shop ams=100 --reason misdirected_clients
   40s        answers  table 1001: shop = fra for 5s (not dialled yet: the policy's first choice)
   1m         order    pointsman dial shop ams=100 --reason misdirected_clients
-  1m         reply    shop is dialled: ams 100
   1m         answers  table 1002: shop = ams for 5s (dialled by alice: scenario)
+  1m5ms      reply    shop is dialled: ams 100
   1m4s       database The alert misdirected_clients for `db` is resolved: fra is fenced, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.
   1m4s       tell     on-call: The alert misdirected_clients for `db` is resolved: fra is fenced, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.

@@ -21,8 +21,8 @@ expect: |
   1m2s55ms   answers  table 6: cart = us-east for 10s (dialled by move-5-xth3/dial: a workflow's stage)
   1m2s60ms   over     move succeeded
   2m         order    dial cart eu-west=100
-  2m         reply    cart is dialled: eu-west 100
   2m         answers  table 7: cart = eu-west for 10s (dialled by alice: scenario)
+  2m5ms      reply    cart is dialled: eu-west 100
   3m         order    run move eu-west
   3m5ms      answers  table 8: cart = eu-west for 5s (dialled by alice: scenario)
   3m5ms      reply    move-25-a325

@@ -14,7 +14,6 @@ expect: |
   3m         answers  table 3: cart = eu-west 90 + us-east 10 for 5s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage); checkout = eu-west 90 + us-east 10 for 5s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage)
   3m5s       flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: connection refused
   3m5s       answers  table 4: cart = eu-west for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage); checkout = eu-west for 10s (dialled by move-drill-5-xth3/send until 1970-01-01T00:07:00Z: a workflow's stage)
-  3m5s5ms    reply    move-drill-5-xth3
   7m1s       released cart: expired: a workflow's stage
   7m1s       released checkout: expired: a workflow's stage
   7m1s       answers  table 5: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover)

@@ -7,8 +7,8 @@ until: 5m
 expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   1m1s       order    force eu-west 2m
-  1m1s       reply    eu-west: force by alice until 1970-01-01T00:03:01Z: scenario
   1m1s       duty     eu-west active -> forced
+  1m1s5ms    reply    eu-west: force by alice until 1970-01-01T00:03:01Z: scenario
   1m30s      world    sessions/eu-west is n--
   1m40s      answers  table 3: storefront = eu-west for 5s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m45s      flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)

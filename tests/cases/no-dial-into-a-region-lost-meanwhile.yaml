@@ -15,10 +15,10 @@ expect: |
   1m10ms     call     veto (approval), attempt 1
   1m1s10ms   outcome  veto: asks: Does anybody object?
   1m30s      order    drain eu-west 1h
-  1m30s      reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
+  1m30s      duty     eu-west active -> drained
+  1m30s5ms   reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
                       still there until you move it: cart
                         pointsman workflow run move --from eu-west --to us-east --reason scenario
-  1m30s      duty     eu-west active -> drained
   2m         world    us-east/reach/tcp finds fail: connection refused
   2m5s       flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: connection refused
   4m         order    cancel move

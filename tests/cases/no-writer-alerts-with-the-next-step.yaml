@@ -17,16 +17,16 @@ expect: |
   20s        world    db is wss
   30s        world    ams/reach/tcp finds fail: refused
   30s        order    automation off 1h
-  30s        reply    automation is off until 1970-01-01T01:00:30Z: no workflow starts or continues; answers still follow health
   30s        automation off: scenario
+  30s5ms     reply    automation is off until 1970-01-01T01:00:30Z: no workflow starts or continues; answers still follow health
   32s        flip     ams healthy -> unreachable (generation 1): ams/reach/tcp: refused
   40s        world    db is xtt
   58s        database Applications cannot write to `db`: fra refuses connections, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. Automation is off. First turn it on:
                       pointsman automation on --reason no_writer
   58s        tell     on-call: Applications cannot write to `db`: fra refuses connections, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby. Automation is off. First turn it on:
   1m10s      order    pointsman automation on --reason no_writer
-  1m10s      reply    automation is on
   1m10s      automation on: scenario
+  1m10s5ms   reply    automation is on
   1m15s      order    pointsman workflow run move --from fra --to ams --even-if-unfit --reason no_writer
   1m15s5ms   reply    move-15-xth3
   1m15s10ms  call     promote (database), attempt 1

@@ -81,5 +81,5 @@ expect: |
   9m42s      answers  table 10: storefront = us-east for 5s (policy failover)
   9m48s      answers  table 11: storefront = eu-west for 10s (policy failover)
   12m        order    release eu-west
-  12m        reply    eu-west is released; petstore moves when it is dialled; workflows may move back to it automatically
   12m        duty     eu-west held -> active
+  12m5ms     reply    eu-west is released; petstore moves when it is dialled; workflows may move back to it automatically

@@ -16,18 +16,18 @@ until: 13m
 expect: |
   0s         answers  table 1: storefront = eu-west for 10s (policy failover); petstore = eu-west for 10s (not dialled yet: the policy's first choice)
   30s        order    drain eu-west 2m
-  30s        reply    eu-west: drain by alice until 1970-01-01T00:02:30Z: scenario
-                      still there until you move it: petstore and the writer of petstore-db
-                        pointsman workflow run petstore-failover --from eu-west --to us-east --reason scenario
   30s        answers  table 2: storefront = us-east for 10s (policy failover)
   30s        duty     eu-west active -> drained
+  30s5ms     reply    eu-west: drain by alice until 1970-01-01T00:02:30Z: scenario
+                      still there until you move it: petstore and the writer of petstore-db
+                        pointsman workflow run petstore-failover --from eu-west --to us-east --reason scenario
   40s        order    drain us-east 2m
   40s        refused  without us-east there would be no fit region for storefront
                       to do it anyway:
                         pointsman region drain us-east --expires 2m --even-if-empty --reason scenario
   1m         order    dial petstore us-east=100 --even-if-standby
-  1m         reply    petstore is dialled: us-east 100
   1m         answers  table 3: petstore = us-east for 10s (dialled by alice: scenario (--even-if-standby: `petstore-db` in us-east is a standby; its writer is in eu-west))
+  1m5ms      reply    petstore is dialled: us-east 100
   1m10s      order    dial petstore us-east=0
   1m10s      refused  `petstore` would have no region: give at least one region a share above 0
   1m20s      order    dial petstore mars=100
@@ -41,7 +41,7 @@ expect: |
   3m25s      answers  table 8: storefront = us-east for 5s (policy failover)
   3m30s      answers  table 9: storefront = eu-west for 10s (policy failover)
   5m         order    hold eu-west 10m
-  5m         reply    eu-west: hold by alice until 1970-01-01T00:15:00Z: scenario
+  5m5ms      reply    eu-west: hold by alice until 1970-01-01T00:15:00Z: scenario
   5m10s      world    eu-west/service/http finds fail: status 503
   5m10s      answers  table 10: storefront = eu-west for 5s (policy failover)
   5m15s      flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
@@ -66,9 +66,9 @@ expect: |
   7m4s       answers  table 16: storefront = us-east for 6s (policy failover)
   7m5s       answers  table 17: storefront = us-east for 5s (policy failover)
   10m        order    release eu-west
-  10m        reply    eu-west is released; it was: hold by alice until 1970-01-01T00:15:00Z: scenario; it returns to storefront; petstore moves when it is dialled; workflows may move back to it automatically
   10m        answers  table 18: storefront = eu-west for 10s (policy failover)
   10m        duty     eu-west held -> active
+  10m5ms     reply    eu-west is released; it was: hold by alice until 1970-01-01T00:15:00Z: scenario; it returns to storefront; petstore moves when it is dialled; workflows may move back to it automatically
   11m        order    release eu-west
   11m        refused  nothing to release: eu-west has no override and no cooldown, and no service is waiting to fail back to it
   12m        order    drain eu-west 100h

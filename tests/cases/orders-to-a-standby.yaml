@@ -24,11 +24,11 @@ expect: |
                       to do it anyway:
                         pointsman dial ledger-api us-east=100 --even-if-standby --reason scenario
   31s        order    dial ledger-api us-east=100 --even-if-standby
-  31s        reply    ledger-api is dialled: us-east 100
   31s        answers  table 2: ledger-api = us-east for 10s (dialled by alice: scenario (--even-if-standby: `ledger-db` in us-east is a standby; its writer is in eu-west))
+  31s5ms     reply    ledger-api is dialled: us-east 100
   32s        order    dial ledger-api eu-west=100
-  32s        reply    ledger-api is dialled: eu-west 100
   32s        answers  table 3: ledger-api = eu-west for 10s (dialled by alice: scenario)
+  32s5ms     reply    ledger-api is dialled: eu-west 100
   40s        order    run move eu-west us-east
   40s5ms     answers  table 4: ledger-api = eu-west for 5s (dialled by alice: scenario)
   40s5ms     reply    move-12-xth3

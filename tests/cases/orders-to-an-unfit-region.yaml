@@ -32,36 +32,36 @@ expect: |
                       to do it anyway:
                         pointsman dial petstore us-east=100 --even-if-unfit --even-if-standby --reason scenario
   1m2s       order    dial storefront us-east=100
-  1m2s       reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
+  1m2s5ms    reply    storefront is dialled: us-east 100; `pointsman dial storefront --release` lets its policy decide again
   1m3s       order    dial petstore us-east=100 --even-if-unfit --even-if-standby
-  1m3s       reply    petstore is dialled: us-east 100
   1m3s       answers  table 2: petstore = us-east for 15s (dialled by alice: scenario (--even-if-unfit: us-east is not fit to take over: unreachable (us-east/service/http: status 500)) (--even-if-standby: `petstore-db` in us-east is a standby; its writer is in eu-west))
+  1m3s5ms    reply    petstore is dialled: us-east 100
   1m4s       order    dial petstore us-east=50 eu-west=50
-  1m4s       reply    petstore is dialled: eu-west 50, us-east 50
   1m4s       answers  table 3: petstore = eu-west 50 + us-east 50 for 10s (dialled by alice: scenario)
+  1m4s5ms    reply    petstore is dialled: eu-west 50, us-east 50
   1m5s       order    dial petstore us-east=60 eu-west=40
   1m5s       refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
                       `petstore-db` in us-east is a standby; its writer is in eu-west
                       to do it anyway:
                         pointsman dial petstore eu-west=40 us-east=60 --even-if-unfit --even-if-standby --reason scenario
   1m10s      order    dial petstore eu-west=100
-  1m10s      reply    petstore is dialled: eu-west 100
   1m10s      answers  table 4: petstore = eu-west for 10s (dialled by alice: scenario)
+  1m10s5ms   reply    petstore is dialled: eu-west 100
   1m20s      world    us-east/service/http finds pass
   1m20s900ms flip     us-east unreachable -> healthy (generation 2): every layer passes
   1m20s900ms answers  table 5: storefront = us-east for 10s (dialled by alice: scenario)
   2m         order    drain us-east 5m
-  2m         reply    us-east: drain by alice until 1970-01-01T00:07:00Z: scenario
   2m         answers  table 6: storefront = eu-west for 10s (policy failover; the regions that alice dialled cannot serve)
   2m         duty     us-east active -> drained
+  2m5ms      reply    us-east: drain by alice until 1970-01-01T00:07:00Z: scenario
   2m10s      order    run petstore-failover eu-west us-east
   2m10s      refused  us-east is not fit to take over: drained (drain by alice until 1970-01-01T00:07:00Z: scenario)
                       to do it anyway:
                         pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason scenario
   2m20s      order    release us-east
-  2m20s      reply    us-east is released; it was: drain by alice until 1970-01-01T00:07:00Z: scenario; workflows may move back to it automatically
   2m20s      answers  table 7: storefront = us-east for 10s (dialled by alice: scenario)
   2m20s      duty     us-east drained -> active
+  2m20s5ms   reply    us-east is released; it was: drain by alice until 1970-01-01T00:07:00Z: scenario; workflows may move back to it automatically
   2m30s      order    run petstore-failover eu-west us-east
   2m30s5ms   answers  table 8: petstore = eu-west for 5s (dialled by alice: scenario)
   2m30s5ms   reply    petstore-failover-30-xth3

@@ -14,8 +14,8 @@ expect: |
   1m20s      world    ledger-db is xxxws
   1m20s      answers  table 4: ledger-api = eu-west for 10s (not dialled yet: the policy's first choice)
   1m25s      order    release eu-west
-  1m25s      reply    eu-west is released; workflows may move back to it automatically
   1m25s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: connection refused; the writer is still working
+  1m25s5ms   reply    eu-west is released; workflows may move back to it automatically
   1m30s      clock    pointsman workflow run move --from eu-west --to us-east --reason 'the writer of ledger-db has moved to us-east at 1970-01-01T00:01:20Z'
   1m30s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:
   1m30s5ms   answers  table 5: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
@@ -29,6 +29,6 @@ expect: |
   2m         world    ledger-db is sssws
   2m10s      flip     eu-west degraded -> healthy (generation 2): every layer passes
   3m         order    dial ledger-api eu-west=100 --even-if-standby
-  3m         reply    ledger-api is dialled: eu-west 100
   3m         answers  table 8: ledger-api = eu-west for 10s (dialled by alice: scenario (--even-if-standby: `ledger-db` in eu-west is a standby; its writer is in us-east))
+  3m5ms      reply    ledger-api is dialled: eu-west 100
   3m10s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:

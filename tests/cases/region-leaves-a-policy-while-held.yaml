@@ -28,6 +28,6 @@ expect: |
   4m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   4m         duty     paris active -> held
   5m         order    release paris
-  5m         reply    paris is released; it returns to wallet; ledger-api moves when it is dialled; workflows may move back to it automatically
   5m         answers  table 8: wallet = paris for 10s (policy failover)
   5m         duty     paris held -> active
+  5m5ms      reply    paris is released; it returns to wallet; ledger-api moves when it is dialled; workflows may move back to it automatically

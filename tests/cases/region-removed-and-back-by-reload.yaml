@@ -24,17 +24,17 @@ expect: |
   2m10s      trigger  move idle
   2m10s      duty     paris active -> held
   3m         order    drain paris 20m
-  3m         reply    paris: drain by alice until 1970-01-01T00:23:00Z: scenario
   3m         duty     paris held -> drained
+  3m5ms      reply    paris: drain by alice until 1970-01-01T00:23:00Z: scenario
   4m         world    reload/without-paris.yaml is applied
   4m         answers  table 6: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   5m         world    reload/pointsman.yaml is applied
   5m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   5m         duty     paris active -> drained
   6m         order    release paris
-  6m         reply    paris is released; it was: drain by alice until 1970-01-01T00:23:00Z: scenario; workflows may move back to it automatically
   6m         answers  table 8: wallet = paris for 10s (policy failover)
   6m         duty     paris drained -> active
+  6m5ms      reply    paris is released; it was: drain by alice until 1970-01-01T00:23:00Z: scenario; workflows may move back to it automatically
   7m         world    paris/service/tcp finds fail: connection refused
   7m         answers  table 9: wallet = paris for 5s (policy failover)
   7m5s       flip     paris healthy -> unreachable (generation 3): paris/service/tcp: connection refused

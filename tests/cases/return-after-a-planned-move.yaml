@@ -29,8 +29,8 @@ expect: |
   9s20ms     over     other succeeded
   9s20ms     call     promote-other/owed-19 (database), attempt 1
   12s        order    automation off 80s
-  12s        reply    automation is off until 1970-01-01T00:01:32Z: no workflow starts or continues; answers still follow health
   12s        automation off: scenario
+  12s5ms     reply    automation is off until 1970-01-01T00:01:32Z: no workflow starts or continues; answers still follow health
   18s        trigger  rejoin blocked: fra has to follow the writer of `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
   1m18s      tell     on-call: rejoin cannot start automatically: fra has to follow the writer of `db`, but automation is off (alice: scenario, until 1970-01-01T00:01:32Z)
   1m32s      automation on: expired: scenario

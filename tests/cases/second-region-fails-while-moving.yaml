@@ -59,7 +59,7 @@ expect: |
   6m2s20ms   outcome  demote-database: applied, done
   6m2s30ms   over     petstore-failover succeeded
   6m5s       order    release us-east
-  6m5s       reply    us-east is released; workflows may move back to it automatically
+  6m5s5ms    reply    us-east is released; workflows may move back to it automatically
   6m10s      answers  table 15: storefront = eu-west for 10s (policy failover)
   6m10s      duty     eu-west held -> active
   7m         world    sessions/eu-west is n--

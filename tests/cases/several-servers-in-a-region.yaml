@@ -15,8 +15,8 @@ expect: |
                       to do it anyway:
                         pointsman dial ledger-api us-east=100 --even-if-standby --reason scenario
   2m         order    dial ledger-api eu-west=100
-  2m         reply    ledger-api is dialled: eu-west 100
   2m         answers  table 1: ledger-api = eu-west for 10s (dialled by alice: scenario)
+  2m5ms      reply    ledger-api is dialled: eu-west 100
   3m         order    run move eu-west us-east
   3m5ms      answers  table 2: ledger-api = eu-west for 5s (dialled by alice: scenario)
   3m5ms      reply    move-10-xth3

@@ -13,10 +13,10 @@ expect: |
   1m10ms     answers  table 3: cart = eu-west 95 + us-east 5 for 5s (dialled by move-5-xth3/dial.5: a workflow's stage)
   1m20ms     call     dial.5.wait (wait), attempt 1
   1m30s      order    drain eu-west 1h
-  1m30s      reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
+  1m30s      duty     eu-west active -> drained
+  1m30s5ms   reply    eu-west: drain by alice until 1970-01-01T01:01:30Z: scenario
                       still there until you move it: cart
                         pointsman workflow run move --from eu-west --to us-east --reason scenario
-  1m30s      duty     eu-west active -> drained
   2m         world    eu-west/reach/tcp finds fail: connection refused
   2m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   2m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s

@@ -24,8 +24,8 @@ expect: |
   12s30ms    outcome  announce: applied, done
   12s40ms    over     move succeeded
   20s        order    automation off 1h
-  20s        reply    automation is off until 1970-01-01T01:00:20Z: no workflow starts or continues; answers still follow health
   20s        automation off: scenario
+  20s5ms     reply    automation is off until 1970-01-01T01:00:20Z: no workflow starts or continues; answers still follow health
   21s        world    db is wws
   28s        database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Automation is off. First turn it on:
                       pointsman automation on --reason several_writers
@@ -35,8 +35,8 @@ expect: |
                       pointsman automation on --reason replaced_writer
   42s        tell     on-call: Writes to `db` can be lost: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) does not answer. Automation is off. First turn it on:
   45s        order    automation on
-  45s        reply    automation is on
   45s        automation on: scenario
+  45s5ms     reply    automation is on
   46s        database The alert several_writers for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) does not answer, ams (192.0.2.3:5432) is a standby.
   46s        tell     on-call: The alert several_writers for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) does not answer, ams (192.0.2.3:5432) is a standby.
   1m11s      world    db is wws

@@ -31,8 +31,8 @@ expect: |
   3m5s       answers  table 10: catalogue = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage)
   3m10s      answers  table 11: catalogue = us-east for 10s (dialled by move-9-xth3/dial: a workflow's stage)
   4m         order    undial search
-  4m         reply    the policy of search decides again; it was dialled: us-east 100 by move-9-xth3/dial: a workflow's stage
   4m         answers  table 12: search = us-east for 10s (policy failover)
+  4m5ms      reply    the policy of search decides again; it was dialled: us-east 100 by move-9-xth3/dial: a workflow's stage
   5m         order    run move us-east eu-west
   5m5ms      answers  table 13: cart = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage); catalogue = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage); search = us-east for 5s (policy failover)
   5m5ms      reply    move-27-a325

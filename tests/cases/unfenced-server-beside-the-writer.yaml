@@ -58,7 +58,7 @@ expect: |
   52s360ms   call     promote/owed-10 (database), attempt 7, last promotion 1.7
   53s360ms   outcome  promote/owed-10: unreachable, no answer
   1m         order    dial shop ams=100
-  1m         reply    shop is dialled: ams 100
+  1m5ms      reply    shop is dialled: ams 100
   1m9s700ms  call     promote/owed-9 (database), attempt 8, last promotion 1.7
   1m10s700ms outcome  promote/owed-9: unreachable, no answer
   1m26s891ms call     promote/owed-10 (database), attempt 8, last promotion 1.7

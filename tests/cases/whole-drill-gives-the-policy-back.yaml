@@ -10,8 +10,8 @@ until: 9m
 expect: |
   0s         answers  table 1: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   30s        order    dial cart eu-west=100 15s
-  30s        reply    cart is dialled: eu-west 100; its policy decides again at 1970-01-01T00:00:45Z
   30s        answers  table 2: cart = eu-west for 10s (dialled by alice until 1970-01-01T00:00:45Z: scenario)
+  30s5ms     reply    cart is dialled: eu-west 100; its policy decides again at 1970-01-01T00:00:45Z
   40s        order    drill move eu-west whole 5m
   40s        refused  `cart` is dialled by alice: release it first
   45s        released cart: expired: scenario
@@ -38,7 +38,6 @@ expect: |
   7m10ms     answers  table 11: cart = eu-west 99 + us-east 1 for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage); checkout = eu-west 99 + us-east 1 for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage)
   7m20ms     call     watch (wait), attempt 1
   8m         order    drain us-east 1h
-  8m         reply    us-east: drain by alice until 1970-01-01T01:08:00Z: scenario
   8m         answers  table 12: cart = eu-west for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage); checkout = eu-west for 10s (dialled by move-drill-30-vfbe/send until 1970-01-01T00:12:00Z: a workflow's stage)
   8m         duty     us-east active -> drained
-  8m5ms      reply    move-drill-30-vfbe
+  8m5ms      reply    us-east: drain by alice until 1970-01-01T01:08:00Z: scenario

@@ -25,8 +25,8 @@ expect: |
                       pointsman dial shop fra=100 --reason misdirected_clients
   32s        tell     on-call: Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra. To send them to fra:
   40s        order    pointsman dial shop fra=100 --reason misdirected_clients
-  40s        reply    shop is dialled: fra 100
   40s        answers  table 3: shop = fra for 5s (dialled by alice: scenario)
+  40s5ms     reply    shop is dialled: fra 100
   44s        database The alert misdirected_clients for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby.
   44s        tell     on-call: The alert misdirected_clients for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby.
   52s        database the writer of `db` was moved without a workflow (fra accepts writes, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby); the promotion of ams is no longer enforced

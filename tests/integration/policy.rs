@@ -220,6 +220,7 @@ fn scene<'a>(config: &'a Config, state: &'a State) -> Scene<'a> {
         dial: state.dial.as_ref(),
         serving: Serving::Before(&state.serving),
         change_ahead: false,
+        lacks_orders: false,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::from_secs(100)),
     }

@@ -705,6 +705,33 @@ tests:
               description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorebehind"
 
+  - name: a serving site without the shared state, and a site that blocks a rollover
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_shared_state{instance="a",condition="none"}', values: '1x20'}
+      - {series: 'pointsman_shared_state{instance="b",condition="none"}', values: '1x20'}
+      - {series: 'pointsman_serving{instance="a"}', values: '1x20'}
+      - {series: 'pointsman_serving{instance="b"}', values: '0x20'}
+      - {series: 'pointsman_site_blocked_rollovers{instance="a",site="b"}', values: '0x20'}
+      - {series: 'pointsman_site_blocked_rollovers{instance="a",site="c"}', values: '2x20'}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: PointsmanNoSharedState
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, condition: none}
+            exp_annotations:
+              summary: "a answers some names with SERVFAIL: it has no shared state"
+              description: "Restore its link to etcd. `pointsman status` at that site names the cause."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmannosharedstate"
+      - eval_time: 16m
+        alertname: PointsmanRolloverBlocked
+        exp_alerts:
+          - exp_labels: {severity: warning, site: c}
+            exp_annotations:
+              summary: "A DNSSEC key rollover waits for site c"
+              description: "Reconnect that site, or remove it from `sites`. Signatures are still renewed."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanrolloverblocked"
+
   - name: a clock that is behind warns as well
     interval: 1m
     input_series:

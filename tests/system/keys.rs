@@ -256,7 +256,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     std::fs::rename(&directory, &away).unwrap();
     let said = daemon.cli(&["serve"]);
     assert!(said.code == Some(1) && said.err.contains("put that directory back"), "{said}");
-    assert!(said.err.contains(&format!("pointsman keys generate {ZONE}")), "{said}");
+    assert!(said.err.contains(ZONE) && !said.err.contains("keys generate"), "{said}");
     assert!(!directory.exists(), "nothing is made in its place");
     std::fs::rename(&away, &directory).unwrap();
     daemon.start();
@@ -592,7 +592,7 @@ fn with_several_sites_keys_come_from_an_operator() {
     let mut daemon =
         daemon("key-sites", &format!("{{{QUICK}, parent: {{servers: []}}}}"), "sites: [fra1, iad1]\n");
     let said = daemon.cli(&["check"]);
-    assert!(said.err.contains(&format!("pointsman keys generate {ZONE}")), "{said}");
+    assert!(said.err.contains(ZONE) && !said.err.contains("keys generate"), "{said}");
     assert_eq!(said.code, Some(1));
     let said = daemon.cli(&["keys", "generate", ZONE]);
     assert!(said.succeeded() && said.out.contains("to all sites"), "{said}");

@@ -268,6 +268,7 @@ pub fn led_beside(lines: &str) -> Table {
         dial: None,
         serving: Serving::Before(&pointsman_region::Placement::default()),
         change_ahead: false,
+        lacks_orders: false,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::ZERO),
     };

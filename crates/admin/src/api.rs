@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
 use pointsman_control::telemetry;
+use pointsman_decide::Knowledge;
 use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
 use serde::Deserialize;
@@ -23,7 +24,7 @@ pub const SETTLED_MAX: usize = 100;
 const INDEX: &str = "pointsman\n\
     /                         in a browser: the status page\n\
     /healthz                  200 while the control loop responds\n\
-    /readyz                   200 while DNS is served and the daemon is not stopping\n\
+    /readyz                   200 while DNS is served, unless the site is stopping or has no shared state\n\
     /v1/anycast               whether to announce this site by BGP; 503 means withdraw\n\
     /metrics                  for Prometheus\n\
     /v1/status                everything, as JSON\n\
@@ -74,9 +75,14 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
     if shared.handle.is_stopping() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
-    match within(shared.handle.query(|_, running| running.serving)).await {
-        Ok(true) => "serving\n".into_response(),
-        Ok(false) => (StatusCode::SERVICE_UNAVAILABLE, "not serving yet\n").into_response(),
+    let obstacle = shared.handle.query(|daemon, running| match daemon.knowledge() {
+        _ if !running.serving => Some("not serving yet\n"),
+        Some(Knowledge::None(_)) => Some("no shared state\n"),
+        _ => None,
+    });
+    match within(obstacle).await {
+        Ok(None) => "serving\n".into_response(),
+        Ok(Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
         Err(problem) => problem.into_response(),
     }
 }

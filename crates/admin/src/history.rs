@@ -93,13 +93,7 @@ async fn read<T: Send + 'static>(
     shared: &Shared,
     work: impl FnOnce(HistorySource) -> Result<T, String> + Send + 'static,
 ) -> Result<Json<T>, Problem> {
-    let ticket = within(shared.handle.query(|daemon, _| daemon.journal_ticket())).await?;
-    for _ in 0..WRITE_WAITS.0 {
-        if within(shared.handle.query(move |daemon, _| daemon.has_journaled(ticket))).await? {
-            break;
-        }
-        sleep(WRITE_WAITS.1).await;
-    }
+    until_journaled(&shared.handle).await?;
     let Ok(Ok(turn)) = timeout(TURN_WAIT, READING.acquire()).await else { return Err(Problem::Busy) };
     let source = within(shared.handle.query(HistorySource::of)).await?;
     let read = spawn_blocking(move || {
@@ -109,4 +103,16 @@ async fn read<T: Send + 'static>(
     });
     let read = read.await.map_err(|why| why.to_string()).flatten();
     read.map(Json).map_err(|why| Problem::Broken(format!("the journal cannot be read: {why}")))
+}
+
+/// Waits briefly until everything that has happened is in this site's store.
+pub(super) async fn until_journaled(handle: &pointsman_control::Handle) -> Result<(), Problem> {
+    let ticket = within(handle.query(|daemon, _| daemon.journal_ticket())).await?;
+    for _ in 0..WRITE_WAITS.0 {
+        if within(handle.query(move |daemon, _| daemon.has_journaled(ticket))).await? {
+            break;
+        }
+        sleep(WRITE_WAITS.1).await;
+    }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Handlers for exports of zones, readiness tests and upgrades.
+//! Handlers for exports of zones, backups, readiness tests and upgrades.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use pointsman_decide::{self as decide, Reach};
 use serde::Deserialize;
 
 use super::access::Caller;
+use super::history::until_journaled;
 use super::order::OrderAnswer;
 use super::problem::{Problem, problem, within};
 
@@ -40,6 +41,14 @@ pub(super) async fn updates(State(handle): State<Handle>) -> Result<impl IntoRes
     tokio::task::spawn_blocking(move || Json(decide::write_updates(&updates)))
         .await
         .map_err(|_| Problem::Stuck)
+}
+
+pub(super) async fn backup(
+    State(handle): State<Handle>,
+    State(reloader): State<Arc<Reloader>>,
+) -> Result<Vec<u8>, Problem> {
+    until_journaled(&handle).await?;
+    reloader.backup().await.map_err(|why| Problem::Broken(format!("no backup was made: {why}")))
 }
 
 /// The workflow to test, or all if there is none.
@@ -77,7 +86,7 @@ pub(super) async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<imp
 
 pub(super) async fn upgrade(State(reloader): State<Arc<Reloader>>, Query(asked): Query<Upgrade>) -> Response {
     match reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)).await {
-        Ok(Ok(said)) => Json(OrderAnswer { said, repeated: false }).into_response(),
+        Ok(Ok(said)) => Json(OrderAnswer { said, kind: None, repeated: false }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
     }

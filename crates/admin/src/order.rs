@@ -8,13 +8,15 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use pointsman_config::Action;
 use pointsman_control::Handle;
-use pointsman_decide::{IdempotencyKey, OrderKind, OrderRequest, Reach};
+use pointsman_decide::{
+    Accepted, AcceptedKind, IdempotencyKey, OrderKind, OrderRequest, Reach, Refused, RefusedKind,
+};
 use pointsman_io::Clock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::access::Caller;
-use super::problem::{Problem, problem, within};
+use super::problem::{Problem, problem, refusal, within};
 use super::shared::Shared;
 
 /// How long to wait until an order is written to the store. If the store hangs, the operator's command must
@@ -26,6 +28,9 @@ const ORDER_WAIT: Duration = Duration::from_secs(30);
 pub struct OrderAnswer {
     /// Description of the result for the operator.
     pub said: String,
+    /// Where the order is stored; `None` for an upgrade, and from an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<AcceptedKind>,
     /// The order was given before with the same idempotency key. Nothing was done, and `said` is the first answer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
@@ -89,8 +94,9 @@ async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result
     actions.iter().try_for_each(|action| caller.has(*action)).map_err(IntoResponse::into_response)?;
     let what = what.clone();
     let reach = within(handle.query(move |daemon, running| daemon.reach_of(&what, running.now))).await;
-    let reach =
-        reach.map_err(IntoResponse::into_response)?.map_err(|why| problem(StatusCode::CONFLICT, &why))?;
+    let reach = reach
+        .map_err(IntoResponse::into_response)?
+        .map_err(|why| refusal(StatusCode::CONFLICT, &why.into()))?;
     allows(&reach).map_err(IntoResponse::into_response)
 }
 
@@ -124,7 +130,7 @@ pub(super) async fn give(
     // Scripts of earlier releases use only the control socket.
     if matches!(caller, Caller::Remote(_)) && request.order.what.lacks_question() {
         let why = "an approval or a decline must name its question: add `--question ID`, as `pointsman status` prints it";
-        return problem(StatusCode::CONFLICT, why);
+        return refusal(StatusCode::CONFLICT, &RefusedKind::Invalid.because(why));
     }
     carry_out(&handle, request).await
 }
@@ -132,27 +138,17 @@ pub(super) async fn give(
 /// Gives an order, and waits until it is written.
 pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -> Response {
     let request = OrderRequest { received: Some(Clock.now().wall), ..order.into() };
-    match tokio::time::timeout(ORDER_WAIT, handle.order(request.clone())).await {
-        Ok(Ok(Ok(said))) => match was_repetition(handle, request).await {
-            Ok(repeated) => Json(OrderAnswer { said, repeated }).into_response(),
-            // An unmarked answer could mislead the client, which can safely ask again.
-            Err(_) => problem(
-                StatusCode::GATEWAY_TIMEOUT,
-                "the order was carried out, now or earlier, but the daemon no longer responds; `pointsman status` shows whether it is in force",
-            ),
-        },
-        Ok(Ok(Err(why))) => problem(StatusCode::CONFLICT, &why),
-        Ok(Err(gone)) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
-        Err(_) => problem(
-            StatusCode::GATEWAY_TIMEOUT,
-            "the order was accepted but is not stored yet, because the store hangs; `pointsman status` shows whether it is in force",
-        ),
+    match tokio::time::timeout(ORDER_WAIT, handle.order(request)).await {
+        Ok(Ok(Ok(Accepted { kind, message, repeated }))) => {
+            Json(OrderAnswer { said: message, kind: Some(kind), repeated }).into_response()
+        }
+        Ok(Ok(Err(refused))) => refusal(StatusCode::CONFLICT, &refused),
+        Ok(Err(gone)) => {
+            refusal(StatusCode::SERVICE_UNAVAILABLE, &Refused::outcome_unknown(&gone.to_string()))
+        }
+        Err(_) => {
+            let why = "the order was accepted but is not stored yet, because the store hangs; `pointsman status` shows whether it is in force";
+            refusal(StatusCode::GATEWAY_TIMEOUT, &RefusedKind::OutcomeUnknown.because(why))
+        }
     }
-}
-
-async fn was_repetition(handle: &Handle, request: OrderRequest) -> Result<bool, Problem> {
-    if request.idempotency_key.is_none() {
-        return Ok(false);
-    }
-    within(handle.query(move |daemon, running| daemon.was_repetition(&request, running.now))).await
 }

@@ -6,7 +6,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Diagnostics;
 use pointsman_control::DaemonStopped;
-use serde_json::json;
+use pointsman_decide::Refused;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 /// How long to wait for the control loop, which normally answers much faster. After that it counts as stuck.
@@ -54,13 +55,26 @@ pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
 
 /// A problem with the locations of its causes.
 pub(super) fn problem_in_files(status: StatusCode, detail: &str, diagnostics: &Diagnostics) -> Response {
+    problem_with(
+        status,
+        detail,
+        (!diagnostics.is_empty()).then(|| ("diagnostics", json!(diagnostics.located()))),
+    )
+}
+
+/// The response to an order that was refused.
+pub(super) fn refusal(status: StatusCode, refused: &Refused) -> Response {
+    problem_with(status, &refused.message, Some(("kind", json!(refused.kind))))
+}
+
+fn problem_with(status: StatusCode, detail: &str, extension: Option<(&str, Value)>) -> Response {
     let mut body = json!({
         "title": status.canonical_reason().unwrap_or("error"),
         "status": status.as_u16(),
         "detail": detail,
     });
-    if !diagnostics.is_empty() {
-        body["diagnostics"] = json!(diagnostics.located());
+    if let Some((name, value)) = extension {
+        body[name] = value;
     }
     (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
 }

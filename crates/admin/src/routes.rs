@@ -1,5 +1,5 @@
-//! The table of all routes. The routers of all listeners and the OpenAPI document are built from it, so no route
-//! exists without a permission.
+//! The table of all routes. The routers of all listeners and the OpenAPI document are built from it, so no TCP
+//! listener has a route without a permission.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn table() -> Vec<Route> {
     let own = [
         get("/", Public, api::index, "The status page in a browser; otherwise a list of paths").returns(TEXT),
         get("/healthz", Public, api::healthz, "200 while the control loop responds").returns(TEXT),
-        get("/readyz", Public, api::readyz, "200 while DNS is served and the daemon is not stopping").returns(TEXT),
+        get("/readyz", Public, api::readyz, "200 while DNS is served, unless the site is stopping or has no shared state").returns(TEXT),
         get("/v1/anycast", Public, api::anycast, "The advice for a BGP speaker; 503 means withdraw"),
         get("/v1/alone", Public, api::alone, "200 while the site cannot reach etcd, otherwise 409").returns(TEXT),
 
@@ -94,5 +94,6 @@ pub(super) fn behind(gate: &Arc<Gate>, shared: Shared) -> Router {
 pub(super) fn unchecked(shared: Shared) -> Router {
     let router =
         table().into_iter().fold(Router::new(), |router, route| router.route(route.path, route.handler));
-    router.with_state(shared)
+    // A backup has private keys, so no permission grants it.
+    router.route("/v1/backup", axum::routing::get(operate::backup)).with_state(shared)
 }

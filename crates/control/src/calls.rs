@@ -9,7 +9,7 @@ use pointsman_io::Clock;
 use pointsman_log::{error, info};
 use pointsman_workflow::{Act, Call, Outcome, Retry};
 use tokio::sync::oneshot;
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
 use super::pending_upgrade::RunningStage;
 use super::telemetry;
@@ -24,6 +24,7 @@ pub(super) struct Calls {
 struct UnderWay {
     call: Call,
     began: Mono,
+    task: AbortHandle,
     /// Dropping this sender cancels the call.
     cancel_on_drop: Option<oneshot::Sender<()>>,
 }
@@ -66,8 +67,10 @@ impl Calls {
                 }
             }
         });
-        self.under_way
-            .insert(task.id(), UnderWay { call, began: Clock.mono(), cancel_on_drop: Some(cancel_on_drop) });
+        self.under_way.insert(
+            task.id(),
+            UnderWay { call, began: Clock.mono(), task, cancel_on_drop: Some(cancel_on_drop) },
+        );
     }
 
     /// Cancels the calls that nobody needs any more.
@@ -81,16 +84,18 @@ impl Calls {
     /// outcomes must share one. `None` if none is in flight. Cancel-safe.
     pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
         let first = self.tasks.join_next_with_id().await?;
-        let mut ended = vec![self.end(first)];
+        let mut ended = Vec::from_iter(self.end(first));
         while let Some(next) = self.tasks.try_join_next_with_id() {
-            ended.push(self.end(next));
+            ended.extend(self.end(next));
         }
         Some(ended)
     }
 
-    fn end(&mut self, joined: Result<(Id, Outcome), JoinError>) -> (Call, Outcome) {
+    /// `None` for a call that was broken off.
+    fn end(&mut self, joined: Result<(Id, Outcome), JoinError>) -> Option<(Call, Outcome)> {
         let (id, outcome) = match joined {
             Ok(ended) => ended,
+            Err(broken) if !self.under_way.contains_key(&broken.id()) => return None,
             Err(broken) => {
                 // The agent panicked, perhaps after it had changed its target: the outcome is unknown.
                 let reason = format!("the agent panicked: {broken}");
@@ -98,8 +103,7 @@ impl Calls {
                 (broken.id(), Outcome::Unknown { reason, shut: None })
             }
         };
-        let UnderWay { call, began, .. } =
-            self.under_way.remove(&id).expect("noted when its task was started");
+        let UnderWay { call, began, .. } = self.under_way.remove(&id)?;
         let (kind, description) = outcome.kind_and_text();
         let took = Clock.mono().since(began);
         telemetry::call(workflow_of(&call), &call.stage, kind, took);
@@ -107,13 +111,13 @@ impl Calls {
             event = "workflow.outcome", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
             outcome = kind, "{}/{}: {kind} after {}: {description}", call.execution, call.stage, rounded_span(took)
         );
-        (call, outcome)
+        Some((call, outcome))
     }
 
-    /// Aborts all calls at once, and forgets them.
+    /// Aborts and forgets the calls that the next leader repeats.
     pub(super) fn break_off(&mut self) {
-        self.tasks = JoinSet::new();
-        self.under_way.clear();
+        let repeated = self.under_way.extract_if(|_, under_way| !under_way.call.outlasts_leadership());
+        repeated.for_each(|(_, under_way)| under_way.task.abort());
     }
 
     /// Aborts all calls at once, whatever they are doing.

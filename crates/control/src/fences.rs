@@ -8,12 +8,13 @@ use std::time::Duration;
 use pointsman_agent::Agents;
 use pointsman_base::Mono;
 use pointsman_decide::oversight::WriterHistory;
-use pointsman_decide::{Daemon, Order};
+use pointsman_decide::{Daemon, Order, RefusedKind};
 use pointsman_io::Clock;
 use pointsman_log::{error, warn};
 use pointsman_workflow::{DatabaseOp, Memory, databases};
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+
+use super::handle::ReplySender;
 
 /// Time that one node has to answer. After a start, role changes wait for these answers.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -21,7 +22,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// An operator's order to adopt the state that the databases keep, and where its answer goes.
-pub(super) type Asked = (Order, oneshot::Sender<Result<String, String>>);
+pub(super) type Asked = (Order, ReplySender);
 
 /// Rounds of questions in flight.
 pub(super) struct Fences {
@@ -112,7 +113,8 @@ impl Fences {
                 }
             };
             if let Some((_, reply)) = asked {
-                let _ = reply.send(Err(format!("nothing was adopted: {why}. Run the command again")));
+                let _ = reply.send(Err(RefusedKind::Unavailable
+                    .because(format!("nothing was adopted: {why}. Run the command again"))));
             }
         }
     }

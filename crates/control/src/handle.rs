@@ -7,7 +7,7 @@ use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_decide::anycast::Announcement;
 use pointsman_decide::view::Unconfirmed;
-use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Setup};
+use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Reply, Setup};
 use pointsman_declared::{DeclaredView, Ledger};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
@@ -25,6 +25,9 @@ use super::pending_upgrade::UpgradeObstacle;
 /// Control messages that may be queued; further senders wait.
 pub(super) const MESSAGES_MAX: usize = 256;
 
+/// Where the reply to an order goes.
+pub(super) type ReplySender = oneshot::Sender<Reply>;
+
 /// A closure that reads the daemon's state inside the control loop.
 pub(super) type StateQuery = Box<dyn FnOnce(&Daemon, &Running) + Send>;
 
@@ -33,7 +36,7 @@ pub(super) enum ControlMessage {
     /// Runs a closure on the state, which copies what its caller needs.
     Query(StateQuery),
     /// An operator's order.
-    Order(OrderRequest, oneshot::Sender<Result<String, String>>),
+    Order(OrderRequest, ReplySender),
     /// Swaps the geo databases. The first setup is the one that the second was made from: if another one runs
     /// by now, the message is ignored and answered `false`.
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
@@ -218,10 +221,7 @@ impl Handle {
     }
 
     /// Gives an operator's order. Returns its result once the order is written to the store.
-    pub async fn order(
-        &self,
-        order: impl Into<OrderRequest>,
-    ) -> Result<Result<String, String>, DaemonStopped> {
+    pub async fn order(&self, order: impl Into<OrderRequest>) -> Result<Reply, DaemonStopped> {
         let (reply, said) = oneshot::channel();
         self.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
         said.await.map_err(|_| DaemonStopped)

@@ -7,32 +7,38 @@
 //!   DS at the parent ───► DS seen? note it ──┘
 //! ```
 //! The files in the key directory are authoritative: `pointsman keys` changes them under the same lock.
-//! A step of a rollover is written before it is served, and its times count only from when it is served.
+//! A step of a rollover is written before it is served, and its times count only from when all sites serve it.
 //! Of several sites only the one that leads does so, and the others get its keys ([`Sharing`]). If they share no store,
 //! nothing is written here: each serves the keys that the operator distributes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_base::{Mono, Now, Timestamp, listed};
 use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
-use pointsman_decide::{Order, OrderKind, Setup};
+use pointsman_decide::{Order, OrderKind, Reply, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
-use pointsman_sign::{KeyRing, KeyTransition, ParentDsSets, ParentView, SigningKey, ZoneKeys, ZoneView};
+use pointsman_sign::{
+    KeyRing, KeyTransition, KeyView, ParentDsSets, ParentView, SigningKey, ZoneKeys, ZoneView,
+};
 use pointsman_sys::{self as sys, KeyDirectory, Moved};
 use pointsman_wire::Name;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::handle::{Handle, WeakHandle};
 use super::parent::ask_parent;
-use super::shared_keys::Sharing;
+use super::shared_keys::{Offer, Sharing};
 
 /// Time between two rounds: how soon a change made by `pointsman keys` is noticed.
 const EVERY: Duration = Duration::from_secs(5);
 /// Time to the next round while a change waits to be served.
 const SOON: Duration = Duration::from_millis(250);
+/// Time to the next round while this site waits for keys, or for other sites to serve them.
+const WAITING: Duration = Duration::from_secs(1);
+/// A rollover counts as blocked after this time. Connected sites need one round.
+const BLOCKED_AFTER: Duration = Duration::from_secs(12);
 /// How often in a row the other sites may refuse new keys before that is reported. They may just have newer keys.
 const REFUSALS_MAX: u32 = 2;
 
@@ -60,6 +66,10 @@ struct KeyMaintenance {
     troubles: HashMap<Name, String>,
     /// How often in a row the other sites did not take a zone's new keys.
     refused: HashMap<Name, u32>,
+    /// For each zone whose rollover waits for other sites: the state of its keys, and since when it waits.
+    waiting: HashMap<Name, (Vec<KeyView>, Mono)>,
+    /// The zones whose blocked rollover was logged.
+    blocked: HashSet<Name>,
     /// The setup that `read` and `asked` belong to.
     setup: Option<Arc<Setup>>,
 }
@@ -72,7 +82,7 @@ struct ZoneResult {
     made: Vec<(u16, pointsman_sign::Role)>,
     turns: Vec<KeyTransition>,
     /// Gives the zone's newest keys to all sites.
-    offer: Option<OrderKind>,
+    offer: Option<Offer>,
 }
 
 impl KeyMaintenance {
@@ -85,9 +95,16 @@ impl KeyMaintenance {
             let shared =
                 zones.filter_map(|(zone, _)| Some((zone.name.clone(), daemon.shared_keys(&zone.name)?)));
             let shared: HashMap<_, _> = shared.collect();
-            (setup, daemon.keys_in_force(), running.serving, daemon.decides(), shared)
+            let in_force = daemon.keys_in_force();
+            let lagging = in_force
+                .iter()
+                .map(|keys| (keys.zone().clone(), daemon.sites_without_keys(keys.zone(), keys.digest())));
+            // A site that is cut off cannot tell what the others serve.
+            let is_informed = setup.config.store.shares_keys() && !daemon.is_alone();
+            let lagging: HashMap<_, _> = lagging.filter(|_| is_informed).collect();
+            (setup, in_force, running.serving, daemon.decides() && daemon.has_joined(), shared, lagging)
         });
-        let (setup, in_force, serving, leads, mut shared) = query.await.ok()?;
+        let (setup, in_force, serving, leads, mut shared, mut lagging) = query.await.ok()?;
         // Release the handle while parents and disks are slow, or it would keep the channel open.
         drop(handle);
         // Kubernetes objects may change every second, which is no reason to ask the parents again.
@@ -112,6 +129,7 @@ impl KeyMaintenance {
         let secret = secret.and_then(|etcd| etcd.secret.as_ref());
         for (zone, dnssec) in sys::signed_zones(&setup.config).filter(|(zone, _)| served(zone)) {
             let newest = shared.remove(&zone.name);
+            let lagging = lagging.remove(&zone.name).unwrap_or_default();
             let task = ZoneTask {
                 zone: zone.name.clone(),
                 dnssec: dnssec.clone(),
@@ -121,29 +139,69 @@ impl KeyMaintenance {
                 // Keys advance only where this daemon serves the zone, because a step counts from then; and at
                 // one site only, whose keys the others get.
                 moves: serving && leads && (setup.config.sites.len() == 1 || secret.is_some()),
+                is_everywhere: lagging.is_empty(),
+                config: Arc::clone(&setup.config),
                 sharing: secret.map(|secret| Sharing { secret: secret.clone(), newest }),
                 now,
             };
             let mut result = spawn_blocking(move || task.run()).await.ok()?;
             if let Some(offer) = result.offer.take() {
-                let (owner, reason) = (site.clone(), "the keys have changed".to_owned());
-                let taken = weak.upgrade()?.order(Order { owner, reason, what: offer }).await.ok()?;
+                let mark = offer.keys.mark.clone();
+                let what = OrderKind::ShareKeys {
+                    zone: zone.name.to_string(),
+                    before: offer.before,
+                    keys: offer.keys,
+                };
+                let order = Order { owner: site.clone(), reason: "the keys have changed".to_owned(), what };
+                let taken = weak.upgrade()?.order(order).await.ok()?;
+                if taken.is_ok() {
+                    // Otherwise a change before the next round would look like a conflict with another site. If this fails,
+                    // that round tries again.
+                    let directory = dnssec.directory.clone();
+                    let _ = spawn_blocking(move || KeyDirectory::lock(&directory)?.set_mark(&mark)).await;
+                }
                 self.offered(&mut result.view, taken);
             }
+            self.note_lagging(&mut result.view, lagging, now.mono);
             zones.push(self.log_changes(result));
         }
         let wanted: Vec<_> = zones.iter().filter_map(|result| result.keys.clone()).collect();
         let same = wanted.len() == in_force.len() && wanted.iter().all(|keys| in_force.contains(keys));
         let views: Vec<_> = zones.into_iter().map(|result| result.view).collect();
-        let settled = same && self.asking.is_empty() && views.iter().all(|view| view.in_force || !serving);
+        let is_settled = |view: &ZoneView| view.in_force || !serving || self.waiting.contains_key(&view.zone);
+        let settled = same && self.asking.is_empty() && views.iter().all(is_settled);
+        let waits = !self.waiting.is_empty() || wanted.len() < views.len();
         let next = views.iter().filter_map(|view| view.next).min();
         let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
         weak.upgrade()?.keys(setup, views, (!same).then_some(wanted)).await.ok()?;
-        Some(if settled { due.unwrap_or(EVERY).clamp(SOON, EVERY) } else { SOON })
+        Some(match (settled, waits) {
+            (false, _) => SOON,
+            (true, true) => WAITING,
+            (true, false) => due.unwrap_or(EVERY).clamp(SOON, EVERY),
+        })
+    }
+
+    /// Names the sites that have kept a step of a rollover waiting for too long.
+    fn note_lagging(&mut self, view: &mut ZoneView, sites: Vec<String>, now: Mono) {
+        let zone = &view.zone;
+        let earlier = self.waiting.remove(zone).filter(|(keys, _)| *keys == view.keys);
+        if view.in_force || sites.is_empty() {
+            self.blocked.remove(zone);
+            return;
+        }
+        let since = earlier.map_or(now, |(_, since)| since);
+        self.waiting.insert(zone.clone(), (view.keys.clone(), since));
+        if now.since(since) >= BLOCKED_AFTER {
+            if self.blocked.insert(zone.clone()) {
+                let sites = listed(&sites);
+                warn!(event = "dnssec.rollover_blocked", %zone, sites, "the key rollover of {zone} waits for {sites}");
+            }
+            view.blocked_by = sites;
+        }
     }
 
     /// Notes whether the other sites have taken a zone's new keys.
-    fn offered(&mut self, view: &mut ZoneView, taken: Result<String, String>) {
+    fn offered(&mut self, view: &mut ZoneView, taken: Reply) {
         let Err(why) = taken else {
             self.refused.remove(&view.zone);
             return;
@@ -220,6 +278,9 @@ struct ZoneTask {
     says: Option<(ParentDsSets, Timestamp)>,
     read: Option<(KeyRing, Arc<ZoneKeys>)>,
     moves: bool,
+    /// All other sites serve the keys that are in force here.
+    is_everywhere: bool,
+    config: Arc<Config>,
     /// What the sites share about the keys; `None` if they share none.
     sharing: Option<Sharing>,
     now: Now,
@@ -227,9 +288,14 @@ struct ZoneTask {
 
 impl ZoneTask {
     fn run(self) -> ZoneResult {
-        let offer = self.sharing.as_ref().map_or(Ok(None), |sharing| sharing.sync(&self.zone, &self.dnssec));
-        let result = offer.and_then(|offer| Ok((offer, self.advance()?)));
-        let result = result.and_then(|(offer, moved)| Ok((self.keys(&moved.ring)?, moved, offer)));
+        let sync =
+            || self.sharing.as_ref().map_or(Ok(None), |sharing| sharing.sync(&self.zone, &self.dnssec));
+        let result = sync().and_then(|offer| {
+            let moved = self.advance(offer.is_none())?;
+            // A step is shared at once.
+            Ok((moved, if self.moves { sync()? } else { offer }))
+        });
+        let result = result.and_then(|(moved, offer)| Ok((self.keys(&moved.ring)?, moved, offer)));
         let wall = self.now.wall;
         match result {
             Ok((keys, Moved { made, turns, ring }, offer)) => {
@@ -251,17 +317,23 @@ impl ZoneTask {
         }
     }
 
-    fn advance(&self) -> Result<Moved, String> {
-        if !self.moves {
-            let ring = KeyDirectory::peek(&self.dnssec.directory)?;
-            let ring =
-                ring.ok_or_else(|| format!("there are no keys in {}", self.dnssec.directory.display()))?;
-            return Ok(Moved { made: Vec::new(), turns: Vec::new(), ring });
-        }
+    /// `is_shared`: the store has the keys in the directory. Sites of earlier releases are assumed to serve those.
+    fn advance(&self, is_shared: bool) -> Result<Moved, String> {
         // Peek before locking, because locking creates the directory.
-        let there = KeyDirectory::peek(&self.dnssec.directory)?.is_some_and(|ring| !ring.keys.is_empty());
-        if self.in_force.is_some() && !there {
-            return Err(sys::lost_keys(&self.zone, &self.dnssec.directory));
+        match KeyDirectory::peek(&self.dnssec.directory)?.filter(|ring| !ring.keys.is_empty()) {
+            Some(ring) if !self.moves => return Ok(Moved { made: Vec::new(), turns: Vec::new(), ring }),
+            Some(_) => {}
+            None if self.in_force.is_some() => {
+                return Err(sys::lost_keys(&self.zone, &self.dnssec.directory));
+            }
+            None if self.moves && sys::may_make_first_keys(&self.config, &self.zone) => {}
+            None => {
+                let directory = self.dnssec.directory.display();
+                return Err(format!(
+                    "its queries get SERVFAIL, because {directory} has no keys: {}",
+                    sys::FIND_KEYS
+                ));
+            }
         }
         let directory = KeyDirectory::lock(&self.dnssec.directory)?;
         let before = directory.ring()?;
@@ -269,7 +341,7 @@ impl ZoneTask {
         let mut turns = Vec::new();
         let wall = self.now.wall;
         let is_served = |keys: &ZoneKeys| self.in_force.as_deref() == Some(keys);
-        if !ring.in_force && is_served(&*self.keys(&ring)?) {
+        if !ring.in_force && is_shared && self.is_everywhere && is_served(&*self.keys(&ring)?) {
             ring.put_in_force(wall);
         }
         // Only answers from all servers of the parent (`all`) prove that a DS record is seen or gone

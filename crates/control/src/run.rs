@@ -26,7 +26,7 @@ use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
 use super::catch_up::CatchUp;
 use super::fences::Fences;
-use super::handle::{ControlMessage, Handle, MESSAGES_MAX, TraceEvent};
+use super::handle::{ControlMessage, Handle, MESSAGES_MAX, ReplySender, TraceEvent};
 use super::notices::Notices;
 use super::pending_upgrade::Waiting;
 use super::signatures::Signatures;
@@ -37,7 +37,7 @@ use super::{aliases, keys, ready, schedules, updates};
 use pointsman_base::Mono;
 use pointsman_config::Mode;
 use pointsman_decide::anycast::ProcessState;
-use pointsman_decide::{Amended, Daemon, Setup, SharedEvent, Ticket};
+use pointsman_decide::{Amended, Daemon, Gap, OrderId, Setup, SharedEvent};
 use pointsman_dns::Counts;
 use pointsman_io::Clock;
 use pointsman_notify::Notifier;
@@ -46,7 +46,6 @@ use pointsman_serve::{Server, Sockets, UpdateQueue, UpdateSender};
 use pointsman_store::{self as store, SharedStore, Store};
 use pointsman_sys::{Succession, Successor, Systemd};
 use pointsman_table::{Signed, Table};
-use pointsman_workflow::Receipt;
 
 /// What the daemon is started with.
 #[derive(Debug)]
@@ -159,7 +158,7 @@ struct Service {
     table: Arc<ArcSwap<Table>>,
 }
 
-/// Where the answer to an order goes.
+/// Where the result of an upgrade goes.
 type Reply = oneshot::Sender<Result<String, String>>;
 
 /// Inputs of the loop other than control messages.
@@ -206,12 +205,11 @@ struct Control {
     store: Option<Store>,
     /// The store that the sites share; `None` if this one decides alone.
     shared: Option<SharedStore>,
-    /// Orders that another site carries out, by their key.
-    asked: BTreeMap<String, Reply>,
     catch_up: CatchUp,
-    replies: BTreeMap<Receipt, Reply>,
-    /// Orders in force whose answers wait until the store has written them: text, ticket, where the answer goes.
-    unwritten: Vec<(String, Ticket, Reply)>,
+    /// Why the site had no shared state when that was last logged.
+    logged_gap: Option<Gap>,
+    /// The clients that wait for replies to their orders.
+    replies: BTreeMap<OrderId, ReplySender>,
     listener: Option<mpsc::UnboundedSender<TraceEvent>>,
     systemd: Systemd,
     /// When DNS opens at the latest, even if the first round of checks is not over.

@@ -5,10 +5,9 @@
 //! they are missing.
 
 use pointsman_base::SecretRef;
-use pointsman_config::{Config, Dnssec, EtcdStore, Mode, ZoneFile};
-use pointsman_decide::OrderKind;
+use pointsman_config::{Config, Dnssec, EtcdStore, Mode};
 use pointsman_io::read_secret_now;
-use pointsman_log::info;
+use pointsman_log::{info, warn};
 use pointsman_sign::{KeyCipher, KeySync, SharedKeys};
 use pointsman_store::read_shared;
 use pointsman_sys::{self as sys, KeyDirectory};
@@ -28,10 +27,16 @@ pub(super) struct Sharing {
     pub(super) newest: Option<SharedKeys>,
 }
 
+/// Keys that are newer than those in the store.
+pub(super) struct Offer {
+    /// The digest of the keys that they replace.
+    pub(super) before: Option<String>,
+    pub(super) keys: SharedKeys,
+}
+
 impl Sharing {
-    /// Fetches newer keys from the store. If those in the zone's directory are newer, returns the order that gives
-    /// them to all sites.
-    pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<OrderKind>, String> {
+    /// Fetches newer keys from the store. If those in the zone's directory are newer, returns them.
+    pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<Offer>, String> {
         let cipher = cipher(&self.secret)?;
         let directory = KeyDirectory::lock(&dnssec.directory)?;
         let (ours, last) = (directory.bundle()?, directory.mark());
@@ -39,13 +44,19 @@ impl Sharing {
         let shared = self.newest.as_ref();
         let sync = KeySync::of(shared.map(|keys| &keys.mark), digest.as_deref(), last.as_ref());
         match (sync, shared, ours) {
-            (KeySync::Take, Some(shared), _) => take(&directory, &cipher, zone, shared).map(|()| None),
+            (KeySync::Take, Some(shared), _) => {
+                take(&directory, &cipher, zone, shared)?;
+                if digest.is_some() && digest != last.map(|last| last.digest) {
+                    warn!(%zone, "another site has changed the keys of {zone} first; repeat the last `pointsman keys` command");
+                }
+                Ok(None)
+            }
             (KeySync::Offer, _, Some(ours)) => {
                 let known = shared.map(|keys| keys.mark.version).max(last.map(|last| last.version));
                 let version = known.unwrap_or_default() + 1;
                 let keys = cipher.seal(zone, &ours, version, &SystemRandom::new())?;
                 let before = shared.map(|keys| keys.mark.digest.clone());
-                Ok(Some(OrderKind::ShareKeys { zone: zone.to_string(), before, keys }))
+                Ok(Some(Offer { before, keys }))
             }
             (KeySync::Same, Some(shared), _) if last.as_ref() != Some(&shared.mark) => {
                 directory.set_mark(&shared.mark).map(|()| None)
@@ -66,7 +77,7 @@ fn take(directory: &KeyDirectory, cipher: &KeyCipher, zone: &Name, keys: &Shared
     Ok(())
 }
 
-/// Fetches the keys that this site lacks, before a configuration is loaded that needs them.
+/// Fetches the keys that this site lacks or has an older version of, before they are loaded.
 ///
 /// # Errors
 /// The store cannot be reached, or its keys cannot be read.
@@ -75,27 +86,21 @@ pub async fn fetch_keys(config: &Config) -> Result<(), String> {
     else {
         return Ok(());
     };
-    let lacks = |(_, dnssec): &(&ZoneFile, &Dnssec)| {
-        KeyDirectory::peek(&dnssec.directory).is_ok_and(|ring| ring.is_none_or(|ring| ring.keys.is_empty()))
-    };
-    let lacking = sys::signed_zones(config).filter(lacks);
-    let lacking: Vec<_> = lacking.map(|(zone, dnssec)| (zone.name.clone(), dnssec.clone())).collect();
-    if lacking.is_empty() || config.mode == Mode::Observe {
+    let zones: Vec<_> =
+        sys::signed_zones(config).map(|(zone, dnssec)| (zone.name.clone(), dnssec.clone())).collect();
+    if zones.is_empty() || config.mode == Mode::Observe {
         return Ok(());
     }
     let found = read_in_time(etcd, config).await;
-    let mut found = found.map_err(|why| format!("the other sites' keys cannot be fetched: {why}"))?;
-    let taken = spawn_blocking(move || {
-        let cipher = cipher(&secret)?;
-        for (zone, dnssec) in lacking {
-            let Some(text) = found.remove(&zone.to_string()) else { continue };
-            let keys = serde_json::from_str(&text)
-                .map_err(|why| format!("the keys of {zone} in the store: {why}"))?;
-            take(&KeyDirectory::lock(&dnssec.directory)?, &cipher, &zone, &keys)?;
-        }
-        Ok(())
-    });
-    taken.await.map_err(|why| why.to_string())?
+    let found = found.map_err(|why| format!("the DNSSEC keys in etcd cannot be read: {why}"))?;
+    let fetch = move |(zone, dnssec): &(Name, Dnssec)| {
+        let Some(text) = found.get(&zone.to_string()) else { return Ok(()) };
+        let newest =
+            serde_json::from_str(text).map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
+        Sharing { secret: secret.clone(), newest }.sync(zone, dnssec).map(drop)
+    };
+    let taken = spawn_blocking(move || zones.iter().map(fetch).collect::<Vec<_>>());
+    taken.await.map_err(|why| why.to_string())?.into_iter().collect()
 }
 
 async fn read_in_time(

@@ -55,6 +55,14 @@ pub(super) fn describe() {
         "1 for a site with the same configuration as this site, else 0."
     );
     describe_gauge!("pointsman_site_clock_offset_seconds", "How far a site's clock is ahead of this site's.");
+    describe_gauge!(
+        "pointsman_shared_state",
+        "1 for the condition of this site's shared state: current, older or none."
+    );
+    describe_gauge!(
+        "pointsman_site_blocked_rollovers",
+        "Number of zones whose key rollover waits for a site."
+    );
     describe_gauge!("pointsman_store_behind", "1 while etcd has lost shared state that a site's copy has.");
     describe_gauge!("pointsman_store_size_bytes", "Size of etcd's database, for all of its clients.");
     describe_gauge!(

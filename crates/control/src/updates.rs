@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{base64, rounded_span, show_span};
-use pointsman_decide::{Order, OrderKind, Setup};
+use pointsman_decide::{Order, OrderKind, Reply, Setup};
 use pointsman_dns::{update_reply, update_zone};
 use pointsman_io::Clock;
 use pointsman_log::warn;
@@ -234,7 +234,7 @@ fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (C
     }
 }
 
-type OrderResult = oneshot::Receiver<Result<String, String>>;
+type OrderResult = oneshot::Receiver<Reply>;
 
 async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStopped> {
     let (reply, result) = oneshot::channel();
@@ -245,9 +245,11 @@ async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStop
 /// Waits for the result of an update's order, and answers the client.
 async fn finish(admitted: Admitted, result: OrderResult, time_limit: Duration) -> Option<Refused> {
     let (rcode, why) = match timeout(time_limit, result).await {
-        // Other sites may be named below the result.
-        Ok(Ok(Ok(reply))) => read_result(reply.lines().next().unwrap_or_default()),
-        Ok(Ok(Err(why))) => (Rcode::SERVFAIL, Some(why)),
+        Ok(Ok(Ok(accepted))) => match accepted.update_result() {
+            Ok(()) => (Rcode::NOERROR, None),
+            Err((rcode, why)) => (rcode, Some(why)),
+        },
+        Ok(Ok(Err(refused))) => (Rcode::SERVFAIL, Some(refused.message)),
         Ok(Err(_)) => (Rcode::SERVFAIL, Some(DaemonStopped.to_string())),
         Err(_) => {
             let why =
@@ -256,15 +258,4 @@ async fn finish(admitted: Admitted, result: OrderResult, time_limit: Duration) -
         }
     };
     admitted.answer(rcode, why.map(|why| (Cause::Decided(rcode.0), why)))
-}
-
-/// Reads the result of the order: a response code, and the reason for any but NOERROR.
-fn read_result(line: &str) -> (Rcode, Option<String>) {
-    let (code, why) = line.split_once(' ').unwrap_or((line, ""));
-    match (Rcode::parse(code.as_bytes()), why) {
-        (Some(Rcode::NOERROR), "") => (Rcode::NOERROR, None),
-        (Some(rcode), why) if rcode != Rcode::NOERROR => (rcode, Some(why.to_owned())),
-        // The order was applied but not stored.
-        _ => (Rcode::SERVFAIL, Some(line.to_owned())),
-    }
 }

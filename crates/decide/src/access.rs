@@ -85,7 +85,9 @@ impl OrderKind {
             Self::Drill { whole: false, .. } => vec![Action::Drill],
             // A whole drill runs the workflow itself.
             Self::Drill { whole: true, .. } => vec![Action::Drill, Action::Run],
-            Self::Adopt | Self::AdoptCopy { .. } => vec![Action::Adopt],
+            Self::Adopt | Self::AdoptCopy { .. } | Self::StartEmpty | Self::RollWithout { .. } => {
+                vec![Action::Adopt]
+            }
             Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
             Self::Steer { word, .. } => vec![match word {
                 OrderVerb::Approve | OrderVerb::Decline => Action::Approve,
@@ -138,6 +140,8 @@ impl Daemon {
             | OrderKind::ReleaseSite { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::StartEmpty
+            | OrderKind::RollWithout { .. }
             | OrderKind::ResetUpdates { .. }
             | OrderKind::EndDrill { .. }
             | OrderKind::Update { .. }

@@ -4,53 +4,80 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Expiry, Now, ServiceId, Token, listed, no_such};
+use pointsman_base::{Expiry, Now, ServiceId, Timestamp, Token, listed, no_such};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Dial, Override, OverrideKind};
 use pointsman_update::Sender;
-use pointsman_wire::{Name, Rcode};
+use pointsman_wire::Name;
 use pointsman_workflow::{By, Cause, DialOp, Plan, Wish, quoted};
 
 use super::admit::Initiator;
-use super::daemon::{Daemon, OrderResult};
+use super::daemon::Daemon;
 use super::idempotency::Claim;
 use super::keys::StateKey;
 use super::order::Off;
+use super::reply::{Accepted, OrderId, Pending, Recipient, Refused, RefusedKind, Reply};
 use super::sites::Sites;
 use super::text::describe_shares;
 use super::vet::expiry;
 use super::{Event, Order, OrderKind, OrderRequest};
 
 impl Daemon {
-    /// Carries out an operator's order, or hands it to the workflow engine.
+    /// Carries out an operator's order, or hands it to the workflow engine or the leader site. The reply follows in
+    /// [`Aftermath::replies`](crate::Aftermath::replies).
     ///
     /// # Errors
-    /// Why the order is refused, and what would be accepted.
-    pub fn order(&mut self, request: impl Into<OrderRequest>, now: Now) -> Result<OrderResult, String> {
+    /// The order is refused at once.
+    pub fn order(&mut self, request: impl Into<OrderRequest>, now: Now) -> Result<OrderId, Refused> {
         let request: OrderRequest = request.into();
-        if request.order.reason.trim().is_empty() || request.order.owner.trim().is_empty() {
-            return Err("an order needs an owner and a reason".to_owned());
-        }
+        request.order.check_signed()?;
         let request = request.legible();
-        let (claim, order) = (self.claim(&request, now)?, request.order);
+        let claim = self.claim(&request, now)?.or_else(|| self.generate_claim(&request.order, now));
+        let pending = self.route(&request.order, claim.as_ref(), now)?;
+        Ok(self.replies.add_client(claim, pending))
+    }
+
+    fn route(&mut self, order: &Order, claim: Option<&Claim>, now: Now) -> Result<Pending, Refused> {
         // Only a leader of this release knows every key that was used, and only this site knows its own.
         let is_outdated = self.sites.as_ref().and_then(Sites::outdated_leader).is_some();
-        if let Some(claim) = claim.as_ref().filter(|claim| is_outdated || self.answers.has_local(claim))
+        if let Some(claim) = claim.filter(|claim| is_outdated || self.answers.has_local(claim))
             && let Some(first) = self.repeated(claim, &order.what, now)?
         {
             return Ok(first);
         }
         if is_outdated && self.setup.config.regions.values().any(|region| region.load.is_some()) {
-            self.check_overload_here(&order, now)?;
+            self.check_overload_here(order, now)?;
         }
-        match self.hand_over(&order, claim.as_ref(), now)? {
+        match self.hand_over(order, claim, now)? {
             Some(elsewhere) => Ok(elsewhere),
-            None => self.order_here(&order, claim.as_ref(), now),
+            None => self.order_here(order, claim, now.wall, now),
         }
     }
 
+    /// Returns the replies that are due to clients, and queues those to other sites.
+    pub(super) fn take_replies(&mut self, now: Now) -> Vec<(OrderId, Reply)> {
+        for (recipient, accepted, ticket) in self.replies.take_unwritten() {
+            let reply = self.reply_if_written(&accepted, ticket, now.mono);
+            self.replies.add(recipient, reply.map_or(Pending::Write(accepted, ticket), Pending::Nothing));
+        }
+        let mut due = Vec::new();
+        for (recipient, reply) in self.replies.take_ready() {
+            match (recipient, &mut self.sites) {
+                (Recipient::Client(id, claim), _) => {
+                    let repeated = claim.is_some_and(|claim| self.was_repetition(&claim, now));
+                    due.push((id, reply.map(|accepted| Accepted { repeated, ..accepted })));
+                }
+                (Recipient::Site { key, reads_kinds }, Some(sites)) => {
+                    sites.send_reply(key, reply, reads_kinds)
+                }
+                (Recipient::Site { .. }, None) => {}
+            }
+        }
+        due
+    }
+
     /// Applies the guard against overload, which a leader of an earlier release does not have.
-    fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), String> {
+    fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), Refused> {
         let view = self.view();
         let objection = match &order.what {
             OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
@@ -66,31 +93,32 @@ impl Daemon {
         view.pass(&order.what, objection.into_iter().collect(), &order.reason, now).map(drop)
     }
 
-    /// Carries out an order that was given at this site.
+    /// Carries out an order that was given at this site, at the time `given`.
     pub(super) fn order_here(
         &mut self,
         order: &Order,
         claim: Option<&Claim>,
+        given: Timestamp,
         now: Now,
-    ) -> Result<OrderResult, String> {
+    ) -> Result<Pending, Refused> {
         if let Some(claim) = claim {
             if let Some(first) = self.repeated(claim, &order.what, now)? {
                 return Ok(first);
             }
-            self.check_room_for_answer()?;
+            self.check_room_for_answer(claim)?;
         }
         let done = self.carry_out_here(order.clone(), now);
-        self.notify_refusal(order, done.as_ref().err());
+        self.notify_refusal(order, done.as_ref().err().map(|refused| &refused.message));
         let mut done = done?;
-        if let OrderResult::Done { message: words, ticket } = &mut done {
-            let config = &self.setup.config;
-            let apart = (self.sites.is_none() && config.sites.len() > 1).then(|| {
-                let (site, sites) = (&config.site.name, config.sites.len());
-                format!("\nthe order applies only at {site}: the {sites} sites share no store")
-            });
-            if let Some(alone) = self.owe(order, claim, *ticket, now).or(apart) {
-                words.push_str(&alone);
-                words.push_str(claim.map_or("", |_| "\nthe other sites do not know its idempotency key"));
+        if let Pending::Write(accepted, ticket) = &mut done {
+            let sites = self.setup.config.sites.len();
+            let apart =
+                (self.sites.is_none() && sites > 1).then(|| format!("the {sites} sites share no store"));
+            if let Some(mut why) = self.owe(order, claim, *ticket, given, now).or(apart) {
+                if claim.is_some_and(Claim::is_chosen) {
+                    why.push_str("\nthe other sites do not know its idempotency key");
+                }
+                *accepted = accepted.clone().only_at(&self.setup.config.site.name, &why);
             }
         }
         if let Some(claim) = claim {
@@ -100,10 +128,10 @@ impl Daemon {
     }
 
     /// Carries out an order at this site, wherever it was given.
-    pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<OrderResult, String> {
+    pub(super) fn carry_out_here(&mut self, order: Order, now: Now) -> Result<Pending, Refused> {
         let reason = self.vet(&order, now)?;
         let ticket = self.ticket(&order.what);
-        let done = |words: String| OrderResult::Done { message: words, ticket };
+        let done = |message: String| Pending::Write(Accepted::stored(message), ticket);
         match order.what.clone() {
             OrderKind::Override { region, kind, expires, .. } => {
                 let id = self.view().region(&region)?;
@@ -200,7 +228,7 @@ impl Daemon {
                 let config = Arc::clone(&self.setup.config);
                 self.traffic
                     .set_dial(&config, id, dial, now.wall)
-                    .map_err(|_| "the service was dialled meanwhile")?;
+                    .map_err(|_| "the service was dialled meanwhile".to_owned())?;
                 self.keep_service(id);
                 let (by, reason) = (Some(order.owner), order.reason);
                 self.events.push(Event::DialReleased { service: service.clone(), by, reason });
@@ -220,7 +248,7 @@ impl Daemon {
             }
             OrderKind::AutomationOn => {
                 if self.off.take().is_none() {
-                    return Err("automation is on already".to_owned());
+                    return Err(RefusedKind::Conflict.because("automation is on already"));
                 }
                 self.outbox.remove(StateKey::Automation);
                 let (owner, reason) = (Some(order.owner), order.reason);
@@ -256,33 +284,36 @@ impl Daemon {
                 };
                 self.run(plan?, order, "", now)
             }
-            // Sites of all releases parse the response code from the text.
             OrderKind::Update { zone, message, client, unsigned } => {
                 let key = Name::parse(&order.owner).ok().filter(|_| !unsigned);
                 Ok(match self.update(&zone, &message, &Sender { key, address: client }, now) {
-                    Ok(()) => self.once_served(Rcode::NOERROR.to_string(), ticket),
-                    Err(refusal) => done(format!("{} {}", refusal.rcode, refusal.why)),
+                    Ok(()) => self.once_served(Accepted::of_update(Ok(())), ticket),
+                    Err(refusal) => {
+                        Pending::Write(Accepted::of_update(Err((refusal.rcode, refusal.why))), ticket)
+                    }
                 })
             }
             OrderKind::ResetUpdates { zone, name, rtype } => {
                 let words = self.reset_updates(&zone, name.as_deref(), rtype.as_deref(), order.owner, now)?;
-                Ok(self.once_served(words, ticket))
+                Ok(self.once_served(Accepted::stored(words), ticket))
             }
             OrderKind::ShareKeys { zone, before, keys } => {
-                let sites = self.sites.as_mut().ok_or("the sites share no store")?;
+                let sites = self
+                    .sites
+                    .as_mut()
+                    .ok_or_else(|| RefusedKind::Invalid.because("the sites share no store"))?;
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
+            OrderKind::StartEmpty => self.start_empty(order, now).map(done),
+            OrderKind::RollWithout { site } => self.roll_without(&site, order, now).map(done),
             OrderKind::Adopt | OrderKind::AdoptCopy { .. } => {
-                Err("give this order to a running daemon, at its own site".to_owned())
+                Err(RefusedKind::Invalid.because("give this order to a running daemon, at its own site"))
             }
             OrderKind::Steer { of, word, question, even_if: _ } => {
                 let order =
                     pointsman_workflow::Order { of, what: word, by: By { who: order.owner, why: reason } };
-                self.engine
-                    .order_on(question, order)
-                    .map(OrderResult::Later)
-                    .map_err(|refusal| refusal.to_string())
+                self.engine.order_on(question, order).map(Pending::Engine).map_err(Refused::from)
             }
         }
     }
@@ -294,7 +325,7 @@ impl Daemon {
     }
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
-    fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<OrderResult, String> {
+    fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<Pending, Refused> {
         let mut objections = self.view().admit(&plan, Initiator::Order, now);
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
@@ -314,7 +345,7 @@ impl Daemon {
             Some(returned) => self.engine.order_for_return(plan, (by, returned), &gate, &mut self.rng),
             None => self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng),
         };
-        receipt.map(OrderResult::Later).map_err(|refusal| refusal.to_string())
+        receipt.map(Pending::Engine).map_err(Refused::from)
     }
 
     /// Workflows with a trigger that is held or blocked.
@@ -323,9 +354,11 @@ impl Daemon {
         waiting.map(|watch| self.setup.workflows[watch.workflow].name.clone()).collect()
     }
 
-    pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, String> {
+    pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, Refused> {
         let services = &self.setup.config.services;
-        let found = services.get(service).ok_or_else(|| format!("there is no service `{service}`"))?;
+        let found = services
+            .get(service)
+            .ok_or_else(|| RefusedKind::NotFound.because(format!("there is no service `{service}`")))?;
         Ok(found.switched_by)
     }
 
@@ -336,12 +369,12 @@ impl Daemon {
         activate: Option<&str>,
         deactivate: &str,
         parameters: &BTreeMap<String, String>,
-    ) -> Result<Plan, String> {
+    ) -> Result<Plan, Refused> {
         let setup = &self.setup;
         let mut uses = setup.workflows.iter().zip(&setup.config.workflows);
         let (workflow, use_) = uses.find(|(workflow, _)| workflow.name == name).ok_or_else(|| {
             let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
-            no_such("workflow", name, &names)
+            RefusedKind::NotFound.because(no_such("workflow", name, &names))
         })?;
         let wish = Wish {
             activate: activate.map(|name| self.view().region(name)).transpose()?,

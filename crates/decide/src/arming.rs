@@ -27,7 +27,7 @@ pub(super) struct Arming {
     /// The databases' fencing tokens are being read; until then no role is changed.
     reading: bool,
     /// See [`StateKey::Unverified`].
-    unverified: bool,
+    unverified: Option<Unverified>,
     /// Regions that were seen to serve since role changes were disarmed. Their next flip is known to be new.
     served: BTreeSet<RegionId>,
     /// The index of the newest journal record when this process started.
@@ -41,7 +41,7 @@ pub(super) struct Arming {
 
 /// Why role changes wait for an operator, or for databases to answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Disarmed {
+pub(crate) struct Disarmed {
     /// When role changes were disarmed.
     since: Timestamp,
     /// `true`: a database has a token that this state does not know. `false`: the state is new, and some databases have
@@ -49,6 +49,24 @@ struct Disarmed {
     behind: bool,
     /// Reason for operators.
     why: String,
+    /// The shared state began as [`Unverified::Empty`], so it also lacks the dials of that promotion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    began_empty: bool,
+}
+
+impl Disarmed {
+    pub(crate) fn began_empty(&self) -> bool {
+        self.began_empty
+    }
+}
+
+/// What the shared state was written from; see [`StateKey::Unverified`]. Earlier releases ignore the value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Unverified {
+    Copy,
+    /// Nothing. This is a first installation, unless a database records a promotion.
+    Empty,
 }
 
 /// How far fencing tokens were raised to be above those that the databases have stored.
@@ -88,12 +106,13 @@ impl Arming {
         let disarmed = state
             .get(&StateKey::Disarmed.to_string())
             .and_then(|value| serde_json::from_value(value.clone()).ok());
-        let unverified = state.contains_key(&StateKey::Unverified.to_string());
+        let unverified = state.get(&StateKey::Unverified.to_string());
+        let unverified = unverified.map(|value| Unverified::deserialize(value).unwrap_or(Unverified::Copy));
         Self { disarmed, unverified, head, ahead: Ahead::read(state), ..Self::default() }
     }
 
     /// Whether the databases must be read, because the state was written from a site's copy.
     pub(super) fn is_unverified(&self) -> bool {
-        self.unverified
+        self.unverified.is_some()
     }
 }

@@ -34,6 +34,8 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::ReleaseSite { site } => format!("site release {}", q(site)),
         OrderKind::Adopt => "store adopt".to_owned(),
         OrderKind::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
+        OrderKind::StartEmpty => "store start-empty".to_owned(),
+        OrderKind::RollWithout { site } => format!("keys continue --without {}", q(site)),
         OrderKind::Update { zone, .. } => format!("zone export {}", q(zone)),
         OrderKind::ResetUpdates { zone, name, rtype } => {
             let of = name.iter().chain(rtype).map(|word| format!(" {}", q(word)));

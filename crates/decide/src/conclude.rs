@@ -30,6 +30,7 @@ impl Daemon {
         self.flips(now);
         self.tend_sites(now);
         self.amend_if_quick();
+        self.assess_knowledge();
         self.expire(now);
         self.follow_forgotten(now);
         let mut moved = Moved::default();
@@ -52,7 +53,8 @@ impl Daemon {
         moved.answers.extend(&self.aliases.take_changed());
         self.recorder.note_moved(&moved);
         let Self { setup, traffic, aliases, outbox, events, .. } = self;
-        let decided = Decided { setup, traffic, aliases, moved: &moved };
+        let decided =
+            Decided { setup, traffic, aliases, moved: &moved, lacks_orders: self.outside.lacks_orders };
         effects.publish = self.publisher.compile(&decided, now, outbox, events);
         effects.early_probes = self.senses.take_early_probes(&self.setup.config);
         effects
@@ -69,6 +71,8 @@ impl Daemon {
         self.measure_drains(now);
         self.report_store_health();
         self.aliases.keep(&mut self.outbox);
+        self.share_state(now);
+        let replies = self.take_replies(now);
         let shared = self.shared_work(now);
         let events = std::mem::take(&mut self.events);
         let mut write = None;
@@ -82,7 +86,7 @@ impl Daemon {
                 write.state.extend(self.updates.next_write(self.outbox.writes_until(), None));
             }
         }
-        let (replies, wake) = (std::mem::take(&mut self.replies), self.wake(now));
+        let wake = self.wake(now);
         let settled = std::mem::take(&mut self.settled);
         Aftermath { events, write, replies, settled, notices: self.take_notices(now), shared, wake }
     }
@@ -194,6 +198,7 @@ impl Daemon {
         }
         self.outside.quarantined = config.regions.ids().filter(owes).collect();
         self.outside.dialling = dialling;
+        self.outside.lacks_orders = self.lacks_orders();
     }
 
     /// Advances the engine. Returns whether it has dialled a service or ended a wait, which requires another round of

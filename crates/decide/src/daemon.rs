@@ -48,7 +48,8 @@ use pointsman_sign::{SharedKeys, ZoneKeys};
 use pointsman_table::{Signed, Table};
 use pointsman_wire::Name;
 use pointsman_workflow::{
-    Call, DatabaseRole, Engine, ExecutionView, Op, Outcome, OutcomeReceipt, Receipt, Refusal, Replayed,
+    Call, DatabaseRole, Engine, ExecutionView, LateOutcome, Op, Outcome, OutcomeReceipt, Receipt, Refusal,
+    Replayed,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -69,9 +70,10 @@ use super::positions::Positions;
 use super::publisher::Publisher;
 use super::recording::Recorder;
 use super::refusals::Refusals;
+use super::reply::{OrderId, Replies, Reply};
 use super::seen::Nodes;
 use super::sense::Change;
-use super::sites::{SharedWork, Sites, Ticket};
+use super::sites::{SharedWork, Sites};
 use super::steering::Balancer;
 use super::traffic::Moved;
 use super::updates::Ledger;
@@ -119,8 +121,8 @@ pub struct Aftermath {
     pub events: Vec<Event>,
     /// The next write to the store; it ends with [`Daemon::stored`] or [`Daemon::store_failed`].
     pub write: Option<Write>,
-    /// Answers to orders that were answered with [`OrderResult::Later`].
-    pub replies: Vec<(Receipt, Result<String, String>)>,
+    /// Replies to orders. Each order that [`Daemon::order`] has accepted gets one.
+    pub replies: Vec<(OrderId, Reply)>,
     /// Executions that have ended, once their end is written.
     pub settled: Vec<ExecutionView>,
     /// Messages to the channels; each ends with [`Daemon::notice_ended`].
@@ -129,22 +131,6 @@ pub struct Aftermath {
     pub shared: Option<SharedWork>,
     /// When to conclude again if no input comes before; `None` if nothing is due.
     pub wake: Option<Mono>,
-}
-
-/// The result of an order.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum OrderResult {
-    /// The order is in force. Its answer is given once it is written ([`Daemon::answer`]).
-    Done {
-        /// The answer for the operator.
-        message: String,
-        /// The write that will hold the order.
-        ticket: Ticket,
-    },
-    /// The order is in force once it is written; the answer follows in [`Aftermath::replies`].
-    Later(Receipt),
-    /// Another site carries the order out; the answer follows in [`SharedWork::answers`] under this key.
-    Asked(String),
 }
 
 /// The daemon's whole state, and everything that decides from it.
@@ -196,7 +182,7 @@ pub struct Daemon {
     /// Services whose answers have changed since the last aftermath.
     pub(super) moved: Moved,
     pub(super) events: Vec<Event>,
-    pub(super) replies: Vec<(Receipt, Result<String, String>)>,
+    pub(super) replies: Replies,
     pub(super) answers: Answers,
     pub(super) was_failing: bool,
     pub(super) stopping: bool,
@@ -294,7 +280,7 @@ impl Daemon {
             has_inherited_objects: !setup.declared.ledger.is_empty(),
             moved: Moved::default(),
             events: Vec::new(),
-            replies: Vec::new(),
+            replies: Replies::default(),
             answers,
             was_failing: false,
             stopping: false,
@@ -400,6 +386,11 @@ impl Daemon {
         if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.reread_fences();
         }
+        if let Some(sites) = &mut self.sites
+            && let Some(late) = LateOutcome::of(call, &outcome)
+        {
+            sites.keep_outcome(late);
+        }
         self.engine.outcome(call, outcome)
     }
 
@@ -445,7 +436,7 @@ impl Daemon {
 
     pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
         if !self.triggers.settle(receipt, Err(refusal)) {
-            self.reply(receipt, &Err(refusal.to_string()));
+            self.reply(receipt, &Err(refusal.clone().into()));
         }
     }
 

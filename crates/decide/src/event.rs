@@ -300,6 +300,8 @@ pub enum SitesEvent {
     Restored,
     /// This site has discarded writes that only its copy had.
     CopyDiscarded,
+    /// An operator has lifted a safeguard.
+    Waived,
     /// Another site's clock differs from this site's.
     ClockSkew,
     /// A failover should have started and has not.
@@ -407,6 +409,7 @@ impl Event {
             Self::Sites { what: SitesEvent::CopyDiscarded, .. } => "store.copy_discarded",
             Self::Sites { what: SitesEvent::ClockSkew, .. } => "site.clock_skew",
             Self::Sites { what: SitesEvent::Stalled, .. } => "workflow.stalled",
+            Self::Sites { what: SitesEvent::Waived, .. } => "site.waived",
             Self::Sites { what: SitesEvent::Drained, .. } => "site.drained",
             Self::Sites { what: SitesEvent::Released, .. } => "site.released",
             Self::Store { .. } => "store",

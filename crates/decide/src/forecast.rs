@@ -75,15 +75,16 @@ impl Daemon {
         {
             return Ok(true);
         }
-        self.needs_leader(&request.order, claim.as_ref()).map(|_| false)
+        self.needs_leader(&request.order, claim.as_ref())?;
+        Ok(false)
     }
 
     fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) {
-        forecast.refusal = self.vet(order, now).err();
+        forecast.refusal = self.vet(order, now).err().map(String::from);
         let what = Guard::ALL.into_iter().fold(order.what.clone(), OrderKind::overriding);
         if let Err(why) = self.vet(&Order { what, ..order.clone() }, now) {
             // No flag helps, so none is suggested.
-            forecast.refusal = Some(why);
+            forecast.refusal = Some(why.message);
             return;
         }
         for objection in self.view().against(&order.what, now) {

@@ -11,6 +11,7 @@ use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, Stage
 
 use super::command::command;
 use super::objection::{Objection, Obstacle};
+use super::reply::{Refused, RefusedKind};
 use super::state_view::StateView;
 use super::trigger::target_objection;
 use super::{Guard, OrderKind};
@@ -53,16 +54,16 @@ impl StateView<'_> {
         objections: Vec<Objection>,
         reason: &str,
         now: Now,
-    ) -> Result<String, String> {
+    ) -> Result<String, Refused> {
         let (mut allowed, mut noted, mut refused) = (what.clone(), reason.to_owned(), Vec::new());
         if let Some(closed) = objections.iter().find(|objection| objection.kind == Obstacle::Closed) {
-            return Err(closed.why.clone());
+            return Err(RefusedKind::Unavailable.because(&closed.why));
         }
         for Objection { why, kind } in objections {
             match kind {
                 Obstacle::Owed(id) => {
                     let paid = command(&OrderKind::resolve(id), reason, now.wall);
-                    return Err(format!("{why}\nonce you have done that, confirm it with:\n  {paid}"));
+                    return Err(format!("{why}\nonce you have done that, confirm it with:\n  {paid}").into());
                 }
                 Obstacle::Guard(guard) if what.overrides(guard) => {
                     noted.push_str(&format!(" ({}: {why})", guard.flag()));
@@ -72,16 +73,17 @@ impl StateView<'_> {
                     refused.push(why);
                 }
                 // No flag helps, but the guards are reported first.
-                _ if refused.is_empty() => return Err(why),
+                _ if refused.is_empty() => return Err(why.into()),
                 _ => {}
             }
         }
         match (refused.join("\n"), allowed == *what) {
             (refused, _) if refused.is_empty() => Ok(noted),
             // The order that reverts a drill has no flags.
-            (refused, true) => Err(refused),
+            (refused, true) => Err(refused.into()),
             (refused, false) => {
-                Err(format!("{refused}\nto do it anyway:\n  {}", command(&allowed, reason, now.wall)))
+                let anyway = command(&allowed, reason, now.wall);
+                Err(RefusedKind::Guard.because(format!("{refused}\nto do it anyway:\n  {anyway}")))
             }
         }
     }

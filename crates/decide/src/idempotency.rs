@@ -1,4 +1,7 @@
-//! Remembers the answers to orders that have an idempotency key, so that a repeated order does nothing.
+//! Remembers the answers to orders, so that a repeated order does nothing.
+//!
+//! An order is identified by the idempotency key that its client has chosen. Sites that share a store repeat orders
+//! too, so they generate a key for each order that has none.
 //!
 //! Invariants:
 //! - An answer is stored in the same write as the order's effect: in the shared store by the leader, and otherwise in
@@ -15,10 +18,14 @@ use pointsman_workflow::Receipt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{IdempotencyKey, Order, OrderKind};
+use super::{IdempotencyKey, Order, OrderKind, Refused, RefusedKind};
 
 /// Prefix of the state keys; a hash of the owner and the idempotency key follow.
 pub(crate) const PREFIX: &str = "answered/";
+/// The same for generated keys, which must not displace those of clients. A hash of the site follows.
+pub(crate) const GENERATED_PREFIX: &str = "results/";
+/// The most answers that are remembered for generated keys. An older order is still placed by its time.
+const GENERATED_MAX: usize = 128;
 /// How long an answer is remembered.
 const AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
 /// The most answers that are remembered.
@@ -77,9 +84,7 @@ enum FirstAnswer {
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     local: BTreeMap<String, Answered>,
-    /// Each with the receipts of its repetitions.
-    pub(crate) waiting: BTreeMap<Receipt, (Claim, Vec<Receipt>)>,
-    repetitions: u64,
+    pub(crate) waiting: BTreeMap<Receipt, Claim>,
 }
 
 impl Answers {
@@ -93,16 +98,33 @@ impl Answers {
     pub(crate) fn has_local(&self, claim: &Claim) -> bool {
         self.local.contains_key(&claim.key)
     }
-
-    /// A receipt for a repeated order. These count down, so they never equal those of an engine.
-    fn receipt(&mut self) -> Receipt {
-        self.repetitions += 1;
-        Receipt(u64::MAX - self.repetitions)
-    }
 }
 
 impl Claim {
-    fn new(key: &IdempotencyKey, order: &Order, received: Option<Timestamp>, now: Timestamp) -> Self {
+    fn chosen(key: &IdempotencyKey, order: &Order, received: Option<Timestamp>, now: Timestamp) -> Self {
+        Self::new(format!("{PREFIX}{:016x}/{key}", stable_hash(order.owner.as_bytes())), order, received, now)
+    }
+
+    fn generated(site: &str, random: u64, order: &Order, now: Timestamp) -> Self {
+        let key = format!(
+            "{GENERATED_PREFIX}{:016x}/{}-{random:016x}",
+            stable_hash(site.as_bytes()),
+            now.as_millisecond()
+        );
+        Self::new(key, order, None, now)
+    }
+
+    /// Whether a client has chosen the key.
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.key.starts_with(PREFIX)
+    }
+
+    /// The prefix of the keys that it shares a limit with, and that limit.
+    fn pool(&self) -> (&'static str, usize) {
+        if self.is_chosen() { (PREFIX, ANSWERS_MAX) } else { (GENERATED_PREFIX, GENERATED_MAX) }
+    }
+
+    fn new(key: String, order: &Order, received: Option<Timestamp>, now: Timestamp) -> Self {
         let mut timeless = order.clone();
         let expires = match &mut timeless.what {
             OrderKind::Override { expires, .. }
@@ -116,16 +138,12 @@ impl Claim {
             digest: format!("{:016x}", stable_hash(serde_json::json!(timeless).to_string().as_bytes())),
             expires: expires.map(|at| (at, at.duration_since(now).as_secs())),
         };
-        Self {
-            key: format!("{PREFIX}{:016x}/{key}", stable_hash(order.owner.as_bytes())),
-            fingerprint,
-            received,
-        }
+        Self { key, fingerprint, received }
     }
 
     /// # Errors
     /// The key was used for another order.
-    fn check_repeats(&self, first: &Fingerprint) -> Result<(), String> {
+    fn check_repeats(&self, first: &Fingerprint) -> Result<(), Refused> {
         let ends_alike = self.fingerprint.expires.zip(first.expires).is_none_or(|(mine, first)| {
             mine.0 == first.0 || mine.1.abs_diff(first.1) <= SPAN_TOLERANCE_SECONDS
         });
@@ -133,9 +151,9 @@ impl Claim {
             return Ok(());
         }
         let key = self.key.rsplit('/').next().unwrap_or_default();
-        Err(format!(
+        Err(RefusedKind::KeyReused.because(format!(
             "the idempotency key `{key}` was used for a different order: use a new key for each order"
-        ))
+        )))
     }
 
     fn answered(&self, answer: FirstAnswer, at: Timestamp) -> Answered {
@@ -161,10 +179,10 @@ impl FirstAnswer {
 
 /// The keys to remove before another answer is added. If none has expired and there is no room, the owner with the
 /// most answers loses the oldest, so that a busy program does not displace the keys of operators.
-fn displaced(answers: &BTreeMap<String, Answered>, now: Timestamp) -> Vec<String> {
+fn displaced(answers: &BTreeMap<String, Answered>, limit: usize, now: Timestamp) -> Vec<String> {
     let expired = answers.iter().filter(|(_, answered)| answered.is_expired(now));
     let expired: Vec<String> = expired.take(REMOVED_MAX).map(|(key, _)| key.clone()).collect();
-    if !expired.is_empty() || answers.len() < ANSWERS_MAX {
+    if !expired.is_empty() || answers.len() < limit {
         return expired;
     }
     let mut by_owner: BTreeMap<&str, Vec<(Timestamp, &String)>> = BTreeMap::new();

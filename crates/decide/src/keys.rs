@@ -40,6 +40,8 @@ pub(super) enum StateKey<'a> {
     Zone(&'a str),
     /// The encrypted keys of a signed zone.
     Keys(&'a str),
+    /// Why key rollovers do not wait for a site.
+    Exempt(&'a str),
     /// Why role changes are disarmed.
     Disarmed,
     /// How far fencing tokens are above the store's own epoch.
@@ -72,6 +74,7 @@ impl<'a> StateKey<'a> {
             Some(("records", set)) => Self::Records(set),
             Some(("zone", name)) => Self::Zone(name),
             Some(("keys", name)) => Self::Keys(name),
+            Some(("exempt", name)) => Self::Exempt(name),
             Some(("store", "disarmed")) => Self::Disarmed,
             Some(("store", "ahead")) => Self::Ahead,
             Some(("store", "lineage")) => Self::Lineage,
@@ -112,6 +115,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Records(set) => (SETS, set),
             Self::Zone(name) => ("zone/", name),
             Self::Keys(name) => ("keys/", name),
+            Self::Exempt(name) => ("exempt/", name),
             Self::Disarmed => ("store/", "disarmed"),
             Self::Ahead => ("store/", "ahead"),
             Self::Lineage => ("store/", "lineage"),

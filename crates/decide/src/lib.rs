@@ -51,6 +51,7 @@ mod publisher;
 mod ready;
 pub mod recording;
 mod refusals;
+mod reply;
 mod report;
 mod request;
 mod schedule;
@@ -81,7 +82,7 @@ pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
 pub use command::command;
-pub use daemon::{Aftermath, Daemon, Effects, OrderResult, Restored};
+pub use daemon::{Aftermath, Daemon, Effects, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
 pub use journal::Write;
@@ -91,13 +92,15 @@ pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use pointsman_health::{LoadSample, Reading};
 pub use present::{MemberState, Present};
 pub use ready::{Prospect, ReadinessBasis};
+pub use reply::{Accepted, AcceptedKind, OrderId, Refused, RefusedKind, Reply};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use request::{IdempotencyKey, OrderRequest};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Declared, Setup, Sources, Unguarded, Warned, in_place_of_refused};
 pub use sites::{
-    Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Head, Interruption, KeyChange, Leader,
-    LeaderWrite, SharedEvent, SharedJournal, SharedWork, StoreMode, StoreUsage, Ticket, convert, spare_sites,
+    Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Gap, Head, Interruption, KeyChange,
+    Knowledge, Leader, LeaderWrite, ServedKeys, SharedEvent, SharedJournal, SharedWork, StoreMode,
+    StoreUsage, convert, spare_sites,
 };
 pub use traffic::{
     Absence, Conditions, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,

@@ -9,6 +9,8 @@ use pointsman_sign::SharedKeys;
 use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, QuestionId, Subject};
 use serde::{Deserialize, Serialize};
 
+use super::reply::{Refused, RefusedKind};
+
 /// An order, with the operator who gives it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Order {
@@ -18,6 +20,15 @@ pub struct Order {
     pub reason: String,
     /// What must be done.
     pub what: OrderKind,
+}
+
+impl Order {
+    pub(crate) fn check_signed(&self) -> Result<(), Refused> {
+        match self.reason.trim().is_empty() || self.owner.trim().is_empty() {
+            true => Err(RefusedKind::Invalid.because("an order needs an owner and a reason")),
+            false => Ok(()),
+        }
+    }
 }
 
 /// What an order does.
@@ -135,6 +146,13 @@ pub enum OrderKind {
     Adopt,
     /// Writes a site's copy of the shared state back to a store that has lost content.
     AdoptCopy {
+        /// Name of the site.
+        site: String,
+    },
+    /// Lets a site that has no shared state answer from its files.
+    StartEmpty,
+    /// Lets key rollovers continue without a site, until that site has the newest keys.
+    RollWithout {
         /// Name of the site.
         site: String,
     },

@@ -3,13 +3,14 @@
 //! A table is immutable. Each conclusion in which an answer, a signature or the image of the zones has changed
 //! compiles one new table, which shares with the one before it all that is the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::{Generation, Index, Now, ServiceId};
 use pointsman_region::{Choice, Pick};
 use pointsman_sign::ZoneKeys;
 use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
+use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -48,6 +49,8 @@ pub(super) struct Decided<'a> {
     pub aliases: &'a Aliases,
     /// The services that have changed since the last table.
     pub moved: &'a Moved,
+    /// The site has no shared state.
+    pub lacks_orders: bool,
 }
 
 impl<'a> Decided<'a> {
@@ -68,6 +71,8 @@ pub(super) struct Publisher {
     pub table: Option<Arc<Table>>,
     /// The zones with their updates.
     pub image: Arc<Image>,
+    /// The image that the newest table was made from, and the zones that it withholds.
+    served: (Arc<Image>, BTreeSet<u16>),
     /// The compiled answers of each service. Empty: everything must be recompiled.
     answers: Vec<Answers>,
     compiler: Compiler,
@@ -98,6 +103,7 @@ impl Publisher {
         zones.take_over(setup, &image, &image, storeless);
         events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
         Self {
+            served: (Arc::clone(&image), BTreeSet::new()),
             image,
             epoch,
             generation: Generation(ceiling),
@@ -167,6 +173,21 @@ impl Publisher {
         signed.into_iter().flat_map(|signed| signed.keys()).cloned().collect()
     }
 
+    /// The signed zones that still wait for their keys.
+    pub fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
+        let signed = self.signed.iter().filter(|_| !setup.awaits_keys.is_empty());
+        let signed: BTreeSet<&Name> =
+            signed.flat_map(|signed| signed.keys()).map(|keys| keys.zone()).collect();
+        setup.awaits_keys.iter().filter(move |zone| !signed.contains(zone))
+    }
+
+    /// The zones that this site cannot answer correctly. With SERVFAIL, resolvers ask another site.
+    fn unknown_zones(&self, &Decided { setup, lacks_orders, .. }: &Decided<'_>) -> BTreeSet<u16> {
+        let zones = if lacks_orders { setup.config.zones.as_slice() } else { &[] };
+        let updated = zones.iter().filter(|zone| !zone.updates.is_empty()).map(|zone| &zone.name);
+        updated.chain(self.keyless(setup)).filter_map(|zone| self.image.zone(zone.as_wire())).collect()
+    }
+
     /// Compiles one table for everything that has changed; `None` if nothing has.
     pub fn compile(
         &mut self,
@@ -175,7 +196,7 @@ impl Publisher {
         outbox: &mut Outbox,
         events: &mut Vec<Event>,
     ) -> Option<Arc<Table>> {
-        let Decided { setup, traffic, aliases, moved } = *decided;
+        let Decided { setup, traffic, aliases, moved, lacks_orders } = *decided;
         let changed = &moved.answers;
         let services = setup.config.services.len();
         // The services after those of the configuration answer for ALIAS records.
@@ -184,7 +205,9 @@ impl Publisher {
         let viewers =
             |table: &Arc<Table>| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
         let recompile_all = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
-        let is_served = self.table.as_ref().is_some_and(|table| Arc::ptr_eq(table.image(), &image));
+        let withheld = self.unknown_zones(decided);
+        let is_served = Arc::ptr_eq(&self.served.0, &image) && self.served.1 == withheld;
+        self.zones.withhold_shared(lacks_orders);
         let signatures_changed = std::mem::take(&mut self.signatures_changed);
         let is_same = changed.is_empty()
             && moved.notes.is_empty()
@@ -213,7 +236,7 @@ impl Publisher {
             outbox.put(CEILING.to_owned(), &ceiling);
         }
         self.generation = next;
-        let mut table = Table::new(next, Arc::clone(&image), self.answers.clone())
+        let mut table = Table::new(next, image.withholding(&withheld), self.answers.clone())
             .with_dns_runtime(Arc::clone(&setup.dns_runtime))
             .with_viewers(setup.viewers.clone())
             .with_notes(traffic.notes());
@@ -238,6 +261,7 @@ impl Publisher {
             signed.renumber(&image, |zone| zones.moved_serial(zone));
             table = table.with_signatures(Arc::clone(signed), self.united.clone());
         }
+        self.served = (image, withheld);
         table = table.with_zones(zones);
         let table = Arc::new(table);
         self.table = Some(Arc::clone(&table));

@@ -82,6 +82,7 @@ impl OrderKind {
             self,
             Self::Adopt
                 | Self::AdoptCopy { .. }
+                | Self::StartEmpty
                 | Self::Update { .. }
                 | Self::ResetUpdates { .. }
                 | Self::ShareKeys { .. }

@@ -48,6 +48,8 @@ pub struct Setup {
     pub keys: Vec<Arc<ZoneKeys>>,
     /// Zones whose files or keys have errors. They are served as before, or are vacant.
     pub refused: BTreeMap<Name, Diagnostics>,
+    /// Signed zones that had no keys when this was loaded. They get SERVFAIL until the shared store provides keys.
+    pub awaits_keys: std::collections::BTreeSet<Name>,
     /// The changes that the reload guard has reported without refusing them.
     pub unguarded: Unguarded,
     /// The files that the setup was read from.
@@ -152,6 +154,7 @@ impl Setup {
             workflows,
             keys,
             refused: BTreeMap::new(),
+            awaits_keys: Default::default(),
             unguarded: Unguarded::default(),
             sources: Arc::default(),
             declared: Declared::default(),

@@ -272,6 +272,7 @@ impl Daemon {
             stalls: self.stalls(now),
             store_usage: self.store_usage(),
             store_behind: self.store_summary(now),
+            shared_state: self.knowledge().cloned(),
             regions,
             groups: view::groups(config, &self.senses, now),
             services: Vec::new(),

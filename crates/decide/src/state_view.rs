@@ -11,6 +11,7 @@ use pointsman_workflow::{By, Engine, Gate};
 use super::daemon::Daemon;
 use super::load::Readings;
 use super::order::Off;
+use super::reply::{Refused, RefusedKind};
 use super::sites::Sites;
 use super::writer::Writers;
 use super::{HealthTracker, Setup, Traffic};
@@ -87,11 +88,11 @@ impl<'a> StateView<'a> {
         self.sites.map_or(&self.senses.regions[region], |sites| sites.seen_together(region))
     }
 
-    pub(super) fn region(&self, name: &str) -> Result<RegionId, String> {
+    pub(super) fn region(&self, name: &str) -> Result<RegionId, Refused> {
         let regions = &self.setup.config.regions;
         regions.id(name).ok_or_else(|| {
             let names: Vec<_> = regions.names().collect();
-            no_such("region", name, &names)
+            RefusedKind::NotFound.because(no_such("region", name, &names))
         })
     }
 }

@@ -82,6 +82,8 @@ impl Moved {
 /// What traffic depends on besides health and orders: what the workflow engine decides, and alias targets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Outside {
+    /// The site has no shared state, so it knows only the dials that were given there.
+    pub lacks_orders: bool,
     /// Regions that owe an obligation, and must not serve.
     pub quarantined: BTreeSet<RegionId>,
     /// Services that will be dialled by a workflow which is running or about to start.
@@ -230,10 +232,12 @@ impl Traffic {
             let waits = state.roster.members().values().any(Membership::is_held);
             let progress = state.roster.advance(service, now.wall);
             let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);
-            if only_time && !waits && !is_steered && state.change_ahead == ahead {
+            let is_same = state.change_ahead == ahead && state.lacks_orders == outside.lacks_orders;
+            if only_time && !waits && !is_steered && is_same {
                 continue;
             }
             state.change_ahead = ahead;
+            state.lacks_orders = outside.lacks_orders;
             let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
             let trees = audiences[id.position()].trees();
             let inputs = Inputs { config, service, trees, eligibility, allowances: &self.allowances, now };
@@ -481,6 +485,7 @@ impl Traffic {
     pub(crate) fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
         let state = &self.services[service];
         match (config.services[service].switched_by, state.dial()) {
+            (SwitchedBy::Workflow, None) if state.lacks_orders => true,
             (SwitchedBy::Workflow, _) => state.chosen.as_ref().is_none_or(|choice| choice.has(region)),
             (SwitchedBy::Health, Some(dial)) => dial.share(config.regions.name(region)) > 0,
             (SwitchedBy::Health, None) => true,

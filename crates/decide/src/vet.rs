@@ -7,6 +7,7 @@ use pointsman_config::SwitchedBy;
 use pointsman_workflow::By;
 
 use super::daemon::Daemon;
+use super::reply::{Refused, RefusedKind};
 use super::{OVERRIDE_SPAN_MAX, Order, OrderKind};
 
 impl Daemon {
@@ -15,7 +16,7 @@ impl Daemon {
     ///
     /// # Errors
     /// Why the order is refused, and what would be accepted.
-    pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, String> {
+    pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, Refused> {
         let view = self.view();
         let pass = || view.pass(&order.what, view.against(&order.what, now), &order.reason, now);
         match &order.what {
@@ -25,9 +26,9 @@ impl Daemon {
                 // A region has at most one override. If this one replaced the other, the other would not return when
                 // this one expires.
                 if let Some(other) = self.traffic.override_of(id).filter(|other| other.kind != *kind) {
-                    return Err(format!(
+                    return Err(RefusedKind::Conflict.because(format!(
                         "{region} already has an override: {other}; remove it first with `pointsman region release {region}`"
-                    ));
+                    )));
                 }
                 pass()
             }
@@ -38,9 +39,9 @@ impl Daemon {
                 // Another site may hold it.
                 let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
                 if !is_out && !elsewhere && !self.has_cooldown(id, now.wall) {
-                    return Err(format!(
+                    return Err(RefusedKind::Conflict.because(format!(
                         "nothing to release: {region} has no override and no cooldown, and no service is waiting to fail back to it"
-                    ));
+                    )));
                 }
                 pass()
             }
@@ -49,7 +50,7 @@ impl Daemon {
                 if let Some(expires) = expires {
                     expiry(*expires, now)?;
                     if switched_by == SwitchedBy::Workflow {
-                        return Err(stays_dialled(service));
+                        return Err(RefusedKind::Invalid.because(stays_dialled(service)));
                     }
                 }
                 let reason = pass()?;
@@ -58,7 +59,7 @@ impl Daemon {
             }
             OrderKind::ReleaseDial { service } => {
                 if self.switched_by(service)? == SwitchedBy::Workflow {
-                    return Err(stays_dialled(service));
+                    return Err(RefusedKind::Invalid.because(stays_dialled(service)));
                 }
                 let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
                 dial.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
@@ -66,11 +67,11 @@ impl Daemon {
             }
             OrderKind::Steer { of, word, question, .. } => {
                 // This comes first, so that no flag is suggested for a question that the operator has not read.
-                let of = self.engine.asking(of, *word, question.as_ref()).map_err(|why| why.to_string())?;
+                let of = self.engine.asking(of, *word, question.as_ref())?;
                 let by = By { who: order.owner.clone(), why: pass()? };
                 let checked =
                     self.engine.check_order(None, pointsman_workflow::Order { of, what: *word, by });
-                checked.map(|order| order.by.why).map_err(|why| why.to_string())
+                Ok(checked?.by.why)
             }
             _ => Ok(order.reason.clone()),
         }
@@ -83,16 +84,16 @@ fn stays_dialled(service: &str) -> String {
     )
 }
 
-pub(super) fn expiry(expires: Timestamp, now: Now) -> Result<(), String> {
+pub(super) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
     let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
     if span.is_zero() {
-        return Err("`--expires` must be in the future".to_owned());
+        return Err(RefusedKind::Invalid.because("`--expires` must be in the future"));
     }
     if span > OVERRIDE_SPAN_MAX {
-        return Err(format!(
+        return Err(RefusedKind::Invalid.because(format!(
             "`--expires` can be at most {}, so that a forgotten order ends",
             show_span(OVERRIDE_SPAN_MAX)
-        ));
+        )));
     }
     Ok(())
 }

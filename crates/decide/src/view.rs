@@ -18,7 +18,7 @@ use super::anycast::{Announcement, Cause, SiteDrain};
 use super::load::LoadView;
 use super::oversight::{AlertView, ProtectionView};
 use super::steering::{LossForecast, SteeringView};
-use super::{AliasView, HealthTracker, Setup, StoreUsage, Traffic};
+use super::{AliasView, HealthTracker, Knowledge, Setup, StoreUsage, Traffic};
 
 /// The daemon's whole state at one moment.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -80,6 +80,9 @@ pub struct Status {
     /// What the sites' etcd has, while it is behind a site's copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_behind: Option<String>,
+    /// How much of the shared state this site has; `None` if it shares no store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_state: Option<Knowledge>,
     /// State of each region.
     pub regions: Vec<RegionView>,
     /// State of each group of voters.

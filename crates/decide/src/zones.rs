@@ -118,6 +118,8 @@ pub(super) struct ZoneKeeper {
     disagreeing: BTreeSet<u16>,
     /// The versions in the current table.
     published: Arc<Zones>,
+    /// The site has no shared state.
+    lacks_orders: bool,
     moved: bool,
 }
 
@@ -323,10 +325,23 @@ impl ZoneKeeper {
             };
         }
         if std::mem::take(&mut self.moved) {
-            let list = self.zones_by_number.iter().map(|versioned| Arc::clone(&versioned.state)).collect();
+            let list = self.zones_by_number.iter().map(|versioned| self.offered(versioned)).collect();
             self.published = Arc::new(Zones::new(list, Arc::clone(&self.keys)));
         }
         Arc::clone(&self.published)
+    }
+
+    /// Stops or resumes the transfers of zones whose records or serials depend on the shared state.
+    pub(super) fn withhold_shared(&mut self, lacks_orders: bool) {
+        self.moved |= std::mem::replace(&mut self.lacks_orders, lacks_orders) != lacks_orders;
+    }
+
+    fn offered(&self, versioned: &VersionedZone) -> Arc<ZoneState> {
+        let mut state = Arc::clone(&versioned.state);
+        if self.lacks_orders && (state.takes_updates || versioned.count != Count::Elsewhere) {
+            Arc::make_mut(&mut state).withheld = Some("this site has no shared state".to_owned());
+        }
+        state
     }
 
     /// A warning for each zone whose file has changed under a serial that is not newer than the published one: no

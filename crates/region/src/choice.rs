@@ -42,7 +42,7 @@ pub enum Pick {
     Ranked(Vec<(Portion, Pick)>),
     /// No records, because the all-down policy says so.
     Nodata,
-    /// SERVFAIL, because the all-down policy says so.
+    /// SERVFAIL, because the all-down policy says so or the dial is unknown.
     Servfail,
 }
 
@@ -222,6 +222,8 @@ pub enum Rule {
         /// A dial has been set.
         dialled: bool,
     },
+    /// A workflow switches the service, and the site cannot know its dial.
+    UnknownDial,
     /// The policy, among regions that may serve.
     Policy {
         /// The best grade among the policy's regions. It chose from those, and from the re-admitted ones.

@@ -25,6 +25,8 @@ pub struct Scene<'a> {
     pub serving: Serving<'a>,
     /// A workflow that will dial this service is running.
     pub change_ahead: bool,
+    /// The site has no shared state, so the service may have a dial that the site does not know.
+    pub lacks_orders: bool,
     /// The state of its ramps, floor and spill.
     pub steer: Steer<'a>,
     /// The present time.
@@ -129,6 +131,7 @@ pub fn initial(tree: &Tree) -> Pick {
 fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
     match dialled(&service.regions, tree, scene, |_| true) {
         Some(pick) => (pick, Rule::Dial { dialled: true }),
+        None if scene.lacks_orders => (Pick::Servfail, Rule::UnknownDial),
         None => (initial(tree), Rule::Dial { dialled: false }),
     }
 }
@@ -443,6 +446,7 @@ mod tests {
             dial,
             serving: Serving::Before(&crate::Placement::anywhere(serving.to_vec())),
             change_ahead: false,
+            lacks_orders: false,
             steer: Steer::NONE,
             now: Mono(11 * SECOND),
         };

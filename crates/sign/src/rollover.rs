@@ -18,7 +18,7 @@
 //! caches know it. The predecessor retires only when the new DS record is seen at the parent. A combined key does both
 //! at once. Before the parent is asked for a zone's first key, unsigned answers must have left all caches.
 //!
-//! Waits begin when a change is *in force*, which means that the zone is served with it: if a daemon is
+//! Waits begin when a change is *in force*, which means that all sites serve it: if a daemon is
 //! killed between writing a change and serving it, the wait begins when it is served. While a change is not
 //! in force, nothing else changes.
 
@@ -384,6 +384,16 @@ impl KeyRing {
         }
         (self.unsign, self.in_force) = (None, true);
         true
+    }
+
+    /// Whether these keys from a backup are more likely than the `present` ones to be those that resolvers trust.
+    pub fn replaces(&self, present: &Self) -> bool {
+        let is_shared =
+            |key: &KeyRecord| self.keys.iter().any(|own| (own.tag, own.role) == (key.tag, key.role));
+        let has_had_ds = |key: &KeyRecord| key.role.is_entry() && key.life.active.is_some();
+        let changed = |ring: &Self| ring.keys.iter().map(|key| key.state().1).max();
+        // A daemon that has started on an empty disk has generated later keys, which the parent does not know.
+        !present.keys.iter().any(|key| is_shared(key) || has_had_ds(key)) || changed(self) > changed(present)
     }
 
     /// When the zone may be served without signatures; `None` while that is not known.

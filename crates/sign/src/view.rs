@@ -27,6 +27,9 @@ pub struct ZoneView {
     /// The error that prevents key maintenance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+    /// The sites that keep a rollover waiting, because they may not serve the newest keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked_by: Vec<String>,
     /// The keys, in the order in which they were made.
     pub keys: Vec<KeyView>,
 }
@@ -76,6 +79,7 @@ impl ZoneView {
             unsigned_from: ring.free_at(policy, now),
             next: keys.iter().filter_map(|key| key.waits?.until).min(),
             trouble: None,
+            blocked_by: Vec::new(),
             keys,
         }
     }

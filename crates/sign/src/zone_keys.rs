@@ -128,6 +128,14 @@ impl ZoneKeys {
         &self.zone
     }
 
+    /// A digest of which keys are published and which sign. Sites compare it.
+    pub fn digest(&self) -> u64 {
+        let records = self.dnskeys.iter().chain(&self.cds).flatten().copied();
+        let signers =
+            self.key_signers.iter().chain(&self.zone_signers).flat_map(|key| key.tag().to_be_bytes());
+        pointsman_base::stable_hash(&records.chain(signers).collect::<Vec<u8>>())
+    }
+
     /// The TTL of the DNSKEY, CDS and CDNSKEY sets, in seconds.
     pub fn dnskey_ttl(&self) -> u32 {
         self.dnskey_ttl

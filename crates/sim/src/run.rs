@@ -9,7 +9,7 @@ use pointsman_base::{CheckId, GroupId, Mono, Now, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::Config;
 use pointsman_decide::oversight::DatabaseEvent;
-use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, OrderResult, Setup};
+use pointsman_decide::{Daemon, EvenIf, Event, Guard, Order, OrderKind, Setup};
 use pointsman_health::Sample;
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{Call, ObligationId, OrderVerb, Outcome, Subject};
@@ -127,8 +127,8 @@ impl Run<'_> {
                     self.line(what, &words);
                 }
             }
-            Happening::Reply(Ok(words)) => self.line("reply", &words),
-            Happening::Reply(Err(why)) => self.line("refused", &why),
+            Happening::Reply(Ok(accepted)) => self.line("reply", &accepted.message),
+            Happening::Reply(Err(refused)) => self.line("refused", &refused.message),
             Happening::Scheduled(command) => self.line("clock", &command),
             Happening::Notice { channel, message } => {
                 self.line("tell", &format!("{channel}: {}", message.lines().next().unwrap_or_default()));
@@ -200,17 +200,8 @@ impl Run<'_> {
     }
 
     fn give(&mut self, order: Order) {
-        match self.simulation.sites[SITE].daemon.order(order, self.simulation.now) {
-            Ok(OrderResult::Done { message: words, ticket }) => {
-                let said = self.simulation.sites[SITE]
-                    .daemon
-                    .answer(&words, ticket, self.simulation.now.mono)
-                    .and_then(Result::ok)
-                    .unwrap_or(words);
-                self.line("reply", &said);
-            }
-            Ok(OrderResult::Later(_) | OrderResult::Asked(_)) => {}
-            Err(why) => self.line("refused", &why),
+        if let Err(refused) = self.simulation.sites[SITE].daemon.order(order, self.simulation.now) {
+            self.line("refused", &refused.message);
         }
     }
 

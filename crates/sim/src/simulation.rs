@@ -39,7 +39,7 @@ pub(crate) enum Happening {
         outcome: Box<Outcome>,
     },
     Event(Box<Event>),
-    Reply(Result<String, String>),
+    Reply(pointsman_decide::Reply),
     /// A schedule has given an order, shown as a command.
     Scheduled(String),
     Notice {

@@ -22,7 +22,7 @@ const ROW_OCTETS: u64 = 128;
 
 type Row<'a> = (u64, i64, &'a str, &'a str, &'a Hash);
 
-const FRAMES: TableDefinition<u64, Row<'static>> = TableDefinition::new("frames");
+pub(super) const FRAMES: TableDefinition<u64, Row<'static>> = TableDefinition::new("frames");
 
 fn hash(position: u64, epoch: u64, at: i64, kind: &str, body: &str) -> Hash {
     Link { previous: &ROOT, index: position, epoch, at, kind, body }.hash()

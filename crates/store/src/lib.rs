@@ -28,6 +28,7 @@ mod import;
 mod open;
 mod overlay;
 mod reader;
+mod snapshot;
 mod tables;
 mod writer;
 

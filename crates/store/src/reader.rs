@@ -1,5 +1,6 @@
 //! Reads the store, either inside the daemon that owns it or while no daemon runs.
 
+use std::fs::File;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,7 +16,7 @@ use super::file::{Disk, Lock};
 use super::import::Import;
 use super::overlay::Overlay;
 use super::tables::{Limits, RECORDS_MAX, View};
-use super::{StoreError, database, file, frames, import};
+use super::{StoreError, database, file, frames, import, snapshot};
 
 /// The database that readers use. `None` while the writer opens it again after a failure.
 pub(super) type Shared = Arc<RwLock<Option<Base>>>;
@@ -147,6 +148,17 @@ impl Reader {
     /// The first record that is broken, or why it cannot be read.
     pub fn verify(&self) -> Result<Verified, StoreError> {
         self.view(|view| Ok(Verified { records: view.verify()?, head: head(view) }))
+    }
+
+    /// Writes a consistent copy of the store into an empty file. The writer continues meanwhile.
+    ///
+    /// # Errors
+    /// Why the store cannot be read, or the file cannot be written.
+    pub fn copy_to(&self, file: &File) -> Result<(), StoreError> {
+        let failed = |why| StoreError::Io { doing: "copy", file: self.path.clone(), why };
+        let file = file.try_clone().map_err(failed)?;
+        let copied = self.view(|view| Ok(snapshot::write(&view.transaction, file)))?;
+        copied.map_err(|fault| failed(std::io::Error::other(fault.to_string())))
     }
 
     /// Shows the store as it would be after an import. Only for a reader from [`Reader::open`], which never changes the

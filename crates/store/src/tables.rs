@@ -46,12 +46,12 @@ impl From<u64> for Limits {
 
 type Row<'a> = (u64, i64, &'a str, &'a str, &'a Hash, &'a Hash);
 
-const JOURNAL: TableDefinition<u64, Row<'static>> = TableDefinition::new("journal");
-const THREADS: TableDefinition<(u64, u64), ()> = TableDefinition::new("threads");
-const CLOSED: TableDefinition<u64, u64> = TableDefinition::new("closed");
-const HELD: TableDefinition<u64, u32> = TableDefinition::new("held");
-const STATE: TableDefinition<&str, (&str, &Hash)> = TableDefinition::new("state");
-const META: TableDefinition<&str, (&[u8], &Hash)> = TableDefinition::new("meta");
+pub(super) const JOURNAL: TableDefinition<u64, Row<'static>> = TableDefinition::new("journal");
+pub(super) const THREADS: TableDefinition<(u64, u64), ()> = TableDefinition::new("threads");
+pub(super) const CLOSED: TableDefinition<u64, u64> = TableDefinition::new("closed");
+pub(super) const HELD: TableDefinition<u64, u32> = TableDefinition::new("held");
+pub(super) const STATE: TableDefinition<&str, (&str, &Hash)> = TableDefinition::new("state");
+pub(super) const META: TableDefinition<&str, (&[u8], &Hash)> = TableDefinition::new("meta");
 const META_KEY: &str = "meta";
 /// A second key of the same table: how many bytes the unpruned records take, and the journal's next index when they
 /// were counted. An older program leaves it unchanged.

@@ -25,7 +25,7 @@ use super::zones::{DRAFT, MARKER, write};
 const SERVED: &str = "served.json";
 const CONDITIONS: &str = "conditions.json";
 const OBJECTS: &str = "objects.json";
-const TRIAL: &str = "trial.json";
+pub(super) const TRIAL: &str = "trial.json";
 const PREVIOUS: &str = "previous.json";
 
 /// A reload that is rolled back unless it is confirmed.

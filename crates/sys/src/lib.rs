@@ -8,6 +8,7 @@
 mod aliases;
 mod analysis;
 mod api;
+pub mod backup;
 mod config_files;
 mod cuts;
 mod declared;
@@ -45,13 +46,13 @@ pub use geo::{geo_stamps, load_world};
 pub use handover::{Predecessor, Succession, Successor};
 pub use kept::{Kept, Trial};
 pub use keys::{
-    KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, restore_key_permissions, signed_zones,
-    signing_key, step_keys, zone_keys,
+    FIND_KEYS, KeyDirectory, Moved, forget_lost_keys, lost as lost_keys, may_make_first_keys,
+    restore_key_permissions, signed_zones, signing_key, step_keys, zone_keys, zones_without_keys,
 };
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
-    control_socket, load, load_bus, load_config, load_database_host, load_to_reload, load_to_roll_back,
-    load_to_serve, load_zone, make_keys, name_site, reload_world, reload_zone,
+    control_socket, expect_shared_keys, load, load_bus, load_config, load_database_host, load_to_reload,
+    load_to_roll_back, load_to_serve, load_zone, make_keys, name_site, reload_world, reload_zone,
 };
 pub use log::{Format, start as start_logging};
 pub use open_files::OpenFiles;

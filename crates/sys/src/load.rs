@@ -1,5 +1,6 @@
 //! Reads the configuration and all files that it names into a [`Setup`], or reports all their errors at once.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +21,7 @@ use super::declared::with_objects;
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
 use super::guard::Guard;
-use super::keys::{check_dropped, load_keys, prepare_keys};
+use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
 use super::older::Older;
 use super::read::{ZONE_BYTES_MAX, read};
 use super::saved::{LostSecret, Saved};
@@ -113,6 +114,16 @@ pub(super) fn serve_with(files: &Files<'_>, guard: &mut Guard<'_>) -> Result<Loa
     Ok((setup.armed(transfer_keys, guard.older().served()), warnings))
 }
 
+/// Lets a starting daemon wait for keys that the shared store may provide later. `is_store_read`: the store was just
+/// read, so only another site could still have any.
+pub fn expect_shared_keys(mut setup: Arc<Setup>, is_store_read: bool) -> Arc<Setup> {
+    let config = Arc::clone(&setup.config);
+    if config.store.shares_keys() && (config.sites.len() > 1 || !is_store_read) {
+        Arc::make_mut(&mut setup).awaits_keys = zones_without_keys(&config).cloned().collect();
+    }
+    setup
+}
+
 /// Makes the keys that signed zones lack, and advances rollovers that are due. Call it last, when nothing
 /// else can refuse the setup: later configurations have to use the keys that exist. Warnings say which keys
 /// were made.
@@ -125,10 +136,15 @@ pub(super) fn serve_with(files: &Files<'_>, guard: &mut Guard<'_>) -> Result<Loa
 pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let (config, now) = (&*setup.config, Clock.now().wall);
     let older = Older::for_successor_of(before);
-    let (mut keyless, warnings) = prepare_keys(config, older, now)?;
+    let awaited = &before.unwrap_or(setup).awaits_keys;
+    let awaited: BTreeSet<Name> =
+        zones_without_keys(config).filter(|zone| awaited.contains(zone)).cloned().collect();
+    let (mut keyless, warnings) = prepare_keys(config, older, &awaited, now)?;
     let (keys, more) = load_keys(config, now);
     keyless.extend(more);
-    let setup = setup.with_keys(keys);
+    keyless.retain(|zone, _| !awaited.contains(zone));
+    let mut setup = setup.with_keys(keys);
+    Arc::make_mut(&mut setup).awaits_keys = awaited;
     if keyless.is_empty() {
         return Ok((setup, warnings));
     }
@@ -213,7 +229,9 @@ pub(super) fn load_with(
                 if is_used { load_keys(&config, Clock.now().wall) } else { Default::default() };
             // Zones that may become vacant are left to `make_keys`, which finds the same errors and acts on
             // them.
-            keyless.retain(|name, _| !older.may_vacate(name));
+            let is_awaited =
+                |name: &Name| older.served().is_some_and(|served| served.awaits_keys.contains(name));
+            keyless.retain(|name, _| !older.may_vacate(name) && !is_awaited(name));
             if !keyless.is_empty() {
                 diagnostics.extend(all_of(keyless));
                 return Err(diagnostics.sorted());

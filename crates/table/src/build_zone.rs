@@ -289,6 +289,7 @@ impl Builder<'_> {
             negative: negative(apex, &apex_sets),
             covers,
             has_wildcards,
+            is_withheld: false,
             records: zone.len(),
             digest_offset: 0,
             conflicts_digest: 0,

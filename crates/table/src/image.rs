@@ -130,7 +130,7 @@ impl Image {
     fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
         let above = self.zone_of(parent(apex)?)?;
         // Only the zone above knows whether there is a DS record, so the lower one must not deny it.
-        if above.file.is_vacant {
+        if above.file.is_vacant || above.is_withheld {
             return Some(Found::Vacant);
         }
         above.find_in(above.view(labels), apex).filter(Node::has_sets).map(Found::Node)
@@ -150,7 +150,7 @@ impl Image {
     /// other servers, and are found only in the zone `glue_of`.
     #[inline]
     pub fn target(&self, labels: &[Arc<str>], name: &[u8], glue_of: Option<u16>) -> Option<Node<'_>> {
-        let zone = self.zone_of(name)?;
+        let zone = self.zone_of(name).filter(|zone| !zone.is_withheld)?;
         zone.target(zone.view(labels), name).filter(|node| !node.is_glue || glue_of == Some(zone.number))
     }
 
@@ -239,6 +239,15 @@ impl Image {
     /// Whether there is a zone with this apex that could not be loaded.
     pub fn is_vacant(&self, apex: &[u8]) -> bool {
         self.zone(apex).and_then(|zone| self.numbered(zone)).is_some_and(|zone| zone.file.is_vacant)
+    }
+
+    /// The same image, in which queries for these zones get SERVFAIL.
+    pub fn withholding(self: &Arc<Self>, zones: &BTreeSet<u16>) -> Arc<Self> {
+        let mut image = Arc::clone(self);
+        for &zone in zones {
+            Arc::make_mut(&mut Arc::make_mut(&mut image).zones[usize::from(zone)]).is_withheld = true;
+        }
+        image
     }
 
     /// The updates that the zones have.

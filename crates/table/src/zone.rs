@@ -70,6 +70,8 @@ pub(super) struct ZoneImage {
     pub(super) covers: usize,
     /// Whether the zone or one of its views may have a wildcard.
     pub(super) has_wildcards: bool,
+    /// The site does not know all of the zone, which is answered like a vacant one.
+    pub(super) is_withheld: bool,
     pub(super) records: usize,
     /// What updates add to the digest of the file's records.
     pub(super) digest_offset: u64,
@@ -133,6 +135,7 @@ impl ZoneImage {
     #[inline]
     pub(super) fn locate(&self, view: Option<usize>, name: &[u8], above_cuts: bool) -> Found<'_> {
         if self.covers == 0
+            && !self.is_withheld
             && view.is_none()
             && let Some(node) = self.find(name)
         {
@@ -145,7 +148,7 @@ impl ZoneImage {
     /// §3.3.1).
     #[inline(never)]
     fn descend(&self, view: Option<usize>, name: &[u8], above_cuts: bool) -> Found<'_> {
-        if self.file.is_vacant {
+        if self.file.is_vacant || self.is_withheld {
             return Found::Vacant;
         }
         let may_be_covered = self.covers > 0 || view.is_some();

@@ -63,6 +63,12 @@ pub struct Call {
 }
 
 impl Call {
+    /// Whether the call continues if its site stops leading. The next leader must wait for its timeout anyway, and an
+    /// interrupted hook would leave the outcome unknown.
+    pub fn outlasts_leadership(&self) -> bool {
+        self.act == Act::Apply && !self.op.refuses_old_tokens()
+    }
+
     /// What an operator has approved.
     pub fn approval(&self) -> Approval<'_> {
         match (self.approved, &self.hazards) {

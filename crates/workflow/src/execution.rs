@@ -71,13 +71,20 @@ pub(super) enum Ending {
     Cancelled(By),
 }
 
+/// See [`Engine::inherits`](crate::Engine::inherits).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Inheritance {
+    pub since: Mono,
+    pub ended: Option<u64>,
+}
+
 /// The inputs of a decision other than the state of the execution.
 pub(super) struct Context<'a> {
     pub now: Mono,
-    /// The epoch of this process. Calls of an earlier epoch get no answer.
+    /// The epoch of this process. Calls of an earlier epoch may get no answer.
     pub epoch: u64,
     /// When this process took over from one that may still be alive.
-    pub inherited: Option<Mono>,
+    pub inherited: Option<Inheritance>,
     /// Intents of new calls may be written.
     pub plan: bool,
     /// New calls may be made, and timeouts run.
@@ -213,11 +220,13 @@ impl Execution {
                 }
                 _ => continue,
             };
-            if intent.epoch != context.epoch {
+            if let Some(outcome) = stage.in_flight.answer(intent.index) {
+                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, context));
+            } else if intent.epoch != context.epoch {
                 // Another site may still be making this call, so it counts as lost only after it must have been
                 // aborted.
-                let over =
-                    context.inherited.map(|since| since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
+                let inherited = context.inherited.filter(|it| it.ended != Some(intent.epoch));
+                let over = inherited.map(|it| it.since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
                 if let Some(over) = over.filter(|over| {
                     act == Act::Apply && context.now < *over && !stage.plan.op.refuses_old_tokens()
                 }) {
@@ -227,8 +236,6 @@ impl Execution {
                 let reason = "the daemon was restarted before the answer came".to_owned();
                 let outcome = Outcome::Unknown { reason, shut: None };
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
-            } else if let Some(outcome) = stage.in_flight.answer(intent.index) {
-                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, context));
             } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
                 if context.now >= overdue {
                     let outcome =

@@ -55,8 +55,8 @@ pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
 pub use ends::{Ends, Wish};
 pub use engine::{
-    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder, Implausible, Mark,
-    OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
+    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder, Implausible,
+    LateOutcome, Mark, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
 };
 pub use fence::{Fence, Memory};
 pub use file::{parse, schema};

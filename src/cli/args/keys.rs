@@ -4,8 +4,25 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 
+use super::order::Why;
+
 #[derive(Subcommand, Debug)]
 pub enum KeysCommand {
+    #[command(flatten)]
+    OnFiles(KeyFilesCommand),
+    /// Lets rollovers continue without a site, until that site has the newest keys. Validation fails for clients if
+    /// the site still answers queries.
+    Continue {
+        /// The site that rollovers wait for.
+        #[arg(long, value_name = "SITE")]
+        without: String,
+        #[command(flatten)]
+        why: Why,
+    },
+}
+
+#[derive(Subcommand, Debug)]
+pub enum KeyFilesCommand {
     /// Lists the keys of all signed zones.
     List,
     /// Shows a zone's keys, their states, and the next step of each.

@@ -24,7 +24,7 @@ pub use change::{DiffArguments, FailOn, ReloadArguments};
 pub use drain::DrainWait;
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
-pub use keys::{KeyRole, KeysCommand};
+pub use keys::{KeyFilesCommand, KeyRole, KeysCommand};
 pub use latency::{BuildArguments, LatencyCommand};
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use predict::{TestArguments, WhatIfArguments};
@@ -255,6 +255,16 @@ pub enum Command {
     /// Repairs the daemon's stored state.
     #[command(subcommand)]
     Store(StoreCommand),
+    /// Writes a consistent copy of the running site's state, with its DNSSEC keys, to a file that only you can read.
+    Backup {
+        /// The file to write, in tar.gz format; `-` for standard output.
+        file: PathBuf,
+    },
+    /// Replaces the state of a stopped site with a backup. Sets the previous state aside, and keeps newer DNSSEC keys.
+    Restore {
+        /// A file that `backup` wrote.
+        file: PathBuf,
+    },
     /// Applies the configuration on disk, as SIGHUP does. Prints the changes, or the errors.
     Reload(ReloadArguments),
     /// Compares two configurations by their effect: answers now and with each region lost, records, checks, triggers
@@ -332,6 +342,12 @@ pub enum StoreCommand {
         /// Changes that only other copies have are lost. `status` shows what each copy has.
         #[arg(long, value_name = "SITE")]
         from: Option<String>,
+        #[command(flatten)]
+        why: Why,
+    },
+    /// Lets a site that has no shared state and cannot reach etcd answer from its files. Clients may then be sent to a
+    /// region that a workflow has left, and names from dynamic updates do not exist.
+    StartEmpty {
         #[command(flatten)]
         why: Why,
     },

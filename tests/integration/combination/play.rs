@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_config::SwitchedBy;
 use pointsman_decide::Setup;
 use pointsman_diff::Preview;
 use pointsman_region::OverrideKind;
@@ -33,6 +34,9 @@ pub fn play(scenario: &Scenario) -> Result<BTreeSet<Rule>, Breach> {
         }
     }
     run.finish();
+    if scenario.layout.sites > 1 {
+        run.empty_a_site();
+    }
     run.verdict.breach.map_or(Ok(run.verdict.applied), Err)
 }
 
@@ -410,6 +414,22 @@ impl<'a> Run<'a> {
             self.verdict
                 .check(rule, said == got, || format!("{service:?} answers {got:?} instead of {said:?}"));
         }
+    }
+
+    fn empty_a_site(&mut self) {
+        let shares = |site: &Site| site.shares(Service::Web, Clients::Near);
+        let site = &self.sites.all[0];
+        let service = &site.daemon.setup().config.services[site.id(Service::Web).unwrap()];
+        let is_switched = service.switched_by == SwitchedBy::Workflow;
+        let before = shares(site);
+        self.oracles.clear();
+        self.sites.empty(0);
+        self.check_agreement(0);
+        let alone = shares(&self.sites.all[0]);
+        self.sites.connect(0);
+        let after = shares(&self.sites.all[0]);
+        let holds = alone.is_empty() == is_switched && (!is_switched || are_equal(&before, &after));
+        self.verdict.check(Rule::Emptied, holds, || format!("{before:?}, then {alone:?}, then {after:?}"));
     }
 
     fn check_agreement(&mut self, at: usize) {

@@ -33,6 +33,8 @@ pub enum Rule {
     Switched,
     /// In the end, the answers are those of a fresh start.
     FreshStart,
+    /// An emptied site answers what follows health, and a switched service only once it has the shared state.
+    Emptied,
     Dns,
     View,
     Explain,
@@ -43,7 +45,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::AllDown,
         Self::BestGrade,
         Self::Floor,
@@ -55,6 +57,7 @@ impl Rule {
         Self::NothingMoves,
         Self::Switched,
         Self::FreshStart,
+        Self::Emptied,
         Self::Dns,
         Self::View,
         Self::Explain,

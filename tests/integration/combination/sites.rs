@@ -218,6 +218,16 @@ impl Sites {
         }
     }
 
+    /// Cuts a site off, and restarts it with an empty disk.
+    pub fn empty(&mut self, at: usize) {
+        self.cut_off(at);
+        let site = &mut self.all[at];
+        site.store = SimulatedStore::default();
+        site.daemon = site.store.begin(&site.daemon.setup_to_resume(), 2, self.now);
+        site.daemon.starts_without_state();
+        self.probe(PROBES);
+    }
+
     pub fn reload(&mut self, setup: &Arc<Setup>) {
         for (site, name) in self.all.iter_mut().zip(SITES) {
             site.daemon.reconfigure(setup.named(name), String::new());

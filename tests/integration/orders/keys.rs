@@ -109,11 +109,7 @@ fn of_equal_requests_that_arrive_together_all_but_one_are_repetitions() {
                 pointsman_decide::OrderRequest { received, ..request(ALICE, KEY, &what) }
             });
             at.iter().zip(&requests).for_each(|(site, request)| sites.submit(*site, request.clone()));
-            assert!(sites.answers().iter().all(Result::is_ok));
-            let marked = at
-                .iter()
-                .zip(&requests)
-                .filter(|(site, it)| sites.daemons[**site].was_repetition(it, sites.now));
+            let marked = sites.replies().into_iter().map(Result::unwrap).filter(|accepted| accepted.repeated);
             assert_eq!(marked.count(), 2, "{what} at {at:?}");
         }
     }

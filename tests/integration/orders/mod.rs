@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod keys;
+mod knowledge;
+mod once;
 mod previews;
 mod questions;
 pub(crate) mod sites;

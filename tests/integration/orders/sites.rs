@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_decide::{
-    Changes, Daemon, OrderRequest, OrderResult, Restored, Setup, SharedEvent, Ticket, Write,
+    Changes, Daemon, OrderId, OrderRequest, Refused, Reply, Restored, Setup, SharedEvent, Write,
 };
 use pointsman_sim::World;
-use pointsman_workflow::{Decision, Engine, Op, Receipt, Record, Replayed, Stamp, Token};
+use pointsman_workflow::{Call, Decision, Engine, Op, Record, Replayed, Stamp, Token};
 use serde_json::{Value, json};
 
 pub const ALICE: &str = "alice (credential phone)";
 pub const BOB: &str = "bob (uid 1001)";
 const NAMES: [&str; 2] = ["a", "b"];
+const STORE: &str = "store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"]}}\n";
 const ZONE: &str =
     "$TTL 60\n@ SOA ns.example.net. admin.example.net. 1 3600 600 86400 60\n@ NS ns.example.net.\n";
 const WORKFLOW: &str = "\
@@ -44,10 +45,10 @@ pub struct Sites {
     /// The orders that were handed to a leader.
     pub handed: Vec<String>,
     away: Option<usize>,
-    store: BTreeMap<String, String>,
-    given: Vec<(usize, Result<OrderResult, String>)>,
-    replies: BTreeMap<(usize, Receipt), Said>,
-    answers: BTreeMap<String, Said>,
+    pub store: BTreeMap<String, String>,
+    pub calls: Vec<Call>,
+    given: Vec<(usize, Result<OrderId, Refused>)>,
+    replies: BTreeMap<(usize, OrderId), Reply>,
 }
 
 /// `www` follows health and returns to a region only by an order; `shop` follows the workflow.
@@ -84,8 +85,15 @@ fn setup(site: &str, top: &str, more_services: usize, workflow: &str) -> Arc<Set
     loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
 }
 
+fn start_empty(setup: &Arc<Setup>, seed: u64) -> Daemon {
+    let restored = Restored { epoch: 1, engine: Engine::new(1), ..Restored::nothing() };
+    let mut daemon = Daemon::new(Arc::clone(setup), restored, None, fastrand::Rng::with_seed(seed));
+    daemon.starts_without_state();
+    daemon
+}
+
 fn aged(report: &str) -> String {
-    report.replace("reads_strict_orders", "unknown")
+    report.replace("reads_strict_orders", "unknown").replace("reports_keys", "unknown")
 }
 
 pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {
@@ -130,21 +138,36 @@ impl Sites {
 
     /// Two sites that share a store. The first one leads.
     pub fn pair(more_services: usize) -> Self {
-        let top = "sites: [a, b]\nstore: {etcd: {endpoints: [\"http://127.0.0.1:2379\"]}}\n";
-        let mut sites = Self::of(NAMES.map(|name| setup(name, top, more_services, WORKFLOW)).into());
-        sites.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
+        let mut sites = Self::installed("", more_services, WORKFLOW);
         sites.lead(0, 1);
         sites.pass(5);
         sites
     }
 
+    /// Two new sites with an empty store, and without a leader.
+    pub fn installed(top: &str, more_services: usize, workflow: &str) -> Self {
+        let top = format!("sites: [a, b]\n{STORE}{top}");
+        let mut sites = Self::of(NAMES.map(|name| setup(name, &top, more_services, workflow)).into());
+        sites.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
+        sites
+    }
+
+    pub fn lose_store_and_disk(&mut self, site: usize) {
+        self.store.clear();
+        self.daemons[site] = start_empty(&self.setups[site], 2);
+        self.daemons[site].shared(SharedEvent::Joined(BTreeMap::new()), self.now);
+    }
+
+    /// Reloads a site of a pair with another value of `sites`.
+    pub fn list_sites(&mut self, site: usize, list: &str) {
+        let setup = setup(NAMES[site], &format!("sites: {list}\n{STORE}"), 0, WORKFLOW);
+        self.daemons[site].reconfigure(setup, String::new());
+        self.pass(1);
+    }
+
     pub fn of(setups: Vec<Arc<Setup>>) -> Self {
-        let start = |setup: &Arc<Setup>| {
-            let restored = Restored { epoch: 1, engine: Engine::new(1), ..Restored::nothing() };
-            Daemon::new(Arc::clone(setup), restored, None, fastrand::Rng::with_seed(1))
-        };
         Self {
-            daemons: setups.iter().map(start).collect(),
+            daemons: setups.iter().map(|setup| start_empty(setup, 1)).collect(),
             setups,
             world: World::default(),
             now: Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH },
@@ -158,11 +181,16 @@ impl Sites {
             store: BTreeMap::new(),
             given: Vec::new(),
             replies: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            calls: Vec::new(),
         }
     }
 
     pub fn lead(&mut self, site: usize, epoch: u64) {
+        self.elect(site, epoch);
+        self.daemons[site].fences_read(&[], self.now);
+    }
+
+    pub fn elect(&mut self, site: usize, epoch: u64) {
         let now = self.now;
         self.daemons
             .iter_mut()
@@ -173,7 +201,6 @@ impl Sites {
         )]);
         self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, now);
         self.settle();
-        self.daemons[site].fences_read(&[], now);
     }
 
     /// Makes the sites believe that the others run an earlier release.
@@ -240,7 +267,17 @@ impl Sites {
     }
 
     fn settle(&mut self) {
-        (0..20).for_each(|turn| self.conclude(turn % self.daemons.len()));
+        self.take_turns(20);
+    }
+
+    /// Lets time pass in which no site runs.
+    pub fn skip(&mut self, seconds: u64) {
+        self.now = self.now.after(Duration::from_secs(seconds));
+    }
+
+    /// Lets the sites conclude in turn, beginning with the first.
+    pub fn take_turns(&mut self, turns: usize) {
+        (0..turns).for_each(|turn| self.conclude(turn % self.daemons.len()));
     }
 
     fn conclude(&mut self, site: usize) {
@@ -249,6 +286,7 @@ impl Sites {
             if let Some((_, outcome)) = self.world.call(&call) {
                 daemon.outcome(&call, outcome);
             }
+            self.calls.push(call);
         }
         let aftermath = daemon.aftermath(now);
         for notice in aftermath.notices {
@@ -256,7 +294,7 @@ impl Sites {
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
-        self.replies.extend(aftermath.replies.into_iter().map(|(receipt, said)| ((site, receipt), said)));
+        self.replies.extend(aftermath.replies.into_iter().map(|(order, reply)| ((site, order), reply)));
         if let Some(write) = aftermath.write {
             if write.entries.iter().any(|it| it.kind.starts_with("workflow."))
                 && std::mem::take(&mut self.fails_once)
@@ -268,7 +306,6 @@ impl Sites {
             }
         }
         let Some(mut work) = aftermath.shared else { return };
-        self.answers.extend(work.answers);
         if self.away == Some(site) {
             return;
         }
@@ -285,7 +322,7 @@ impl Sites {
         }
     }
 
-    fn change(&mut self, changes: &Changes) {
+    pub fn change(&mut self, changes: &Changes) {
         for (key, text) in changes {
             match text {
                 Some(text) => drop(self.store.insert(key.clone(), text.clone())),
@@ -302,21 +339,16 @@ impl Sites {
         self.given.push((site, self.daemons[site].order(request, self.now)));
     }
 
-    /// The answers to the orders that were submitted.
-    pub fn answers(&mut self) -> Vec<Said> {
+    /// The replies to the orders that were submitted.
+    pub fn replies(&mut self) -> Vec<Reply> {
         self.settle();
         let given = std::mem::take(&mut self.given).into_iter();
-        given
-            .map(|(site, result)| match result? {
-                OrderResult::Done { message, ticket } => self.written(site, &message, ticket),
-                OrderResult::Later(receipt) => self.replies.remove(&(site, receipt)).unwrap(),
-                OrderResult::Asked(key) => self.answers.remove(&key).unwrap(),
-            })
-            .collect()
+        given.map(|(site, order)| self.replies.remove(&(site, order?)).unwrap()).collect()
     }
 
-    fn written(&mut self, site: usize, message: &str, ticket: Ticket) -> Said {
-        self.daemons[site].answer(message, ticket, self.now.mono).unwrap()
+    /// The same as text.
+    pub fn answers(&mut self) -> Vec<Said> {
+        self.replies().into_iter().map(|reply| Ok(reply?.message)).collect()
     }
 
     pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> Said {

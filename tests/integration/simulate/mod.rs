@@ -13,6 +13,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 mod end;
+mod keys;
 mod layout;
 mod operator;
 mod orders;
@@ -38,6 +39,8 @@ use pointsman_test_support::seeds;
 const SEEDS: u32 = 5;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
+/// The same for seeds that need [`trouble::coincidences`].
+const FOUND_BY_COINCIDENCE: &[u64] = &[];
 /// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
 /// [`FOUND`].
 const KNOWN: &[(u64, &str)] = &[];
@@ -53,7 +56,11 @@ impl Case {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let layout = Layout::random(&mut rng);
-        let troubles = trouble::troubles(&mut rng, &layout);
+        let mut troubles = trouble::troubles(&mut rng, &layout);
+        if !FOUND.contains(&seed) {
+            troubles.extend(trouble::coincidences(&mut rng, &layout));
+            troubles.sort_by_key(|timed| timed.at);
+        }
         Self { seed, layout, troubles }
     }
 
@@ -81,9 +88,9 @@ fn fails(seed: u64) -> Result<Report, String> {
 
 #[test]
 fn whatever_happens_the_rules_hold() {
-    let count = FOUND.len() + seeds(SEEDS).count();
+    let count = FOUND.len() + FOUND_BY_COINCIDENCE.len() + seeds(SEEDS).count();
     let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
-    for seed in FOUND.iter().copied().chain(seeds(SEEDS)) {
+    for seed in FOUND.iter().chain(FOUND_BY_COINCIDENCE).copied().chain(seeds(SEEDS)) {
         if let Some((_, why)) = KNOWN.iter().find(|(known, _)| *known == seed) {
             eprintln!("seed {seed} is skipped: {why}");
             continue;

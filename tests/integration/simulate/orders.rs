@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::{Mono, Timestamp};
-use pointsman_decide::{EvenIf, Guard, Order, OrderKind};
+use pointsman_decide::{AcceptedKind, EvenIf, Guard, Order, OrderKind, Refused, RefusedKind, Reply};
 use pointsman_region::OverrideKind;
 
 use super::layout::{Layout, SERVICES, WORKFLOWS};
@@ -117,7 +117,7 @@ struct Given {
     at: Mono,
     /// When the order expires; `None` if it ends another order.
     until: Option<Mono>,
-    answered: Option<(Mono, Result<String, String>)>,
+    answered: Option<(Mono, Reply)>,
     /// The order may be lost, because an operator was notified of the loss or chose it.
     excused: bool,
 }
@@ -131,13 +131,13 @@ impl Given {
     /// Whether the order is in effect at all sites, and stored.
     fn is_confirmed(&self) -> bool {
         let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
-        said.is_some_and(|said| !said.contains("applies only at ") && !said.contains("a restart forgets it"))
+        said.is_some_and(|said| said.kind == AcceptedKind::Stored)
     }
 
     /// Whether the reply promised to keep the order, though perhaps at one site only.
     fn is_promised(&self) -> bool {
         let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
-        said.is_some_and(|said| !said.contains("a restart forgets it"))
+        said.is_some_and(|said| said.kind != AcceptedKind::NotStored)
     }
 
     fn is_refused(&self) -> bool {
@@ -164,7 +164,7 @@ impl Orders {
         (number, Order { owner: format!("op{number}"), reason: "as the seed wants".to_owned(), what })
     }
 
-    pub fn answered(&mut self, number: usize, said: Result<String, String>, at: Mono) {
+    pub fn answered(&mut self, number: usize, said: Reply, at: Mono) {
         if let Some(given) = self.given.get_mut(&number) {
             given.answered.get_or_insert((at, said));
         }
@@ -184,11 +184,18 @@ impl Orders {
         self.given.values_mut().for_each(|given| given.excused = true);
     }
 
+    /// An order that only one site has is lost with that site's disk.
+    pub fn excuse_local(&mut self) {
+        self.given
+            .values_mut()
+            .for_each(|given| given.excused |= given.is_promised() && !given.is_confirmed());
+    }
+
     /// Whether the operator got a refusal for this order.
     pub fn was_refused(&self, owner: &str) -> Option<&str> {
         let number: usize = owner.strip_prefix("op")?.parse().ok()?;
         match &self.given.get(&number)?.answered {
-            Some((_, Err(why))) if !is_in_doubt(why) => Some(why),
+            Some((_, Err(why))) if !is_in_doubt(why) => Some(&why.message),
             _ => None,
         }
     }
@@ -262,6 +269,6 @@ impl Orders {
     }
 }
 
-fn is_in_doubt(why: &str) -> bool {
-    why.contains("nobody knows") || why.contains("may or may not")
+fn is_in_doubt(refused: &Refused) -> bool {
+    refused.kind == RefusedKind::OutcomeUnknown
 }

@@ -57,6 +57,11 @@ impl Rollback {
         self.is_behind |= head_of(store) != self.newest;
     }
 
+    /// A site's disk is lost, perhaps with the only copy of an abandoned history.
+    pub fn lost_disk(&mut self) {
+        self.is_forked = false;
+    }
+
     /// A site's copy never goes backwards, unless an operator has chosen another one.
     pub fn look(&mut self, nth: usize, site: &Site) -> Result<(), Broken> {
         let Some(daemon) = &site.daemon else { return Ok(()) };

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_config::{AllDown, Config};
-use pointsman_decide::{Changes, Daemon, Head, Write};
+use pointsman_config::{AllDown, Config, SwitchedBy};
+use pointsman_decide::{Changes, Daemon, Head, Knowledge, Write};
 use pointsman_region::Eligibility;
 use pointsman_transfer::ZoneState;
 use pointsman_workflow::{Call, Cause, ExecutionId, Record};
@@ -21,11 +21,17 @@ pub struct Broken {
 /// as its site's lease.
 const SIGHT_LASTS: Duration = Duration::from_secs(12);
 
-/// Finds a service that has no answer although its policy requires one.
+/// Finds a service that has no answer although its policy requires one, or an answer that the site cannot know.
 pub fn answers(daemon: &Daemon) -> Option<String> {
     let (config, traffic) = (&daemon.setup().config, daemon.traffic());
     config.services.iter().find_map(|(id, service)| {
         let choice = traffic.choice(id)?;
+        let is_undialled = service.switched_by == SwitchedBy::Workflow && traffic.dial(id).is_none();
+        let has_no_copy = config.store.etcd.is_some() && daemon.shared_head().is_none();
+        if is_undialled && (has_no_copy || matches!(daemon.knowledge(), Some(Knowledge::None(_)))) {
+            return (!choice.regions().is_empty())
+                .then(|| format!("the dial of {} is guessed", config.services.name(id)));
+        }
         if !choice.regions().is_empty() {
             return None;
         }
@@ -55,6 +61,8 @@ pub struct Rules {
     /// The zone contents that secondary servers received under each serial, from any site.
     versions: BTreeMap<u32, (Vec<u8>, Vec<u8>)>,
     pub started: usize,
+    /// The operators whose orders have taken effect in the shared store. Each gives one order.
+    applied: BTreeSet<String>,
     /// The store has lost its content, so numbers are reused.
     pub lost_everything: bool,
     /// The operator who has started the newest workflow, if one has.
@@ -136,6 +144,10 @@ impl Rules {
         self.head = head;
         let mut records = BTreeMap::new();
         for (key, text) in changes {
+            if let Some(stamp) = text.as_ref().filter(|_| key.starts_with("state/ordered/")) {
+                let stamp: serde_json::Value = serde_json::from_str(stamp).unwrap();
+                self.takes_effect(stamp["owner"].as_str().unwrap())?;
+            }
             let is_record = key.starts_with("journal/") || key.starts_with("ended/");
             let index = key.rsplit('/').next().and_then(|index| index.parse::<u64>().ok());
             if let (true, Some(index), Some(text)) = (is_record, index, text) {
@@ -150,6 +162,15 @@ impl Rules {
             }
         }
         Ok(())
+    }
+
+    fn takes_effect(&mut self, owner: &str) -> Result<(), Broken> {
+        match self.applied.insert(owner.to_owned()) || !owner.starts_with("op") {
+            true => Ok(()),
+            false => {
+                Err(Broken { rule: "an order takes effect once", words: format!("{owner} is applied again") })
+            }
+        }
     }
 
     fn record(
@@ -174,7 +195,7 @@ impl Rules {
                     Cause::Flip { region, generation, health, .. } => (region, generation, health),
                     Cause::Person(by) => {
                         self.by = Some(by.who.clone());
-                        return Ok(());
+                        return self.takes_effect(&by.who);
                     }
                 };
                 if !self.flips.insert((workflow.clone(), region.clone(), *generation)) {

@@ -194,8 +194,10 @@ impl Run<'_> {
                 self.active.remove(&nth);
                 self.line(|| format!("ends: {:?}", self.troubles[nth].trouble));
                 self.show();
-                if let Trouble::Killed(site) = self.troubles[nth].trouble {
-                    self.start(site);
+                match self.troubles[nth].trouble {
+                    Trouble::Killed(site) => self.start(site),
+                    Trouble::LeaderKilled => (0..self.sites.len()).for_each(|site| self.start(site)),
+                    _ => {}
                 }
                 if let Some(snapshot) = self.snapshots.remove(&nth) {
                     self.restore(&snapshot);
@@ -231,6 +233,22 @@ impl Run<'_> {
         self.active.insert(nth);
         match trouble.clone() {
             Trouble::Killed(site) => self.kill(site),
+            Trouble::LeaderKilled => {
+                let leader =
+                    self.sites.iter().position(|site| site.daemon.as_ref().is_some_and(|it| it.decides()));
+                leader.into_iter().for_each(|site| self.kill(site));
+            }
+            Trouble::Emptied(site) => {
+                self.kill(site);
+                self.sites[site].lose_disk();
+                self.orders.excuse_local();
+                self.rollback.lost_disk();
+                self.start(site);
+            }
+            Trouble::Rolls(site) => {
+                let now = self.sites[site].now(self.now).wall;
+                self.sites[site].keys.roll(10 + nth as u16, now);
+            }
             Trouble::Reload(site, variant) => self.reload(site, variant),
             Trouble::Agents(stage, ends) => self.targets.world.agent(&stage, &ends),
             Trouble::Compacts => {
@@ -455,7 +473,7 @@ impl Run<'_> {
                 return self.breaks("a confirmed order is kept", why);
             }
             let withheld = |site: &Site| {
-                let daemon = site.daemon.as_ref().filter(|daemon| daemon.decides())?;
+                let daemon = site.daemon.as_ref().filter(|daemon| daemon.decides() && daemon.has_joined())?;
                 daemon.zones().first()?.withheld.clone()
             };
             if let Some(why) = self.sites.iter().find_map(withheld) {
@@ -480,8 +498,20 @@ impl Run<'_> {
     // ── between the sites and everything else ──
 
     fn hear(&mut self, site: usize, news: News) {
+        let is_tick = matches!(news, News::Tick);
         self.sites[site].hear(news, self.now);
         self.collect(site);
+        if is_tick {
+            self.validate();
+        }
+    }
+
+    /// A resolver can get an answer from one site and the keys from any other, also from one that is about to start.
+    fn validate(&mut self) {
+        let served: Vec<_> = self.sites.iter().filter_map(|site| site.keys.served()).collect();
+        if served.iter().any(|(signer, _)| served.iter().any(|(_, published)| !published.contains(signer))) {
+            self.breaks("answers validate with the keys of every site", format!("{served:?}"));
+        }
     }
 
     /// Delivers a site's outputs.

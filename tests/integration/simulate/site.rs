@@ -8,14 +8,15 @@ use std::time::Duration;
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_config::CheckKind;
 use pointsman_decide::{
-    Daemon, Event, KeyChange, Order, OrderKind, OrderResult, Setup, SharedEvent, Ticket, Write,
+    Daemon, Event, KeyChange, Order, OrderId, OrderKind, Reply, Setup, SharedEvent, Write,
 };
 use pointsman_health::{EarlyProbe, Target};
 use pointsman_sim::etcd::{Answer, Ask, LEASE, Session};
 use pointsman_sim::{SimulatedStore, World};
 use pointsman_transfer::ZoneState;
-use pointsman_workflow::{Call, Memory, Op, Outcome, Receipt};
+use pointsman_workflow::{Call, Memory, Op, Outcome};
 
+use super::keys::Keys;
 use super::rules::{Broken, answers};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ pub struct Out {
     pub asks: Vec<(u64, Ask)>,
     pub events: Vec<Event>,
     /// Answers to operators' orders.
-    pub said: Vec<(usize, Result<String, String>)>,
+    pub said: Vec<(usize, Reply)>,
     /// Writes that the embedded store has accepted, with the index of their first record.
     pub written: Vec<(u64, Write)>,
     pub wants_memories: bool,
@@ -91,9 +92,9 @@ pub struct Site {
     turns: BTreeMap<Target, Mono>,
     heard: VecDeque<SharedEvent>,
     served: u64,
-    unwritten: Vec<(String, Ticket, Option<usize>)>,
-    asked: BTreeMap<String, Option<usize>>,
-    replies: BTreeMap<Receipt, Option<usize>>,
+    pub keys: Keys,
+    /// The numbers of the recorded orders that wait for a reply.
+    replies: BTreeMap<OrderId, usize>,
 }
 
 impl Site {
@@ -118,8 +119,7 @@ impl Site {
             turns: BTreeMap::new(),
             heard: VecDeque::new(),
             served: 0,
-            unwritten: Vec::new(),
-            asked: BTreeMap::new(),
+            keys: Keys::installed(Timestamp::constant(BEGIN, 0)),
             replies: BTreeMap::new(),
         }
     }
@@ -136,6 +136,9 @@ impl Site {
         let now = self.now(mono);
         let new = self.kept.is_new();
         let mut daemon = self.kept.begin(&self.setup, self.seed, now);
+        if self.kept.state().is_empty() {
+            daemon.starts_without_state();
+        }
         daemon.begin_reading_fences(new, now);
         daemon.serves(true);
         self.daemon = Some(daemon);
@@ -153,9 +156,15 @@ impl Site {
             self.store(write);
         }
         self.heard.clear();
-        self.unwritten.clear();
-        self.asked.clear();
         self.replies.clear();
+    }
+
+    /// Replaces the disk of a stopped site.
+    pub fn lose_disk(&mut self) {
+        self.kept = SimulatedStore::default();
+        self.keys = Keys::default();
+        self.served = 0;
+        self.seed = self.seed.rotate_left(7);
     }
 
     fn store(&mut self, write: Write) -> u64 {
@@ -224,6 +233,13 @@ impl Site {
             }
             News::Tick => {
                 daemon.keep_writers(false, now);
+                if session.is_some()
+                    && let Some(what) = self.keys.maintain(daemon, now.wall)
+                {
+                    // The next round offers the keys again.
+                    let _ = daemon
+                        .order(Order { owner: self.name.clone(), reason: "keys".to_owned(), what }, now);
+                }
                 self.out.wants_memories |= daemon.wants_fences();
                 self.out.plans.push((mono + TICK, News::Tick));
             }
@@ -266,16 +282,11 @@ impl Site {
             OrderKind::Adopt if daemon.decides() => return self.out.wants_memories = true,
             _ => daemon.order(order.clone(), now),
         };
-        match said {
-            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, number)),
-            Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, number)),
-            Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, number)),
-            Err(why) => self.say(number, Err(why)),
+        match (said, number) {
+            (Ok(order), Some(number)) => drop(self.replies.insert(order, number)),
+            (Err(refused), Some(number)) => self.out.said.push((number, Err(refused))),
+            (_, None) => {}
         }
-    }
-
-    fn say(&mut self, number: Option<usize>, said: Result<String, String>) {
-        self.out.said.extend(number.map(|number| (number, said)));
     }
 
     /// Decides until nothing more follows at this moment.
@@ -330,26 +341,11 @@ impl Site {
                 daemon.notice_ended(&notice, &accepted, now);
             }
         }
-        let mut said = Vec::new();
-        if let Some(work) = aftermath.shared {
-            for (key, answer) in &work.answers {
-                said.extend(self.asked.remove(key).map(|number| (number, answer.clone())));
-            }
-            if let Some(session) = &mut self.session {
-                session.work(work, now.mono);
-            }
+        if let Some((work, session)) = aftermath.shared.zip(self.session.as_mut()) {
+            session.work(work, now.mono);
         }
-        for (receipt, answer) in aftermath.replies {
-            said.extend(self.replies.remove(&receipt).map(|number| (number, answer)));
-        }
-        for (words, ticket, number) in std::mem::take(&mut self.unwritten) {
-            match daemon.answer(&words, ticket, now.mono) {
-                Some(result) => said.push((number, result)),
-                None => self.unwritten.push((words, ticket, number)),
-            }
-        }
-        for (number, answer) in said {
-            self.say(number, answer);
+        for (order, reply) in aftermath.replies {
+            self.out.said.extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));

@@ -49,6 +49,12 @@ pub enum Trouble {
     Disk(usize),
     /// The site's process is killed, and started again when the fault ends.
     Killed(usize),
+    /// The same for whichever site leads.
+    LeaderKilled,
+    /// A site is restarted with an empty disk.
+    Emptied(usize),
+    /// An operator at a site begins a key rollover.
+    Rolls(usize),
     /// The site's process is paused.
     Paused(usize),
     /// The site's wall clock is wrong by this many seconds.
@@ -110,6 +116,38 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
         all.push(Timed { at, lasts, trouble });
     }
     all.sort_by_key(|timed| timed.at);
+    all
+}
+
+/// Faults that matter only if they meet: an emptied site and its link, a rollover and a link, or two operators and a
+/// leader that ends.
+pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
+    let mut all = Vec::new();
+    for _ in (0..rng.usize(1..5)).filter(|_| layout.shares) {
+        let begins = CALM + (TROUBLED - CALM * 3).mul_f64(rng.f64());
+        let [site, other] = [(); 2].map(|()| rng.usize(..layout.sites.len()));
+        let cut = Trouble::Store { site, requests: rng.bool(), answers: true };
+        let faults = match rng.u8(0..4) {
+            0 => vec![(0, cut), (rng.u64(..8000), Trouble::Emptied(site))],
+            1 => vec![(0, Trouble::Rolls(other)), (rng.u64(..8000), cut)],
+            _ => {
+                let dial = |site, region: usize| {
+                    Trouble::Order(
+                        site,
+                        Say::Dial("wallet".to_owned(), layout.regions[region].clone(), None),
+                        true,
+                    )
+                };
+                // An order is answered within 200 ms.
+                let interruption = (rng.u64(..200), if rng.bool() { Trouble::LeaderKilled } else { cut });
+                vec![(0, dial(site, 0)), interruption, (rng.u64(..120).pow(2), dial(other, 1))]
+            }
+        };
+        for (after, trouble) in faults {
+            let lasts = Duration::from_millis(rng.u64(50..40_000));
+            all.push(Timed { at: begins + Duration::from_millis(after), lasts, trouble });
+        }
+    }
     all
 }
 

@@ -186,7 +186,7 @@ impl Site {
     pub fn order(&mut self, what: OrderKind) -> Result<(), String> {
         let result = self.daemon.order(Order { owner: "ada".into(), reason: "test".into(), what }, self.now);
         self.decide();
-        result.map(drop)
+        result.map(drop).map_err(String::from)
     }
 
     pub fn overriding(&self, region: char, kind: OverrideKind) -> OrderKind {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp, base64};
-use pointsman_decide::{Daemon, Order, OrderKind, OrderResult, Restored, Setup, zone_text};
+use pointsman_decide::{Daemon, Order, OrderKind, Reply, Restored, Setup, zone_text};
 use pointsman_table::{Image, Table, lines};
 use pointsman_transfer::{Records, Serial};
 use pointsman_workflow::Engine;
@@ -114,12 +114,16 @@ impl Site {
         site
     }
 
-    /// Runs the daemon until nothing is left to write. `stores`: whether writes reach the disk.
-    fn settle(&mut self, stores: bool) {
+    /// Runs the daemon until nothing is left to write. `stores`: whether writes reach the disk. Returns the reply to an
+    /// order.
+    fn settle(&mut self, stores: bool) -> Option<Reply> {
+        let mut replied = None;
         loop {
             self.now = self.now.after(Duration::from_secs(1));
             self.table = self.daemon.conclude(self.now).publish.or(self.table.take());
-            let Some(write) = self.daemon.aftermath(self.now).write.filter(|_| stores) else { return };
+            let mut aftermath = self.daemon.aftermath(self.now);
+            replied = aftermath.replies.pop().map(|(_, reply)| reply).or(replied);
+            let Some(write) = aftermath.write.filter(|_| stores) else { return replied };
             for (key, value) in write.state {
                 self.store.remove(&key);
                 self.store.extend(value.map(|value| (key, value)));
@@ -131,12 +135,11 @@ impl Site {
     /// Gives an order. Returns its answer; `None` if there is none yet.
     fn order(&mut self, what: OrderKind, stores: bool) -> Option<Result<String, String>> {
         let order = Order { owner: "k.".to_owned(), reason: "a test".to_owned(), what };
-        let (words, ticket) = match self.daemon.order(order, self.now) {
-            Ok(OrderResult::Done { message: words, ticket }) => (words, ticket),
-            other => return Some(other.map(|other| panic!("{other:?}"))),
+        let reply = match self.daemon.order(order, self.now) {
+            Ok(_) => self.settle(stores)?,
+            Err(refused) => Err(refused),
         };
-        self.settle(stores);
-        self.daemon.answer(&words, ticket, self.now.mono)
+        Some(reply.map(|accepted| accepted.message).map_err(String::from))
     }
 
     /// The serial and the records, after checking that answers, transfers and exports agree on the serial.

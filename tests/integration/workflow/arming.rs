@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, SourceText, Timestamp, Token};
-use pointsman_decide::{Ahead, Daemon, Order, OrderKind, OrderResult, Restored, Setup};
+use pointsman_decide::{Ahead, Daemon, Order, OrderKind, Reply, Restored, Setup};
 use pointsman_health::{Finding, Sample};
 use pointsman_table::Image;
 use pointsman_workflow::{Engine, Fence, Memory, Record, State, parse};
@@ -63,12 +63,15 @@ impl Site {
         self.daemon.begin_reading_fences(false, self.now);
     }
 
-    /// Decides and writes until nothing more follows.
-    fn turn(&mut self) {
+    /// Decides and writes until nothing more follows. Returns the replies to orders.
+    fn turn(&mut self) -> Vec<Reply> {
+        let mut replies = Vec::new();
         for _ in 0..20 {
             let calls = self.daemon.conclude(self.now).calls;
             self.begun.extend(calls.into_iter().map(|call| call.stage));
-            let Some(write) = self.daemon.aftermath(self.now).write else { break };
+            let aftermath = self.daemon.aftermath(self.now);
+            replies.extend(aftermath.replies.into_iter().map(|(_, reply)| reply));
+            let Some(write) = aftermath.write else { break };
             let first = self.head + 1;
             self.head += write.entries.len() as u64;
             for (key, value) in write.state {
@@ -79,6 +82,7 @@ impl Site {
             }
             self.daemon.stored(first, self.now);
         }
+        replies
     }
 
     /// Runs a minute of probes: region-a passes, region-b passes if `well`. Returns the stages that have begun.
@@ -123,11 +127,8 @@ impl Site {
     fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
         let found = self.found(says);
         let order = Order { owner: "ada".into(), reason: "restored".into(), what: OrderKind::Adopt };
-        let OrderResult::Done { message: words, .. } = self.daemon.adopt(&found, &order, self.now)? else {
-            panic!("it is done at once")
-        };
-        self.turn();
-        Ok(words)
+        self.daemon.adopt(&found, &order, self.now)?;
+        Ok(self.turn().remove(0)?.message)
     }
 }
 

@@ -153,6 +153,8 @@ fn every_order_is_tried_with_every_role() {
         (json!({"release_site": {"site": "x"}}), &["drain_site"]),
         (json!("adopt"), &["adopt"]),
         (json!({"adopt_copy": {"site": "x"}}), &["adopt"]),
+        (json!("start_empty"), &["adopt"]),
+        (json!({"roll_without": {"site": "x"}}), &["adopt"]),
         (json!({"reset_updates": {"zone": "x"}}), &["reset_updates"]),
         (
             json!({"steer": {"of": {"obligation": 9}, "word": "approve", "even_if_unfit": true}}),

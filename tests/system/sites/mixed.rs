@@ -1,12 +1,52 @@
-//! Sites of the first release and of this version share one etcd during a rolling upgrade.
+//! Sites of an earlier release and of this version share one etcd during a rolling upgrade.
 
-use super::trio::{ADDED, EU, Trio, US, first_release};
+use super::interrupted::overtake_unanswered_order;
+use super::link::LinkState;
+use super::rollover::{ROLLOVER, is_blocked_by, roll, sign, signer, until_keys_are_in_force};
+use super::trio::{ADDED, EU, Trio, US, release};
 use crate::common::daemon::command_of;
+use crate::common::until;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
-    let Some(old) = first_release() else { return };
+    ["fe94a44", "c53c162f"].into_iter().for_each(upgrade_from);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
+async fn an_order_that_an_earlier_leader_has_not_answered_is_not_repeated() {
+    let Some((old, mut trio)) = release("c53c162f").zip(Trio::with_three_members()) else { return };
+    trio.start_all_by(|| command_of(&old));
+    for site in &mut trio.sites[1..] {
+        site.stop();
+        site.start();
+    }
+    trio.until_in_step();
+    let first = overtake_unanswered_order(&mut trio);
+    assert!(first.out.contains("outcome_unknown"), "{first}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
+async fn a_site_of_an_earlier_release_blocks_a_rollover_only_while_it_is_cut_off() {
+    let Some((old, mut trio)) = release("c53c162f").zip(Trio::with_three_members()) else { return };
+    sign(&trio);
+    trio.start_all();
+    until_keys_are_in_force(&trio);
+    trio.sites[2].stop();
+    trio.links[2].set(LinkState::Cut);
+    trio.sites[2].start_by(command_of(&old));
+    let first = signer(&trio.sites[2]);
+    roll(&trio.sites[0]);
+    until("the rollover to be blocked", ROLLOVER, || is_blocked_by(&trio.sites[0], "nyc1"));
+    assert_eq!(signer(&trio.sites[0]), first);
+    trio.links[2].set(LinkState::Open);
+    until("the new key to sign", ROLLOVER, || trio.live().all(|site| signer(site) != first));
+}
+
+fn upgrade_from(commit: &str) {
+    let Some(old) = release(commit) else { return };
     // Upgrading the leader first keeps an old site as the leader until the last step.
     for leader_first in [true, false] {
         let Some(mut trio) = Trio::prepare() else { return };

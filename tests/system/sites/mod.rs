@@ -2,6 +2,9 @@
 //! keeps answering without the others.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
+mod backup;
+mod emptied;
+mod interrupted;
 mod link;
 mod lost_store;
 mod maintenance;
@@ -10,6 +13,7 @@ mod orders;
 mod owner;
 mod parted;
 mod repeats;
+mod rollover;
 mod single;
 mod stalls;
 mod store;

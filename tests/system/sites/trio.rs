@@ -1,4 +1,4 @@
-//! Three sites with a one-member etcd, for tests that break the store or give the sites different configurations.
+//! Three sites with an etcd, for tests that break the store or give the sites different configurations.
 //!
 //! Each site has its own configuration file and its own link to etcd. The service `www` follows health, and `shop`
 //! follows dials. The workflow `move` runs a program and then dials `shop`.
@@ -55,13 +55,18 @@ impl Trio {
         Self::prepare_with(Etcd::start)
     }
 
+    /// Like [`Self::prepare`], and each site uses another member of etcd.
+    pub fn with_three_members() -> Option<Self> {
+        Self::prepare_with(|_| Etcd::start(3))
+    }
+
     pub fn prepare_with(start_etcd: fn(usize) -> Option<Etcd>) -> Option<Self> {
         tool("nsupdate", "bind9-dnsutils")?;
         let etcd = start_etcd(1)?;
         let here = crate::common::net::Host::here();
         let trio = Self {
             sites: NAMES.map(|name| Daemon::prepare(&format!("trio-{name}"))),
-            links: NAMES.map(|_| Link::to(&etcd.url(0))),
+            links: [0, 1, 2].map(|site| Link::to(&etcd.url(site % etcd.urls().len()))),
             etcd,
             eu: Shop::start_on(&here),
             us: Shop::start_on(&here),
@@ -291,6 +296,14 @@ pub fn throughout(what: &str, span: Duration, mut holds: impl FnMut() -> bool) {
 
 /// The binary of the first release. `None`: it is not available; the reason was printed.
 pub fn first_release() -> Option<PathBuf> {
-    let given = std::env::var_os("POINTSMAN_TEST_FE94A44").map(PathBuf::from);
-    given.or_else(|| find_foreign("pointsman-fe94a44", "POINTSMAN_TEST_FE94A44 or a build of that commit"))
+    release("fe94a44")
+}
+
+/// The same for any released commit.
+pub fn release(commit: &str) -> Option<PathBuf> {
+    let variable = format!("POINTSMAN_TEST_{}", commit.to_uppercase());
+    let given = std::env::var_os(&variable).map(PathBuf::from);
+    given.or_else(|| {
+        find_foreign(&format!("pointsman-{commit}"), &format!("{variable} or a build of that commit"))
+    })
 }

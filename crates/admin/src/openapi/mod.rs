@@ -113,6 +113,11 @@ fn answers() -> Map<String, Value> {
     ];
     let mut all: Map<String, Value> =
         all.into_iter().map(|(name, properties)| (name.to_owned(), orders::record(&properties))).collect();
+    all["Answer"]["properties"]["kind"] = json!({"type": "string", "description": "Where an order is stored: `stored`, `local` or `not_stored`."});
+    all["Problem"]["properties"]["kind"] = json!({
+        "type": "string",
+        "description": "Why an order was refused. After `outcome_unknown` it may be in force.",
+    });
     all["Answer"]["properties"]["repeated"] = json!({
         "type": "boolean",
         "description": "Present if the order was given before with the same idempotency key. Nothing was done, and `said` is the first answer.",

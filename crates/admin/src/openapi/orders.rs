@@ -57,6 +57,8 @@ fn samples() -> Vec<OrderKind> {
         },
         OrderKind::Adopt,
         OrderKind::AdoptCopy { site: text() },
+        OrderKind::StartEmpty,
+        OrderKind::RollWithout { site: text() },
         OrderKind::ResetUpdates { zone: text(), name: Some(text()), rtype: Some(text()) },
         OrderKind::Steer {
             of: Subject::Obligation(ObligationId(1)),

@@ -89,6 +89,7 @@ pub fn parse_with(
     let Some(included) = include::merge(&mut tree, environment, read_directory, &mut diagnostics) else {
         return Err(diagnostics.sorted());
     };
+    let observers = sites::observers(&tree);
     sites::choose(&mut tree, environment.site.as_deref(), &mut diagnostics);
     let file: Option<spec::File> = read(&tree, &mut diagnostics);
     let config = file.map(|file| {
@@ -100,7 +101,7 @@ pub fn parse_with(
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = included.digest(source);
         binder.included = included;
-        binder.file(file)
+        Config { observers, ..binder.file(file) }
     });
     diagnostics.unless_fatal(config)
 }
@@ -273,6 +274,7 @@ impl<'a> Binder<'a> {
             site,
             sites,
             site_regions: located,
+            observers: Vec::new(),
             evidence,
             listen,
             tls,

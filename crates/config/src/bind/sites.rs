@@ -41,6 +41,14 @@ pub(super) fn text(node: &Node) -> Option<String> {
     }
 }
 
+/// The sites whose entries in `sites` set the mode `observe`.
+pub(super) fn observers(tree: &Node) -> Vec<String> {
+    let Some(Value::Map(entries)) = tree.get("sites").map(|sites| &sites.value) else { return Vec::new() };
+    let observing =
+        entries.iter().filter(|(_, about)| about.get("mode").and_then(text).as_deref() == Some("observe"));
+    observing.map(|(site, _)| site.text.clone()).collect()
+}
+
 /// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's name if the caller
 /// overrides the name in the file.
 pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {

@@ -24,6 +24,8 @@ pub struct Config {
     pub sites: Vec<String>,
     /// The regions in which sites lie, by the site's name. A site has no say in the loss of its own region.
     pub site_regions: BTreeMap<String, RegionId>,
+    /// The sites that serve no DNS, as far as this file says.
+    pub observers: Vec<String>,
     /// How many sites must confirm the loss of a region before a workflow starts automatically.
     pub evidence: usize,
     /// Where to listen.

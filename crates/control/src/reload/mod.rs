@@ -1,5 +1,6 @@
 //! Applies a new configuration, or one zone file: on SIGHUP, on request, or when followed files change.
 
+mod backup;
 mod declared;
 mod follow;
 mod keep;
@@ -172,6 +173,7 @@ impl Reloader {
     /// Fetches the shared keys of the zones that the files sign.
     async fn fetch_keys(&self) {
         if let Ok((config, _)) = sys::load_config(&self.path)
+            && sys::zones_without_keys(&config).next().is_some()
             && let Err(why) = fetch_keys(&config).await
         {
             warn!("{why}");
@@ -367,9 +369,13 @@ impl Reloader {
         let same_keys =
             Arc::ptr_eq(before.file_config(), setup.file_config()) && setup.config.zones.iter().all(had_keys);
         let setup = match same_keys {
-            true => setup.with_keys(in_force),
+            true => setup.with_keys(in_force.clone()),
             false => load_blocking(move || sys::make_keys(&setup, Some(&before)), on_error).await?,
         };
+        let is_lost = |zone: &&Name| in_force.iter().any(|keys| keys.zone() == *zone);
+        if let Some(zone) = setup.awaits_keys.iter().find(is_lost).filter(|_| !same_keys) {
+            return Err(format!("the key files of {zone} are gone: {}; {on_error}", sys::FIND_KEYS).into());
+        }
         let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);

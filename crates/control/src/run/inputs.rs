@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pointsman_base::Now;
 use pointsman_cluster::NodeView;
-use pointsman_decide::{Compiled, OrderKind, OrderRequest, OrderResult, Setup, SharedEvent};
+use pointsman_decide::{Compiled, OrderId, OrderKind, OrderRequest, Refused, Setup, SharedEvent};
 use pointsman_io::{Clock, PemFiles};
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
@@ -12,12 +12,11 @@ use pointsman_serve::{Server, renew};
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store as store;
 use pointsman_workflow::{By, Call, Memory, Outcome};
-use tokio::sync::oneshot;
 
 use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};
 use crate::change::{databases, refusal};
 use crate::fences::Asked;
-use crate::handle::{ControlMessage, ReloadRefused, TraceEvent};
+use crate::handle::{ControlMessage, ReloadRefused, ReplySender, TraceEvent};
 use crate::restore::ALIVE;
 use crate::signatures::Signatures;
 use crate::telemetry;
@@ -161,26 +160,25 @@ impl Control {
     /// Receives the fencing state that databases keep, and adopts it if an operator's order asked for that.
     pub(super) fn fences_found(&mut self, found: &[Memory], asked: Option<Asked>) {
         let Some((order, reply)) = asked else { return self.daemon.fences_read(found, Clock.now()) };
-        match self.daemon.adopt(found, &order, Clock.now()) {
-            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, reply)),
-            Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
-            Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
-            Err(why) => drop(reply.send(Err(why))),
-        }
+        let result = self.daemon.adopt(found, &order, Clock.now());
+        self.await_reply(result, reply);
     }
 
-    fn order(&mut self, request: OrderRequest, reply: oneshot::Sender<Result<String, String>>) {
+    fn order(&mut self, request: OrderRequest, reply: ReplySender) {
         if request.order.what == OrderKind::Adopt
             && request.idempotency_key.is_none()
             && self.daemon.decides()
         {
             return self.fences.start_round(&self.daemon, Some((request.order, reply)));
         }
-        match self.daemon.order(request, Clock.now()) {
-            Ok(OrderResult::Asked(key)) => drop(self.asked.insert(key, reply)),
-            Ok(OrderResult::Later(receipt)) => drop(self.replies.insert(receipt, reply)),
-            Ok(OrderResult::Done { message: words, ticket }) => self.unwritten.push((words, ticket, reply)),
-            Err(why) => drop(reply.send(Err(why))),
+        let result = self.daemon.order(request, Clock.now());
+        self.await_reply(result, reply);
+    }
+
+    fn await_reply(&mut self, result: Result<OrderId, Refused>, client: ReplySender) {
+        match result {
+            Ok(order) => drop(self.replies.insert(order, client)),
+            Err(refused) => drop(client.send(Err(refused))),
         }
     }
 
@@ -253,6 +251,8 @@ impl Control {
             return;
         }
         self.daemon.show_keys(zones);
+        let served = self.daemon.keys_in_force();
+        self.daemon.serves_keys(served.iter().map(|keys| (keys.zone().clone(), keys.digest())).collect());
         if let Some(keys) = keys {
             self.signatures.set_keys(keys, setup, self.daemon.image());
         }

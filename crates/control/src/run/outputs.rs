@@ -40,6 +40,7 @@ impl Control {
         }
         if self.server.is_some() {
             self.daemon.record_answers(now);
+            self.log_gap();
         }
         let aftermath = self.daemon.aftermath(now);
         for event in aftermath.events {
@@ -62,16 +63,10 @@ impl Control {
         if let Some(work) = aftermath.shared {
             self.share(work);
         }
-        for (receipt, said) in aftermath.replies {
-            if let Some(reply) = self.replies.remove(&receipt) {
-                let _ = reply.send(said);
-            }
-        }
-        for (words, ticket, reply) in std::mem::take(&mut self.unwritten) {
-            match self.daemon.answer(&words, ticket, Clock.mono()) {
+        for (order, reply) in aftermath.replies {
+            if let Some(client) = self.replies.remove(&order) {
                 // An error means that the client has gone; the order stays in force.
-                Some(result) => drop(reply.send(result)),
-                None => self.unwritten.push((words, ticket, reply)),
+                let _ = client.send(reply);
             }
         }
         self.wake = aftermath.wake;
@@ -108,20 +103,14 @@ impl Control {
         }
     }
 
-    /// Passes pending writes to the shared store, and delivers the leader site's replies to orders.
+    /// Passes pending writes to the shared store.
     fn share(&mut self, work: SharedWork) {
-        let SharedWork { write, own, stands, answers } = work;
+        let SharedWork { write, own, stands } = work;
         if let Some(shared) = &mut self.shared {
             shared.own(own);
             shared.stands(stands);
             if let Some(changes) = write {
                 shared.write(changes);
-            }
-        }
-        for (key, said) in answers {
-            if let Some(reply) = self.asked.remove(&key) {
-                // An error means that the client has gone.
-                let _ = reply.send(said);
             }
         }
     }

@@ -2,9 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::Mode;
+use pointsman_decide::Knowledge;
 use pointsman_decide::recording::FrameKind;
 use pointsman_io::{Certificate, Clock};
 use pointsman_log::{error, info, warn};
@@ -16,6 +18,9 @@ use super::{Control, LOG_TARGET, STOP_WAIT};
 use crate::handle::Running;
 use crate::restore::ALIVE;
 
+/// How much longer than `dns.open_after` a site waits for a shared state that it is loading.
+const CATCH_UP_MAX: Duration = Duration::from_secs(45);
+
 impl Control {
     /// Starts serving DNS after the first round of checks or after `open_after`, or at once if the stored state is
     /// recent.
@@ -24,7 +29,8 @@ impl Control {
             return;
         }
         let first_round = self.daemon.senses().first_round_over();
-        let late = Clock.mono() >= self.open_at;
+        let patience = if self.daemon.is_catching_up() { CATCH_UP_MAX } else { Duration::ZERO };
+        let late = Clock.mono() >= self.open_at + patience;
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
         // addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
@@ -50,9 +56,9 @@ impl Control {
         self.daemon.record_answers(opened);
         // The next turn writes that frame.
         self.wake = Some(opened.mono);
-        if !self.daemon.has_joined() {
+        if matches!(self.daemon.knowledge(), Some(Knowledge::Older(_))) {
             warn!(
-                target: LOG_TARGET, "the shared store was not reached in time: DNS is served from this site's copy"
+                target: LOG_TARGET, "the shared store cannot be used: DNS is served from this site's copy"
             );
         }
         let basis = match (first_round, self.fresh) {
@@ -68,6 +74,22 @@ impl Control {
         let _ = self.serving.send(true);
         self.systemd.ready();
         self.systemd.status(&format!("serving {} addresses", addresses.len()));
+    }
+
+    /// Logs when the site begins and ceases to answer without the shared state.
+    pub(super) fn log_gap(&mut self) {
+        let gap = self.daemon.knowledge().and_then(Knowledge::gap);
+        match gap {
+            _ if gap == self.logged_gap.as_ref() => return,
+            Some(gap) => error!(
+                target: LOG_TARGET, event = "site.state_missing",
+                "some names get SERVFAIL, because this site has no shared state: {gap}; see `pointsman status`"
+            ),
+            None => {
+                info!(target: LOG_TARGET, event = "site.state_loaded", "this site has a state to answer from")
+            }
+        }
+        self.logged_gap = gap.cloned();
     }
 
     /// Starts to notify secondary servers once DNS is served, because they ask for the zone at once.

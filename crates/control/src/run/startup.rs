@@ -71,7 +71,12 @@ impl Control {
             ring::rand::generate::<[u8; 8]>(&ring::rand::SystemRandom::new())
                 .map_or([7; 8], |random| random.expose()),
         );
+        // Every process stores at least when it was alive.
+        let is_empty = alive.is_none() && restored.head == 0;
         let mut daemon = Daemon::new(Arc::clone(&setup), restored, storeless, fastrand::Rng::with_seed(seed));
+        if is_empty {
+            daemon.starts_without_state();
+        }
         if succeeds {
             daemon.succeeds();
         }
@@ -135,10 +140,9 @@ impl Control {
             updates,
             store,
             shared,
-            asked: BTreeMap::new(),
             catch_up: if is_retryable { CatchUp::from(now.mono) } else { CatchUp::default() },
+            logged_gap: None,
             replies: BTreeMap::new(),
-            unwritten: Vec::new(),
             listener,
             systemd,
             open_at: now.mono + setup.config.dns.open_after,

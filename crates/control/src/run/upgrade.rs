@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use pointsman_base::rounded_span;
+use pointsman_decide::RefusedKind;
 use pointsman_decide::recording::FrameKind;
 use pointsman_io::Clock;
 use pointsman_log::{error, info};
@@ -231,9 +232,10 @@ impl Control {
         let busy = || "the daemon hands over to another process: try again in a moment".to_owned();
         match message {
             ControlMessage::Query(query) => query(&self.daemon, &self.running()),
-            ControlMessage::Order(_, reply) | ControlMessage::Upgrade(_, reply) => {
-                drop(reply.send(Err(busy())))
+            ControlMessage::Order(_, reply) => {
+                drop(reply.send(Err(RefusedKind::Unavailable.because(busy()))))
             }
+            ControlMessage::Upgrade(_, reply) => drop(reply.send(Err(busy()))),
             ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),
             ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
             // `false` leaves the old geo databases or objects; the sender tries again later.

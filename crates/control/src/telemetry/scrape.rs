@@ -6,6 +6,7 @@ use metrics::{counter, gauge};
 use pointsman_base::Health;
 use pointsman_cluster::Standing;
 use pointsman_config::{Config, Mode, SystemFamily};
+use pointsman_decide::Knowledge;
 use pointsman_decide::oversight::AlertKind;
 use pointsman_decide::{AliasState, Daemon};
 use pointsman_dns::Counter;
@@ -73,12 +74,20 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
 
 fn sites(daemon: &Daemon) {
     for site in daemon.site_views() {
+        let blocked =
+            daemon.signed_zones().iter().filter(|zone| zone.blocked_by.contains(&site.name)).count();
         let labels = [("site", site.name)];
+        gauge!("pointsman_site_blocked_rollovers", &labels).set(blocked as f64);
         gauge!("pointsman_site_connected", &labels).set(bit(site.connected));
         gauge!("pointsman_site_leads", &labels).set(bit(site.leads));
         gauge!("pointsman_site_same_config", &labels).set(bit(site.same_config));
         if let Some(offset) = site.clock_offset_ms {
             gauge!("pointsman_site_clock_offset_seconds", &labels).set(offset as f64 / 1000.0);
+        }
+    }
+    if let Some(knowledge) = daemon.knowledge() {
+        for name in Knowledge::NAMES {
+            gauge!("pointsman_shared_state", "condition" => name).set(bit(name == knowledge.as_str()));
         }
     }
     gauge!("pointsman_store_behind").set(bit(daemon.is_recovering()));

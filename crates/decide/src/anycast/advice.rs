@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::drain::SiteDrain;
+use crate::Gap;
 
 /// What a BGP speaker should do with this site's route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,6 +45,8 @@ pub enum Cause {
     Blind,
     /// The site cannot use the shared store.
     Alone,
+    /// The site has no shared state, and answers some names with SERVFAIL.
+    NoSharedState,
     /// The site is drained, but knows of no other site that is announced.
     DrainSuspended,
     /// The site is drained.
@@ -64,7 +67,9 @@ impl Cause {
     pub fn advice(self) -> Advice {
         match self {
             Self::Serving => Advice::Announce,
-            Self::Settling | Self::Blind | Self::Alone | Self::DrainSuspended => Advice::LastResort,
+            Self::Settling | Self::Blind | Self::Alone | Self::NoSharedState | Self::DrainSuspended => {
+                Advice::LastResort
+            }
             Self::Drained | Self::SocketFails | Self::Stopping | Self::NotServing | Self::Other => {
                 Advice::Withdraw
             }
@@ -74,7 +79,7 @@ impl Cause {
     /// Whether a drained site can rely on a site in this state. Two drained sites must not rely on each other, or both
     /// would come and go together.
     pub(super) fn takes_queries(self) -> bool {
-        self.advice() != Advice::Withdraw && self != Self::DrainSuspended
+        self.advice() != Advice::Withdraw && !matches!(self, Self::DrainSuspended | Self::NoSharedState)
     }
 
     /// The state, as words that follow a site's name.
@@ -84,6 +89,7 @@ impl Cause {
             Self::Settling => "is a last resort until `dns.announce_after` has passed",
             Self::Blind => "is blind",
             Self::Alone => "cannot use the shared store",
+            Self::NoSharedState => "has no shared state",
             Self::DrainSuspended => "is drained, but announced as a last resort",
             Self::Drained => "is drained",
             Self::SocketFails => "does not answer its own DNS query",
@@ -163,6 +169,7 @@ pub(super) struct Facts<'a> {
     pub blind: Option<&'a str>,
     /// Why the shared store cannot be used.
     pub alone: Option<&'a str>,
+    pub gap: Option<&'a Gap>,
 }
 
 impl Facts<'_> {
@@ -180,9 +187,11 @@ impl Facts<'_> {
                 Announcement::because(Cause::Drained, drain)
             }
             (Some(_), ..) => suspended("no other site is known to be announced"),
-            (None, Some(why), _) => Announcement::because(Cause::Blind, why),
-            (None, None, Some(why)) => Announcement::because(Cause::Alone, why),
-            (None, None, None) => return None,
+            (None, blind, alone) => {
+                let gap = self.gap.map(|gap| Announcement::because(Cause::NoSharedState, gap));
+                let blind = || blind.map(|why| Announcement::because(Cause::Blind, why));
+                gap.or_else(blind).or_else(|| alone.map(|why| Announcement::because(Cause::Alone, why)))?
+            }
         })
     }
 }
@@ -200,9 +209,18 @@ mod tests {
 
     #[test]
     fn only_a_cause_of_its_own_withdraws_a_site() {
-        for case in 0..1 << 8 {
-            let [is_stopping, fails, is_serving, is_drained, even_if_last, is_covered, is_blind, is_alone] =
-                std::array::from_fn(|bit| case >> bit & 1 == 1);
+        for case in 0..1 << 9 {
+            let [
+                is_stopping,
+                fails,
+                is_serving,
+                is_drained,
+                even_if_last,
+                is_covered,
+                is_blind,
+                is_alone,
+                is_empty,
+            ] = std::array::from_fn(|bit| case >> bit & 1 == 1);
             let process = ProcessState { is_stopping, socket_failure: fails.then(String::new) };
             let (site, owner, reason) = Default::default();
             let drain = SiteDrain { site, owner, reason, expires: Timestamp::UNIX_EPOCH, even_if_last };
@@ -213,11 +231,12 @@ mod tests {
                 is_covered,
                 blind: is_blind.then_some(""),
                 alone: is_alone.then_some(""),
+                gap: is_empty.then_some(&Gap::NoCopy),
             };
             let is_safely_drained = is_drained && !is_alone && (is_covered || even_if_last);
             let expected = match is_stopping || fails || !is_serving || is_safely_drained {
                 true => Some(Advice::Withdraw),
-                false => (is_drained || is_blind || is_alone).then_some(Advice::LastResort),
+                false => (is_drained || is_blind || is_alone || is_empty).then_some(Advice::LastResort),
             };
             assert_eq!(facts.obstacle().map(|it| it.state), expected, "{facts:?}");
         }

@@ -13,7 +13,7 @@ use crate::objection::{Objection, Obstacle};
 use crate::sites::Sites;
 use crate::text::moment;
 use crate::vet::expiry;
-use crate::{Daemon, Event, Guard, Order, SitesEvent};
+use crate::{Daemon, Event, Guard, Knowledge, Order, Refused, RefusedKind, SitesEvent};
 
 impl Daemon {
     /// The advice for a BGP speaker, as of the last conclusion.
@@ -63,6 +63,7 @@ impl Daemon {
             drain: drain.as_ref(),
             is_covered: is_resuming || config.sites.iter().filter(is_other).any(takes_queries),
             blind: self.senses.self_check.blind().map(|blind| blind.description.as_str()),
+            gap: self.knowledge().and_then(Knowledge::gap),
             alone: self.sites.as_ref().and_then(Sites::cut_off).filter(|_| !is_resuming),
         };
         let obstacle = facts.obstacle();
@@ -141,14 +142,21 @@ impl Daemon {
         order.drain_of(site).filter(|_| is_in_force)
     }
 
-    fn check_site_name(&self, site: &str) -> Result<(), String> {
+    pub(crate) fn check_site_name(&self, site: &str) -> Result<(), Refused> {
         let config = &self.setup.config;
         if !config.sites.iter().any(|known| known == site) {
-            return Err(no_such("site", site, &Vec::from_iter(config.sites.iter().map(String::as_str))));
+            return Err(RefusedKind::NotFound.because(no_such(
+                "site",
+                site,
+                &Vec::from_iter(config.sites.iter().map(String::as_str)),
+            )));
         }
         match self.sites.is_some() || site == config.site.name {
             true => Ok(()),
-            false => Err(format!("the sites share no store: give this order at {site}")),
+            false => {
+                Err(RefusedKind::Invalid
+                    .because(format!("the sites share no store: give this order at {site}")))
+            }
         }
     }
 
@@ -176,14 +184,14 @@ impl Daemon {
         expires: Timestamp,
         order: Order,
         now: Now,
-    ) -> Result<String, String> {
+    ) -> Result<String, Refused> {
         self.check_site_name(site)?;
         expiry(expires, now)?;
         let report = self.sites.as_ref().and_then(|sites| sites.report_of(site));
         if report.is_some_and(|report| report.anycast.is_none()) {
-            return Err(format!(
+            return Err(RefusedKind::Conflict.because(format!(
                 "{site} runs a release that is too old to be drained, so nothing was done: upgrade it, or stop its BGP speaker"
-            ));
+            )));
         }
         let even_if_last = order.what.overrides(Guard::Last);
         // The flag has an effect even if the guard does not object, so the journal always has it.
@@ -204,7 +212,7 @@ impl Daemon {
     }
 
     /// Ends the drain of a site, and returns the answer for the operator.
-    pub(crate) fn release_site(&mut self, site: &str, order: Order, now: Now) -> Result<String, String> {
+    pub(crate) fn release_site(&mut self, site: &str, order: Order, now: Now) -> Result<String, Refused> {
         self.check_site_name(site)?;
         let drain = self.ordered_drain(site, now);
         let drain = drain.ok_or_else(|| format!("nothing to release: site {site} is not drained"))?;

@@ -5,10 +5,11 @@ use std::cmp::Ordering;
 use pointsman_base::{Now, Timestamp, Token};
 use pointsman_workflow::{By, Fence, Mark, Memory, OrderVerb, Subject};
 
-use super::{Ahead, Arming, Disarmed};
+use super::{Ahead, Arming, Disarmed, Unverified};
 use crate::keys::StateKey;
+use crate::reply::{Accepted, OrderId, Pending, Refused, RefusedKind};
 use crate::trigger::TriggerState;
-use crate::{Daemon, Event, Order, OrderResult};
+use crate::{Daemon, Event, Order};
 
 /// The command that arms role changes again, by adopting the fencing tokens of the databases.
 const ADOPT: &str = "pointsman store adopt --reason \"…\"";
@@ -26,7 +27,7 @@ impl Daemon {
             self.arming.new_since = Some(now.wall);
             self.arming.forgot_dials = true;
             let why = "the state directory is new, and the databases have not been asked yet".to_owned();
-            self.disarm(Disarmed { since: now.wall, behind: false, why });
+            self.disarm(Disarmed { since: now.wall, behind: false, why, began_empty: false });
         }
         self.sync_engine_arming();
     }
@@ -45,10 +46,12 @@ impl Daemon {
             return;
         }
         self.arming.reading = false;
+        let began_empty = self.arming.unverified == Some(Unverified::Empty)
+            || self.arming.disarmed.as_ref().is_some_and(Disarmed::began_empty);
         self.mark_verified();
         let is_new = self.arming.disarmed.as_ref().is_some_and(|disarmed| !disarmed.behind);
         let ahead = found.iter().filter(|memory| match &memory.says {
-            Ok(Some(fence)) => is_new || self.is_ahead(fence),
+            Ok(Some(fence)) => is_new || began_empty || self.is_ahead(fence),
             _ => false,
         });
         let ahead: Vec<String> = ahead.map(describe_memory).collect();
@@ -57,10 +60,10 @@ impl Daemon {
         let since = now.wall;
         if !ahead.is_empty() {
             let why = format!("the databases remember more than the state directory: {}", ahead.join("; "));
-            self.disarm(Disarmed { since, behind: true, why });
+            self.disarm(Disarmed { since, behind: true, why, began_empty });
         } else if is_new && !silent.is_empty() {
             let why = format!("the state directory is new, and {}", silent.join("; "));
-            self.disarm(Disarmed { since, behind: false, why });
+            self.disarm(Disarmed { since, behind: false, why, began_empty: false });
         } else if is_new {
             self.arming.disarmed = None;
             self.remember(StateKey::Disarmed, None::<&()>);
@@ -69,7 +72,7 @@ impl Daemon {
     }
 
     fn mark_verified(&mut self) {
-        if std::mem::take(&mut self.arming.unverified) {
+        if self.arming.unverified.take().is_some() {
             self.remember(StateKey::Unverified, None::<&()>);
         }
     }
@@ -132,17 +135,15 @@ impl Daemon {
     ///
     /// # Errors
     /// There is nothing to adopt, or the order has no owner or no reason.
-    pub fn adopt(&mut self, found: &[Memory], order: &Order, now: Now) -> Result<OrderResult, String> {
+    pub fn adopt(&mut self, found: &[Memory], order: &Order, now: Now) -> Result<OrderId, Refused> {
         let ticket = self.ticket(&order.what);
-        if order.reason.trim().is_empty() || order.owner.trim().is_empty() {
-            return Err("an order needs an owner and a reason".to_owned());
-        }
+        order.check_signed()?;
         let newest = found.iter().filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
         let highest = newest.map(|fence| fence.token.epoch).max().unwrap_or_default();
         let behind = self.arming.disarmed.as_ref().is_some_and(|disarmed| disarmed.behind);
         let is_ahead = |memory: &Memory| matches!(&memory.says, Ok(Some(fence)) if self.is_ahead(fence));
         if self.arming.disarmed.is_none() && !found.iter().any(is_ahead) {
-            return Err("role changes are armed already: no database has a fencing token that this daemon does not know".to_owned());
+            return Err(RefusedKind::Conflict.because("role changes are armed already: no database has a fencing token that this daemon does not know"));
         }
         let mut ahead = Ahead { adopted: highest, ..self.arming.ahead };
         if highest >= self.epoch {
@@ -171,7 +172,7 @@ impl Daemon {
             words: lines.join("; "),
         });
         self.sync_engine_arming();
-        Ok(OrderResult::Done { message: lines.join("\n"), ticket })
+        Ok(self.replies.add_client(None, Pending::Write(Accepted::stored(lines.join("\n")), ticket)))
     }
 
     /// Requests another read of the databases. One has refused a token, so it may have a newer one than at startup.

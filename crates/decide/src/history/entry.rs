@@ -71,6 +71,8 @@ pub enum Topic {
     Steer,
     /// The fencing tokens of the databases were adopted.
     Adopt,
+    /// A site was started empty, or key rollovers continue without a site.
+    Waiver,
     /// Dynamic updates were discarded.
     ZoneReset,
     /// An order of an isolated site lost against another.
@@ -111,6 +113,7 @@ impl Topic {
             | Self::SiteRelease
             | Self::Steer
             | Self::Adopt
+            | Self::Waiver
             | Self::ZoneReset
             | Self::OrderDropped => Kind::Order,
             Self::RegionFlip | Self::ServiceFlip => Kind::Flip,

@@ -53,8 +53,14 @@ impl Entries {
     pub fn wants(kind: &str) -> bool {
         EVENT_KINDS.contains(&kind)
             || WORKFLOW_KINDS.contains(&kind)
-            || [Remark::RELOAD_REFUSED, Remark::RELOAD_CONFIRMED, Remark::STEERED, Remark::SITE_DRAIN]
-                .contains(&kind)
+            || [
+                Remark::RELOAD_REFUSED,
+                Remark::RELOAD_CONFIRMED,
+                Remark::STEERED,
+                Remark::SITE_DRAIN,
+                Remark::WAIVER,
+            ]
+            .contains(&kind)
     }
 
     /// Reads one record of a wanted kind.
@@ -80,6 +86,9 @@ impl Entries {
             Remark::SiteDrain { site, expires, owner, reason } => {
                 let topic = if expires.is_some() { Topic::SiteDrain } else { Topic::SiteRelease };
                 self.ready.push(Entry::new(at, topic, describe_order(&site, expires)).by(owner, reason));
+            }
+            Remark::Waiver { what, owner, reason } => {
+                self.ready.push(Entry::new(at, Topic::Waiver, what).by(Some(owner), reason))
             }
             Remark::ReloadConfirmed { owner, reason } => {
                 self.ready

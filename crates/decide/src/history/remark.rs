@@ -20,6 +20,8 @@ pub(crate) enum Remark {
     ReloadConfirmed { owner: Option<String>, reason: Option<String> },
     /// An order to an execution. The shared store forgets it when the execution ends, so each site keeps a copy.
     Steered { order: Order },
+    /// An operator has lifted a safeguard of the sites.
+    Waiver { what: String, owner: String, reason: String },
     /// A site was drained until `expires`, or its drain has ended.
     SiteDrain { site: String, expires: Option<Timestamp>, owner: Option<String>, reason: String },
 }
@@ -27,6 +29,7 @@ pub(crate) enum Remark {
 impl Remark {
     pub const RELOAD_REFUSED: &str = "history.reload_refused";
     pub const RELOAD_CONFIRMED: &str = "history.reload_confirmed";
+    pub const WAIVER: &str = "history.waiver";
     pub const STEERED: &str = "history.steered";
     pub const SITE_DRAIN: &str = "history.site_drain";
 
@@ -35,6 +38,7 @@ impl Remark {
         match self {
             Self::ReloadRefused { .. } => Self::RELOAD_REFUSED,
             Self::ReloadConfirmed { .. } => Self::RELOAD_CONFIRMED,
+            Self::Waiver { .. } => Self::WAIVER,
             Self::Steered { .. } => Self::STEERED,
             Self::SiteDrain { .. } => Self::SITE_DRAIN,
         }

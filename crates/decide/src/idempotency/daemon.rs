@@ -6,7 +6,8 @@ use pointsman_workflow::{Receipt, Record, Subject};
 use super::{Answered, Claim, FirstAnswer, displaced};
 use crate::journal::Values;
 use crate::keys::StateKey;
-use crate::{Daemon, OrderKind, OrderRequest, OrderResult};
+use crate::reply::{Accepted, AcceptedKind, Pending, Refused, RefusedKind, Reply};
+use crate::{Daemon, Order, OrderKind, OrderRequest};
 
 /// The reply of the workflow engine to an order that concerns no execution.
 const DONE: &str = "done";
@@ -16,31 +17,37 @@ impl Daemon {
     ///
     /// # Errors
     /// The key could not prevent a second execution of this order.
-    pub(crate) fn claim(&self, request: &OrderRequest, now: Now) -> Result<Option<Claim>, String> {
+    pub(crate) fn claim(&self, request: &OrderRequest, now: Now) -> Result<Option<Claim>, Refused> {
         let OrderRequest { order, idempotency_key: Some(key), received } = request else { return Ok(None) };
         if !order.what.takes_idempotency_key() {
-            return Err("this order takes no idempotency key: give it without one".to_owned());
+            return Err(
+                RefusedKind::Invalid.because("this order takes no idempotency key: give it without one")
+            );
         }
         let starts = matches!(
             order.what,
             OrderKind::Run { .. } | OrderKind::Drill { .. } | OrderKind::EndDrill { .. }
         );
         if starts && self.sites.is_none() && self.setup.config.sites.len() > 1 {
-            return Err(
+            return Err(RefusedKind::Invalid.because(
                 "the sites share no store, so an idempotency key cannot prevent another site from starting \
-                        the workflow again: give the order without a key, and at one site only"
-                    .to_owned(),
-            );
+                        the workflow again: give the order without a key, and at one site only",
+            ));
         }
-        Ok(Some(Claim::new(key, order, *received, now.wall)))
+        Ok(Some(Claim::chosen(key, order, *received, now.wall)))
+    }
+
+    /// The claim of an order without a key; `None` if no site would repeat the order.
+    pub(crate) fn generate_claim(&mut self, order: &Order, now: Now) -> Option<Claim> {
+        (self.sites.is_some() && order.what.takes_idempotency_key())
+            .then(|| Claim::generated(&self.setup.config.site.name, self.rng.u64(..), order, now.wall))
     }
 
     /// Whether a request that was just answered has done nothing, because another request has used its key.
     ///
     /// Only the stored answer can tell: two sites can receive the same order before either knows of the other.
-    pub fn was_repetition(&self, request: &OrderRequest, now: Now) -> bool {
-        let Ok(Some(claim)) = self.claim(&request.legible(), now) else { return false };
-        self.first_answer(&claim, now.wall).is_some_and(|first| first.received != claim.received)
+    pub(crate) fn was_repetition(&self, claim: &Claim, now: Now) -> bool {
+        self.first_answer(claim, now.wall).is_some_and(|first| first.received != claim.received)
     }
 
     /// The result of an order that was given at this site, if it repeats an earlier one.
@@ -48,40 +55,43 @@ impl Daemon {
     /// # Errors
     /// The key was used for another order.
     pub(crate) fn repeated(
-        &mut self,
+        &self,
         claim: &Claim,
         what: &OrderKind,
         now: Now,
-    ) -> Result<Option<OrderResult>, String> {
+    ) -> Result<Option<Pending>, Refused> {
         match self.local_answer(claim, now.wall) {
-            Some(answered) => self.answer_again(claim, answered, what).map(Some),
+            Some(answered) => {
+                let is_local =
+                    self.setup.config.sites.len() > 1 && self.shared_answer(claim, now.wall).is_none();
+                let kind = if is_local { AcceptedKind::Local } else { AcceptedKind::Stored };
+                self.answer_again(claim, answered, kind, what).map(Some)
+            }
             None => self.repeated_at_any_site(claim, what, now),
         }
     }
 
     /// Like [`Self::repeated`], but ignores what this site has carried out without the shared store.
     pub(crate) fn repeated_at_any_site(
-        &mut self,
+        &self,
         claim: &Claim,
         what: &OrderKind,
         now: Now,
-    ) -> Result<Option<OrderResult>, String> {
+    ) -> Result<Option<Pending>, Refused> {
         if let Some(answered) = self.shared_answer(claim, now.wall) {
-            return self.answer_again(claim, answered, what).map(Some);
+            return self.answer_again(claim, answered, AcceptedKind::Stored, what).map(Some);
         }
-        let receipt = self.answers.receipt();
-        let waiting = self.answers.waiting.values_mut().find(|(first, _)| first.key == claim.key);
-        let Some((first, repetitions)) = waiting else { return Ok(None) };
+        let waiting = self.answers.waiting.iter().find(|(_, first)| first.key == claim.key);
+        let Some((receipt, first)) = waiting else { return Ok(None) };
         claim.check_repeats(&first.fingerprint)?;
-        repetitions.push(receipt);
-        Ok(Some(OrderResult::Later(receipt)))
+        Ok(Some(Pending::Engine(*receipt)))
     }
 
     /// Whether an order repeats one that was carried out.
     ///
     /// # Errors
     /// The key was used for another order.
-    pub(crate) fn is_repeated(&self, claim: &Claim, now: Now) -> Result<bool, String> {
+    pub(crate) fn is_repeated(&self, claim: &Claim, now: Now) -> Result<bool, Refused> {
         let first = self.first_answer(claim, now.wall);
         first.map_or(Ok(false), |first| claim.check_repeats(&first.fingerprint).map(|()| true))
     }
@@ -105,16 +115,18 @@ impl Daemon {
     }
 
     fn answer_again(
-        &mut self,
+        &self,
         claim: &Claim,
         first: Answered,
+        kind: AcceptedKind,
         what: &OrderKind,
-    ) -> Result<OrderResult, String> {
+    ) -> Result<Pending, Refused> {
         claim.check_repeats(&first.fingerprint)?;
         let reply = match first.answer {
             // The first order may not be written yet, so this answer waits for the store too.
             FirstAnswer::Message(message) => {
-                return Ok(OrderResult::Done { message, ticket: self.ticket(what).of_repetition() });
+                let accepted = Accepted { kind, ..Accepted::stored(message) };
+                return Ok(Pending::Write(accepted, self.ticket(what).of_repetition()));
             }
             FirstAnswer::Reply(reply) => reply,
             FirstAnswer::Started { workflow, tag, after } => {
@@ -127,44 +139,44 @@ impl Daemon {
                 id.ok_or_else(gone)?.to_string()
             }
         };
-        let receipt = self.answers.receipt();
-        self.replies.push((receipt, Ok(reply)));
-        Ok(OrderResult::Later(receipt))
+        Ok(Pending::Nothing(Ok(Accepted::stored(reply))))
     }
 
     /// Remembers the result of an order that was just carried out.
-    pub(crate) fn keep_result(&mut self, claim: &Claim, what: &OrderKind, result: &OrderResult, now: Now) {
+    pub(crate) fn keep_result(&mut self, claim: &Claim, what: &OrderKind, result: &Pending, now: Now) {
         match result {
-            OrderResult::Done { message, .. } => {
-                self.keep_answer(&claim.key, claim.answered(FirstAnswer::message(message), now.wall));
+            // Only a leader is asked for a generated key. Without room, the order's time alone prevents a repetition.
+            Pending::Write(..) if !(claim.is_chosen() || (self.decides() && self.has_room_for_answer())) => {}
+            Pending::Write(accepted, _) => {
+                self.keep_answer(claim, FirstAnswer::message(&accepted.message), now.wall);
                 self.tie_to_effect(&claim.key, what, now);
             }
-            OrderResult::Later(receipt) => {
-                drop(self.answers.waiting.insert(*receipt, (claim.clone(), Vec::new())))
-            }
-            OrderResult::Asked(_) => {}
+            Pending::Engine(receipt) => drop(self.answers.waiting.insert(*receipt, claim.clone())),
+            Pending::Leader(_) | Pending::Nothing(_) => {}
         }
     }
 
-    fn keep_answer(&mut self, key: &str, answered: Answered) {
+    fn keep_answer(&mut self, claim: &Claim, answer: FirstAnswer, now: Timestamp) {
+        let answered = claim.answered(answer, now);
+        let (prefix, limit) = claim.pool();
         if let Some(sites) = self.sites.as_mut().filter(|sites| sites.leads()) {
-            for old in displaced(&sites.all_answered(), answered.at) {
+            for old in displaced(&sites.all_answered(prefix), limit, now) {
                 sites.share_answered(&old, None);
             }
-            return sites.share_answered(key, Some(&answered));
+            return sites.share_answered(&claim.key, Some(&answered));
         }
-        for old in displaced(&self.answers.local, answered.at) {
+        for old in displaced(&self.answers.local, limit, now) {
             self.answers.local.remove(&old);
             self.outbox.remove(old);
         }
-        self.outbox.put(key, &answered);
-        self.answers.local.insert(key.to_owned(), answered);
+        self.outbox.put(&claim.key, &answered);
+        self.answers.local.insert(claim.key.clone(), answered);
     }
 
     /// The answers that must be written together with the engine's next records.
     pub(crate) fn answers_in_batch(&self, now: Now) -> Values {
         let answers = self.engine.receipts_in_batch().filter_map(|(receipt, record)| {
-            let (claim, _) = self.answers.waiting.get(&receipt)?;
+            let claim = self.answers.waiting.get(&receipt)?;
             let answer = match record {
                 Record::Started(started) => FirstAnswer::Started {
                     workflow: started.plan.workflow.clone(),
@@ -188,16 +200,15 @@ impl Daemon {
     pub(crate) fn reply_stored(&mut self, receipt: Receipt, execution: Option<String>, now: Now) {
         // Scripts and callers of webhooks parse this reply.
         let reply = execution.unwrap_or_else(|| DONE.to_owned());
-        if let Some((claim, _)) = self.answers.waiting.get(&receipt).cloned() {
-            self.keep_answer(&claim.key, claim.answered(FirstAnswer::Reply(reply.clone()), now.wall));
+        if let Some(claim) = self.answers.waiting.remove(&receipt) {
+            self.keep_answer(&claim, FirstAnswer::Reply(reply.clone()), now.wall);
         }
-        self.reply(receipt, &Ok(reply));
+        self.reply(receipt, &Ok(Accepted::stored(reply)));
     }
 
     /// Replies to an order that has waited for the engine, and to its repetitions.
-    pub(crate) fn reply(&mut self, receipt: Receipt, result: &Result<String, String>) {
-        let repetitions = self.answers.waiting.remove(&receipt).map(|(_, repetitions)| repetitions);
-        let receipts = std::iter::once(receipt).chain(repetitions.into_iter().flatten());
-        self.replies.extend(receipts.map(|receipt| (receipt, result.clone())));
+    pub(crate) fn reply(&mut self, receipt: Receipt, reply: &Reply) {
+        self.answers.waiting.remove(&receipt);
+        self.replies.end_engine_wait(receipt, reply);
     }
 }

@@ -108,7 +108,11 @@ impl Entry for SiteView {
             return Some(Severity::Critical);
         }
         let is_odd = !self.connected || !self.serving || self.blind.is_some() || !self.differs.is_empty();
-        (is_odd || self.anycast.is_some_and(Cause::is_notable)).then_some(Severity::Warning)
+        (is_odd
+            || self
+                .anycast
+                .is_some_and(|cause| cause.is_notable() || (cause == Cause::NoSharedState && !self.here)))
+        .then_some(Severity::Warning)
     }
 }
 

@@ -17,10 +17,11 @@ use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
 use super::{anycast_rules, declared_rules, load_rules, service_rules};
+use crate::anycast::Cause;
 use crate::command::suggested;
 use crate::oversight::AlertKind;
 use crate::view::{GroupView, RegionView, SiteView, Status};
-use crate::{EvenIf, OrderKind, StoreUsage, in_place_of_refused};
+use crate::{EvenIf, Gap, Knowledge, OrderKind, StoreUsage, in_place_of_refused};
 
 /// All problems, those of regions first. `services` takes the place of `status.services`, which is not read.
 pub fn problems(
@@ -113,6 +114,21 @@ fn is_nearly_full(usage: StoreUsage) -> bool {
 fn store(status: &Status) -> Vec<Problem> {
     let problem = |severity, summary: &str| Problem::new(Kind::Store, severity, Subject::Daemon, summary);
     let mut found = Vec::new();
+    if let Some(gap) = status.shared_state.as_ref().and_then(Knowledge::gap).filter(|_| status.serving) {
+        let lacking =
+            problem(Critical, "this site has no shared state, and answers some names with SERVFAIL");
+        let advice = match gap {
+            Gap::NoCopy => ". Restore the link to etcd, or a backup. Only if the state is lost everywhere:",
+            _ => "",
+        };
+        let commands = Vec::from_iter(gap.remedy().map(|order| suggested(&order, status.at)));
+        let needs_operator = !commands.is_empty();
+        found.push(Problem {
+            commands,
+            needs_operator,
+            ..lacking.because(format!("{gap}{advice}")).affecting_clients(true)
+        });
+    }
     if status.store_behind.is_some() {
         found.push(problem(Critical, "etcd has lost shared state"));
     }
@@ -247,6 +263,7 @@ pub(crate) fn describe_site(site: &SiteView) -> &'static str {
         (false, _) if site.away_since.is_some() => "is lost",
         (false, _) => "has not reported",
         (true, _) if site.blind.is_some() => "is blind",
+        (true, true) if site.anycast == Some(Cause::NoSharedState) => Cause::NoSharedState.describe(),
         (true, false) => "does not serve DNS",
         (true, true) if !site.differs.is_empty() => "differs from this site",
         (true, true) => "serves",
@@ -303,7 +320,16 @@ fn names(status: &Status) -> Vec<Problem> {
         };
         Some(Problem::new(Kind::Dnssec, severity, Subject::Zone(name), summary).because(why))
     });
-    aliases.chain(withheld).chain(signed).collect()
+    let lagging: BTreeSet<&String> = status.signed_zones.iter().flat_map(|zone| &zone.blocked_by).collect();
+    let blocked = lagging.into_iter().map(|site| {
+        let zones = status.signed_zones.iter().filter(|zone| zone.blocked_by.contains(site));
+        let zones: Vec<String> = zones.map(|zone| zone.zone.to_string()).collect();
+        let summary = format!("the key rollover of {} waits for site {site}", listed(&zones));
+        Problem::new(Kind::Dnssec, Warning, Subject::Site(site.clone()), summary)
+            .because("it may still answer with older keys. Reconnect it, or, if no queries reach it:")
+            .waiting_for([suggested(&OrderKind::RollWithout { site: site.clone() }, status.at)])
+    });
+    aliases.chain(withheld).chain(signed).chain(blocked).collect()
 }
 
 /// What an operator must decide about an execution.

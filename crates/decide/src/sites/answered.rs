@@ -1,4 +1,4 @@
-//! The answers to orders with an idempotency key, in the shared store.
+//! The answers to orders, in the shared store.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,10 @@ use pointsman_base::Now;
 use super::Sites;
 use super::content::read;
 use super::late::subject;
-use crate::idempotency::{Answered, Claim, PREFIX};
+use super::protocol::STATE;
+use crate::idempotency::{Answered, Claim};
 use crate::keys::StateKey;
-use crate::{Daemon, OrderKind};
+use crate::{Daemon, OrderKind, Refused, RefusedKind};
 
 /// The most values that must be written together. Etcd takes 128 operations in one request.
 const TIED_MAX: usize = 80;
@@ -19,12 +20,9 @@ impl Sites {
         self.current().get(StateKey::Other(key))
     }
 
-    pub(crate) fn all_answered(&self) -> BTreeMap<String, Answered> {
-        let answered = self.current().states().filter_map(|(key, text)| match key {
-            StateKey::Other(key) if key.starts_with(PREFIX) => Some((key.to_owned(), read(text)?)),
-            _ => None,
-        });
-        answered.collect()
+    pub(crate) fn all_answered(&self, prefix: &str) -> BTreeMap<String, Answered> {
+        let stored = self.current().below(StateKey::Other(prefix).shared());
+        stored.filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), read(text)?))).collect()
     }
 
     pub(crate) fn share_answered(&mut self, key: &str, answered: Option<&Answered>) {
@@ -45,19 +43,30 @@ impl Sites {
 }
 
 impl Daemon {
-    /// Checks that one write can hold another answer together with its order's effect.
-    pub(crate) fn check_room_for_answer(&self) -> Result<(), String> {
-        match self.sites.as_ref().is_some_and(|sites| sites.outbox.longest_tie() >= TIED_MAX) {
-            true => {
-                Err("too many orders wait for the shared store: give this one again in a moment".to_owned())
-            }
-            false => Ok(()),
+    /// Whether one write can hold another answer together with its order's effect.
+    pub(crate) fn has_room_for_answer(&self) -> bool {
+        self.sites.as_ref().is_none_or(|sites| sites.outbox.longest_tie() < TIED_MAX)
+    }
+
+    /// Refuses an order whose client relies on an answer that cannot be stored.
+    pub(crate) fn check_room_for_answer(&self, claim: &Claim) -> Result<(), Refused> {
+        if claim.is_chosen() && !self.has_room_for_answer() {
+            let why = "too many orders wait for the shared store: give this one again in a moment";
+            return Err(RefusedKind::Unavailable.because(why));
         }
+        Ok(())
     }
 
     /// Makes the leader write an answer together with what its order has changed.
     pub(crate) fn tie_to_effect(&mut self, key: &str, what: &OrderKind, now: Now) {
-        let Some(subject) = subject(what).filter(|_| self.sites.as_ref().is_some_and(Sites::leads)) else {
+        let subject = match what {
+            OrderKind::DrainSite { site, .. } | OrderKind::ReleaseSite { site } => {
+                Some(StateKey::SiteDrain(site))
+            }
+            OrderKind::RollWithout { site } => Some(StateKey::Exempt(site)),
+            _ => subject(what),
+        };
+        let Some(subject) = subject.filter(|_| self.sites.as_ref().is_some_and(Sites::leads)) else {
             return;
         };
         self.share_state(now);

@@ -27,6 +27,8 @@ pub(super) enum Key<'a> {
     Applied(&'a str),
     Clock(&'a str),
     Offers(&'a str),
+    Signing(&'a str),
+    Outcome,
     /// An order of the named site.
     Order(&'a str),
     /// An answer to the named site.
@@ -46,6 +48,8 @@ impl<'a> Key<'a> {
             Some(("applied", site)) => Self::Applied(site),
             Some(("clocks", site)) => Self::Clock(site),
             Some(("offers", site)) => Self::Offers(site),
+            Some(("signing", site)) => Self::Signing(site),
+            Some(("outcomes", _)) => Self::Outcome,
             Some(("orders", rest)) => Self::Order(site(rest)),
             Some(("answers", rest)) => Self::Answer(site(rest)),
             Some(_) if is_journal(key) => Self::Journal,
@@ -123,6 +127,11 @@ impl Content {
         self.0.iter()
     }
 
+    /// The keys that begin with a prefix, with their values.
+    pub(super) fn below(&self, prefix: String) -> impl Iterator<Item = (&String, &String)> {
+        self.0.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix))
+    }
+
     /// The keys of the state with their values, apart from updated record sets: there can be very many of those.
     pub(super) fn states(&self) -> impl Iterator<Item = (StateKey<'_>, &str)> {
         let sets = StateKey::Records("").shared();
@@ -134,6 +143,11 @@ impl Content {
     /// The state, with its keys as in the embedded store.
     pub(super) fn state(&self) -> BTreeMap<String, Value> {
         self.states().filter_map(|(key, text)| Some((key.to_string(), read(text)?))).collect()
+    }
+
+    /// Whether no service was ever dialled, and no zone was updated.
+    pub(super) fn is_unused(&self) -> bool {
+        !self.states().any(|(key, _)| matches!(key, StateKey::Dial(_) | StateKey::Update(_)))
     }
 
     pub(super) fn has(&self, key: &str) -> bool {
@@ -156,7 +170,10 @@ impl Content {
         for (key, text) in changes {
             match text {
                 Some(text) => drop(self.0.insert(key.clone(), text.clone())),
-                None if key.ends_with('/') => self.0.retain(|known, _| !known.starts_with(key)),
+                None if key.ends_with('/') => {
+                    let gone: Vec<String> = self.below(key.clone()).map(|(key, _)| key.clone()).collect();
+                    gone.iter().for_each(|key| drop(self.0.remove(key)));
+                }
                 None => drop(self.0.remove(key)),
             }
         }

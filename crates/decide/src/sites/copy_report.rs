@@ -19,6 +19,9 @@ pub(super) struct CopyReport {
     /// What is in the copy, for the operator who has to choose.
     pub summary: String,
     pub counters: Counters,
+    /// See [`Content::is_unused`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
     /// What an operator at this site has chosen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub choice: Option<Choice>,

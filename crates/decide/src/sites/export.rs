@@ -19,10 +19,13 @@ use serde_json::json;
 
 use super::content::Key;
 use super::journal::replay;
+use super::knowledge::START;
+use super::outcomes::UNRECORDED;
 use super::protocol::{Head, STATE};
 use super::{CLOCKS, COPY, OWED};
 use crate::ServiceMemory;
 use crate::dial_book::StoredDial;
+use crate::idempotency::GENERATED_PREFIX;
 use crate::keys::StateKey;
 use crate::updates::ZoneHead;
 
@@ -92,7 +95,8 @@ pub fn convert(
     epoch: u64,
 ) -> Result<Option<Conversion>, String> {
     let has_copy = state.iter().any(|(key, _)| key.strip_prefix(COPY) == Some(Key::HEAD));
-    let is_shared = |key: &str| key.starts_with(COPY) || [OWED, CLOCKS, SHARED_AFTER].contains(&key);
+    let is_shared =
+        |key: &str| key.starts_with(COPY) || [OWED, CLOCKS, SHARED_AFTER, START, UNRECORDED].contains(&key);
     let needs_nothing = match mode {
         StoreMode::Shared => has_copy,
         StoreMode::Single => !state.iter().any(|(key, _)| is_shared(key)),
@@ -223,7 +227,9 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
         | StateKey::Ordered(_)
         | StateKey::Lineage
         | StateKey::Filling
+        | StateKey::Exempt(_)
         | StateKey::Unverified => None,
+        StateKey::Other(key) if key.starts_with(GENERATED_PREFIX) => None,
         _ => Some(verbatim()),
     })
 }

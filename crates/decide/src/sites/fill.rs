@@ -15,7 +15,7 @@ use super::content::{Content, Key, head_change, read, text};
 use super::copy_report::{Choice, CopyReport, Counters};
 use super::lineage::Version;
 use super::protocol::Head;
-use crate::arming::Ahead;
+use crate::arming::{Ahead, Unverified};
 use crate::dial_book::StoredDial;
 use crate::journal::Limit;
 use crate::keys::StateKey;
@@ -67,7 +67,7 @@ impl Fill {
         let lineage = if is_restore { own.restored(&versions, epoch, id) } else { own.continued(epoch, id) };
         target.set(StateKey::Lineage, &lineage);
         target.set(StateKey::Ahead, &ahead);
-        target.set(StateKey::Unverified, &true);
+        target.set(StateKey::Unverified, &copy.get(StateKey::Unverified).unwrap_or(Unverified::Copy));
         let choice = others.iter().find_map(|other| other.choice.clone());
         Self { choice, target, is_restore, head: Head { epoch, write: 0, next: head.next }, batches: None }
     }
@@ -168,6 +168,7 @@ mod tests {
         CopyReport {
             version: content.version(),
             summary: String::new(),
+            is_unused: false,
             counters: Counters::of(content),
             choice: None,
         }

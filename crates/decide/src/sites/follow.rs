@@ -25,7 +25,9 @@ impl Daemon {
     pub fn shared(&mut self, event: SharedEvent, now: Now) {
         self.watch_clock(now);
         let Some(sites) = &mut self.sites else { return };
+        sites.is_reading = event == SharedEvent::Reading;
         match event {
+            SharedEvent::Reading => {}
             SharedEvent::Joined(content) => self.joined(content, now),
             SharedEvent::Changed(changes) => self.shared_changed(changes, now),
             SharedEvent::Elected { epoch, resumed } => {
@@ -40,6 +42,7 @@ impl Daemon {
                 if let Some(sites) = &mut self.sites {
                     // Old reports would be shown as the current state of the other sites.
                     sites.peers.reports.clear();
+                    sites.was_away = true;
                     (sites.link, sites.usage) = (Link::Alone { why }, None);
                 }
                 self.withdraw_orders(|_, _| true, now);
@@ -55,6 +58,7 @@ impl Daemon {
     /// Whether the shared store has been read. Also true if there is no shared store.
     pub fn has_joined(&self) -> bool {
         self.sites.as_ref().is_none_or(|sites| sites.alone().is_none() && !sites.awaits_first_copy())
+            && !self.lacks_orders()
     }
 
     /// Whether this site is cut off from the shared store, and so performs no promotions.
@@ -68,6 +72,8 @@ impl Daemon {
         (sites.link, sites.leader, sites.last_report) = (Link::Follows, None, None);
         sites.peers.applied.clear();
         sites.peers.offers.clear();
+        sites.peers.served_keys.clear();
+        sites.outcomes.note_rejoined();
         sites.orders.forget_mail();
         sites.clocks.measure(now.mono);
         let known = sites.peers.reports.keys().chain(&self.setup.config.sites);
@@ -125,6 +131,8 @@ impl Daemon {
                 Key::Applied(site) if site != sites.name => {
                     update(&mut sites.peers.applied, site, text.as_deref())
                 }
+                Key::Signing(site) => update(&mut sites.peers.served_keys, site, text.as_deref()),
+                Key::Outcome => sites.outcomes.note_stored(key, text.as_deref()),
                 Key::Offers(site) => update(&mut sites.peers.offers, site, text.as_deref()),
                 Key::Clock(site) if site != sites.name => {
                     self.record_clock_reading(site, text.as_deref(), now)

@@ -13,6 +13,8 @@ use pointsman_base::Timestamp;
 use pointsman_workflow::{Entry, Order, Record, Replayed, Stamp, Thread, Token};
 use serde::{Deserialize, Serialize};
 
+use super::protocol::STATE;
+
 /// Maximum number of ended executions that are kept.
 const ENDED_MAX: usize = 1000;
 const OPEN: &str = "journal/";
@@ -178,7 +180,8 @@ pub(super) fn order_in(key: &str, text: &str) -> Option<(Timestamp, Order)> {
 /// A record that this program cannot read, and why.
 pub(super) fn replay(content: &BTreeMap<String, String>) -> Result<Vec<Replayed>, String> {
     let mut rows: BTreeMap<u64, (&String, bool)> = BTreeMap::new();
-    for (key, text) in content {
+    // The state sorts after the journal, and can have very many keys.
+    for (key, text) in content.range(..STATE.to_owned()) {
         let Some((thread, index)) = place(key) else { continue };
         rows.entry(index).or_insert((text, false)).1 |= thread == Some(index);
     }

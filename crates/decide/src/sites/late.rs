@@ -31,6 +31,8 @@ pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::ReleaseSite { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
+        | OrderKind::StartEmpty
+        | OrderKind::RollWithout { .. }
         | OrderKind::ShareKeys { .. }
         | OrderKind::Update { .. }
         | OrderKind::ResetUpdates { .. }

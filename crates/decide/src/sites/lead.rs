@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::content::{Content, head_change, text};
 use super::evidence::assess;
 use super::journal::Journal;
+use super::outcomes::UNRECORDED;
 use super::protocol::{Head, LeaderWrite, STATE, SharedWork};
 use super::{Link, Sites};
 use crate::arming::{Ahead, Arming};
@@ -19,7 +20,7 @@ use crate::dial_book::{StoredDial, names_of};
 use crate::journal::{Limit, Outbox};
 use crate::keys::StateKey;
 use crate::updates::Ledger;
-use crate::{Event, Write};
+use crate::{Event, Refused, Write};
 
 /// Etcd takes 128 operations and 1.5 MiB in one request. A write has values and records of the workflow engine. A
 /// record is escaped once more when it is stored, and can be stored under two threads.
@@ -65,9 +66,9 @@ impl Daemon {
                 self.engine = engine;
                 self.engine.limit_batches(RECORDS_MAX.values, RECORDS_MAX.octets);
                 self.engine.run_by(&sites.name);
-                if !resumed {
-                    self.engine.inherits(now.mono);
-                }
+                // The hooks of this process's earlier term may still run.
+                let ended = (resumed && !sites.orders.has_led()).then_some(version.head.epoch);
+                self.engine.inherits(now.mono, ended);
             }
             Err(reason) => self.events.push(Event::Store { healthy: false, reason }),
         }
@@ -99,8 +100,14 @@ impl Daemon {
         }
         let refusal = Refusal::NotStored(format!("this site is no longer the leader: {why}"));
         for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
-            self.refused(receipt, &refusal);
+            self.triggers.settle(receipt, Err(&refusal));
+            // The last write may have reached the store.
+            self.reply(
+                receipt,
+                &Err(Refused::outcome_unknown(&format!("this site has lost leadership ({why})"))),
+            );
         }
+        self.replies.forget_sites();
         self.answers.waiting.clear();
         self.triggers.abandon_starts();
         let Some(sites) = &mut self.sites else { return };
@@ -149,6 +156,15 @@ impl Daemon {
             _ => {}
         }
         self.judge_together(now);
+        let Some(sites) = &mut self.sites else { return };
+        let leads = sites.leads();
+        if leads {
+            sites.review_exemptions(&self.setup.config.sites);
+        }
+        if let Some(changes) = sites.outcomes.settle(&sites.name, &mut self.engine, leads) {
+            sites.own.extend(changes);
+            self.outbox.set(UNRECORDED, Some(&sites.outcomes.own()).filter(|own| !own.is_empty()));
+        }
     }
 
     /// Processes what enough sites agree on about each region.
@@ -183,9 +199,9 @@ impl Daemon {
     }
 
     /// Queues what operators and workflows have ordered since the last time.
-    pub(super) fn share_state(&mut self, now: Now) {
+    pub(crate) fn share_state(&mut self, now: Now) {
         let config = &self.setup.config;
-        let Some(sites) = &mut self.sites else { return };
+        let Some(sites) = self.sites.as_mut().filter(|sites| sites.leads()) else { return };
         sites.share(StateKey::Automation, self.off.as_ref());
         let counted = |key: &str| sites.sent.get(StateKey::parse(key));
         for (key, version) in self.publisher.zones.uncounted(counted, self.updates.newest(), now) {
@@ -227,8 +243,7 @@ impl Daemon {
     /// What the connection to the store has to do now; `None` if the sites share no store.
     pub(crate) fn shared_work(&mut self, now: Now) -> Option<SharedWork> {
         if self.sites.as_ref()?.leads() {
-            self.share_state(now);
-            self.answer_others(now.mono);
+            self.tidy_orders();
         }
         let report = self.report();
         let stands = self.wants_to_lead(&report, now);
@@ -238,10 +253,10 @@ impl Daemon {
                 let write = sites.outbox.next(now.mono, self.updates.waiting() > 0);
                 write.and_then(|write| sites.compose(self.epoch, write, &mut self.updates, now))
             }
-            false => sites.continue_fill(&self.setup.config, &mut self.rng, now).filter(|_| stands),
+            false => sites.continue_fill(&self.setup, &mut self.rng, now).filter(|_| stands),
         };
         let own = sites.take_own(report, self.updates.served.head, now);
-        Some(SharedWork { write, own, stands, answers: sites.orders.take_answers() })
+        Some(SharedWork { write, own, stands })
     }
 }
 

@@ -54,6 +54,12 @@ impl Version {
         other.head <= self.head && is_related && !own.terms.iter().any(skips)
     }
 
+    /// Whether the two versions began with different seeds of a store.
+    pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
+        let origin = |version: &Self| version.lineage.as_ref().map(|lineage| lineage.origin);
+        origin(self) != origin(other) && !self.includes(other) && !self.supersedes(other)
+    }
+
     /// Whether a copy was written back after `other` was current. That decision is final: either all sites were
     /// present, or an operator made it.
     pub(super) fn supersedes(&self, other: &Self) -> bool {

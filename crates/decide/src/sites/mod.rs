@@ -15,6 +15,8 @@
 //! | `applied/SITE` | that site, bound to a lease | the newest [`Head`] that it has applied |
 //! | `clocks/SITE` | that site, bound to a lease | a reading of its clock (`clocks`) |
 //! | `offers/SITE` | that site, bound to a lease | the workflows that it can run (`election`) |
+//! | `signing/SITE` | that site, bound to a lease | the DNSSEC keys that it serves (`signing`) |
+//! | `outcomes/SITE/TOKEN` | that site, bound to a lease | the result of a hook that it ran as the leader (`outcomes`) |
 //! | `orders/SITE/N` | that site, bound to a lease | an order for the leader (`orders`) |
 //! | `answers/SITE/N` | the leader | its result |
 //! | `state/…` | the leader | what operators and workflows have ordered, and what the sites have seen together |
@@ -24,6 +26,7 @@
 //! Only the leader writes the last three kinds, so nothing has to be merged. Every site keeps a copy of them on its
 //! disk. A site that cannot reach the store continues to answer, changes no role, and applies orders on traffic locally
 //! until it can hand them to the leader. It does the same while the store is behind its copy (`recovery`).
+//! Without a copy it answers only what its files say (`knowledge`).
 
 mod answered;
 mod anycast;
@@ -36,15 +39,19 @@ mod feed;
 mod fill;
 mod export;
 mod follow;
+mod joining;
 mod journal;
+mod knowledge;
 mod late;
 mod lead;
 mod lineage;
 mod orders;
+mod outcomes;
 mod protocol;
 mod recovery;
 mod report;
 mod show;
+mod signing;
 mod site_report;
 mod updates;
 
@@ -54,7 +61,7 @@ use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_region::RegionState;
 use pointsman_sign::SharedKeys;
 use pointsman_wire::Name;
-use pointsman_workflow::Replayed;
+use pointsman_workflow::{LateOutcome, Replayed};
 use serde_json::Value;
 
 use self::clocks::Clocks;
@@ -66,13 +73,17 @@ pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, con
 pub use self::feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
 pub use self::journal::Changes;
 use self::journal::Journal;
+use self::knowledge::Assessment;
+pub use self::knowledge::{Gap, Knowledge};
 pub(super) use self::late::Stamp;
 pub(super) use self::lineage::Lineage;
 use self::orders::Orders;
-pub use self::orders::Ticket;
+pub(super) use self::orders::Ticket;
+use self::outcomes::{Outcomes, UNRECORDED};
 use self::protocol::STATE;
 pub use self::protocol::{Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
 use self::recovery::Recovery;
+pub use self::signing::ServedKeys;
 use self::site_report::SiteReport;
 use super::Setup;
 use super::dial_book::DialBook;
@@ -105,6 +116,13 @@ enum Link {
 pub(super) struct Sites {
     name: String,
     link: Link,
+    /// The store has responded, and its content is on the way.
+    is_reading: bool,
+    /// This process has failed to reach the store at some time.
+    was_away: bool,
+    assessment: Assessment,
+    outcomes: Outcomes,
+    served_keys: ServedKeys,
     /// This site's copy of the shared state. Before it has shared any, what its embedded store would become.
     copy: Content,
     /// Where the embedded journal has ended, for a site that fills an empty store.
@@ -158,6 +176,7 @@ struct Peers {
     /// Separate from the reports, which are large, because every order changes this at every site.
     applied: BTreeMap<String, Head>,
     offers: BTreeMap<String, Offers>,
+    served_keys: BTreeMap<String, ServedKeys>,
     /// The table of each site's last report. Unlike the reports, it is kept while the store cannot be reached.
     tables: BTreeMap<String, Generation>,
     /// Sites without a report, and since when.
@@ -185,6 +204,11 @@ impl Sites {
         let mut sites = Self {
             name: setup.config.site.name.clone(),
             link: Link::Alone { why: NOT_YET.to_owned() },
+            is_reading: false,
+            was_away: false,
+            assessment: Assessment::restored(state),
+            outcomes: Outcomes::restored(read(&local(UNRECORDED)).unwrap_or_default()),
+            served_keys: ServedKeys::new(),
             copy: Content::default(),
             embedded,
             unreadable: BTreeMap::new(),
@@ -310,6 +334,11 @@ impl Sites {
         }
         self.share(StateKey::Keys(zone), Some(keys));
         Ok(())
+    }
+
+    /// Keeps the outcome of a call until it is in the journal.
+    pub(super) fn keep_outcome(&mut self, outcome: LateOutcome) {
+        self.outcomes.keep(outcome);
     }
 
     /// The shared state with its keys as in the embedded store.

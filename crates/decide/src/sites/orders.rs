@@ -2,28 +2,32 @@
 //!
 //! An order on traffic that cannot reach the leader is applied locally and *owed*: it is stored, and handed over as a
 //! late order (`late`) once there is a leader.
+//!
+//! A leader may have stored an order that it has not answered. So an order keeps its claim and its time on every way:
+//! the claim finds the stored result, and the time keeps the order from replacing a later one.
 
 mod daemon;
+mod leader;
 
 use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Timestamp};
-use pointsman_workflow::{Identity, OrderVerb, Receipt};
+use pointsman_workflow::{Identity, OrderVerb};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
 use super::clocks::shifted;
-use super::content::{read, text};
+use super::content::{Content, read, text};
 use super::late::{Revision, subject};
 use crate::idempotency::Claim;
 use crate::journal::Outbox;
 use crate::keys::StateKey;
-use crate::{Order, OrderKind};
+use crate::{Accepted, Order, OrderKind, Refused, Reply};
 
 /// Identifies the write that will hold an order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     /// The epoch of the leader that writes it to the shared store; `None`: it goes to the embedded store.
     epoch: Option<u64>,
     round: u64,
@@ -52,8 +56,32 @@ pub(super) struct Handed {
     /// What that site knew of the order's subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base: Option<Revision>,
+    /// The claim to a key that the client has chosen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     claim: Option<Claim>,
+    /// The claim to a generated key, which earlier releases may ignore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    identity: Option<Claim>,
+    /// When it was given. `None`: by an earlier release, which reads only [`Answer::Text`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    given: Option<Timestamp>,
+}
+
+/// The leader's reply in the store.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Answer {
+    Typed(Reply),
+    Text(Result<String, String>),
+}
+
+impl From<Answer> for Reply {
+    fn from(answer: Answer) -> Self {
+        match answer {
+            Answer::Typed(reply) => reply,
+            Answer::Text(result) => result.map(Accepted::stored).map_err(Refused::from),
+        }
+    }
 }
 
 /// Wraps an order so that earlier releases cannot read it. They would ignore the fields that restrict it.
@@ -63,6 +91,22 @@ struct Strict {
 }
 
 impl Handed {
+    /// `known`: the shared state at the order's site.
+    fn new(order: &Order, claim: Option<&Claim>, given: Timestamp, known: &Content) -> Self {
+        Self {
+            order: order.clone(),
+            alone_since: None,
+            base: subject(&order.what).map(|subject| Revision::of(known, subject)),
+            claim: claim.filter(|claim| claim.is_chosen()).cloned(),
+            identity: claim.filter(|claim| !claim.is_chosen()).cloned(),
+            given: Some(given),
+        }
+    }
+
+    fn claim(&self) -> Option<&Claim> {
+        self.claim.as_ref().or(self.identity.as_ref())
+    }
+
     fn text(&self) -> String {
         // A late order is in force at its site already, so every leader must be able to read it.
         match self.alone_since.is_none() && restriction(&self.order, self.claim.as_ref()).is_some() {
@@ -87,7 +131,9 @@ fn restriction(order: &Order, claim: Option<&Claim>) -> Option<(&'static str, &'
         OrderKind::Steer { question: Some(_), .. } => {
             Some(("which question is answered", "give the order on a control socket without `--question`"))
         }
-        _ => claim.map(|_| ("idempotency keys", "give the order without a key")),
+        _ => claim
+            .filter(|claim| claim.is_chosen())
+            .map(|_| ("idempotency keys", "give the order without a key")),
     }
 }
 
@@ -107,10 +153,6 @@ pub(super) struct Orders {
     unwritten: Vec<(u64, Handed)>,
     /// The stored list of owed orders must be written again once `unwritten` is empty.
     is_list_stale: bool,
-    /// Orders of other sites whose answers wait for a write: the answer's key and text.
-    answering: Vec<(String, String, Ticket)>,
-    receipts: BTreeMap<Receipt, String>,
-    answers: Vec<(String, Result<String, String>)>,
     /// For rounds that are written: the number of the write, and until when their answers wait for other sites.
     patience: BTreeMap<u64, (u64, Mono)>,
     /// The last term of this process: its epoch, what it had written, and why it ended.
@@ -151,16 +193,15 @@ impl Orders {
     pub(super) fn end_term(&mut self, epoch: u64, outbox: Outbox, why: &str) {
         let unwritten = std::mem::take(&mut self.unwritten).into_iter();
         unwritten.filter(|(round, _)| !outbox.has_written(*round)).for_each(|(_, handed)| self.owe(handed));
-        self.answering.clear();
-        self.receipts.clear();
         self.patience.clear();
         self.ended = Some((epoch, outbox, why.to_owned()));
     }
 
-    /// Moves the times of owed orders with a step of the clock. Returns whether there are any.
+    /// Moves the times of orders with a step of the clock. Returns whether any are owed.
     pub(super) fn shift(&mut self, step: SignedDuration) -> bool {
         let asking = self.asking.values_mut().map(|(handed, _)| handed);
-        for handed in self.owed.iter_mut().chain(asking).filter(|handed| handed.alone_since.is_some()) {
+        for handed in self.owed.iter_mut().chain(asking) {
+            handed.given = handed.given.map(|at| shifted(at, step));
             handed.alone_since = handed.alone_since.map(|at| shifted(at, step));
             if let Some(expires) = expiry(&mut handed.order.what) {
                 *expires = shifted(*expires, step);
@@ -184,13 +225,9 @@ impl Orders {
         self.mail.clear();
     }
 
-    /// Queues the result of an order that was answered with [`OrderResult::Asked`].
-    pub(super) fn answer(&mut self, key: String, result: Result<String, String>) {
-        self.answers.push((key, result));
-    }
-
-    pub(super) fn take_answers(&mut self) -> Vec<(String, Result<String, String>)> {
-        std::mem::take(&mut self.answers)
+    /// Whether this process was the leader before.
+    pub(super) fn has_led(&self) -> bool {
+        self.ended.is_some()
     }
 }
 

@@ -11,6 +11,8 @@ pub(super) const STATE: &str = "state/";
 /// Something that the connection to the store reports.
 #[derive(Clone, PartialEq, Debug)]
 pub enum SharedEvent {
+    /// The store responds, and its whole content is being read.
+    Reading,
     /// The store was reached. This is its whole content.
     Joined(BTreeMap<String, String>),
     /// Keys have changed since.
@@ -69,8 +71,6 @@ pub struct SharedWork {
     pub own: Changes,
     /// Whether this site wants to lead.
     pub stands: bool,
-    /// Results of orders that were answered with [`OrderResult::Asked`](crate::OrderResult::Asked).
-    pub answers: Vec<(String, Result<String, String>)>,
 }
 
 /// The leader site.

@@ -94,6 +94,7 @@ mod tests {
         CopyReport {
             version: version.cloned(),
             summary: String::new(),
+            is_unused: false,
             counters: Counters::default(),
             choice: None,
         }

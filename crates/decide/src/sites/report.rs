@@ -60,6 +60,7 @@ impl Daemon {
             reads_set_keys: true,
             reads_parallel_returns: true,
             reads_strict_orders: true,
+            reports_keys: true,
             anycast: Some(self.anycast.current.cause),
             eligible: self.is_eligible() && !self.is_retiring(),
             due: self.contested_triggers(),
@@ -126,7 +127,7 @@ impl Daemon {
         if let Some(recovery) = &sites.recovery {
             // Any site must be able to write its copy back, but only one that may lead seeds a new store.
             let may = own.eligible || (recovery.alarm().is_some() && !self.outbox.is_held());
-            return recovery.fill.is_some() || (may && sites.should_fill(&self.setup.config));
+            return recovery.fill.is_some() || (may && sites.should_fill(&self.setup.config, now.mono));
         }
         let here = Candidate { offers: &sites.offers, due: &own.due };
         let others =
@@ -198,6 +199,7 @@ impl Sites {
         let mut put = |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
         if self.last_report.is_none() {
             put("offers", text(&self.offers));
+            put("signing", text(&self.served_keys));
         }
         if let Some(reading) = self.clocks.publish(now) {
             put("clocks", text(&reading));

@@ -47,6 +47,9 @@ pub struct SiteReport {
     /// Whether its release honours idempotency keys, questions and credentials in the orders of other sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_strict_orders: bool,
+    /// Whether its release reports the DNSSEC keys that it serves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reports_keys: bool,
     /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<Cause>,

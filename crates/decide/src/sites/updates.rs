@@ -10,10 +10,11 @@ use pointsman_wire::Name;
 use super::content::Key;
 use super::protocol::{Head, STATE};
 use super::{Changes, Sites, Spreading, Ticket};
+use crate::Daemon;
 use crate::keys::StateKey;
+use crate::reply::{Accepted, Pending};
 use crate::updates::Ledger;
 use crate::zones::SharedVersion;
-use crate::{Daemon, OrderResult};
 
 /// How much longer than a lease an update waits for a site. A site that has died counts as connected for one lease.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
@@ -22,9 +23,9 @@ const SPREADING_MAX: usize = 4096;
 
 impl Daemon {
     /// The result of an order that is answered once all updates accepted so far are stored and served.
-    pub(crate) fn once_served(&self, words: String, mut ticket: Ticket) -> OrderResult {
+    pub(crate) fn once_served(&self, accepted: Accepted, mut ticket: Ticket) -> Pending {
         ticket.commits = Some(self.updates.accepted());
-        OrderResult::Done { message: words, ticket }
+        Pending::Write(accepted, ticket)
     }
 
     /// Whether every connected site serves this many commits; `None` while that is awaited.

@@ -69,6 +69,9 @@ pub struct ServiceCondition {
     pub answered: Vec<String>,
     /// The shares of its dial; empty if the policy decides.
     pub dial: BTreeMap<String, u32>,
+    /// A workflow switches it, and the site has no shared state.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub lacks_orders: bool,
     /// The regions that differ for this service in more than their health.
     #[serde(skip_serializing_if = "is_usual")]
     pub places: BTreeMap<String, PlaceCondition>,
@@ -121,6 +124,7 @@ impl Conditions {
         });
         let members = answered.chain(waiting).chain(absent);
         let mut state = ServiceState::resumed(config, id, service.history.clone(), members);
+        state.lacks_orders = service.lacks_orders;
         state.reclassify(service.answered.iter().filter_map(|name| config.regions.id(name)).collect());
         state
     }
@@ -195,6 +199,7 @@ impl Traffic {
         if !is_usual(&condition) || state.roster.members().keys().any(is_degraded) {
             condition.answered = state.answered().into_iter().map(name).collect();
         }
+        condition.lacks_orders = state.lacks_orders && !follows_health;
         condition.dial = state.dial().map(|dial| dial.shares.clone()).unwrap_or_default();
         condition
     }

@@ -24,6 +24,8 @@ pub(super) struct ServiceState {
     pub left: BTreeMap<String, Timestamp>,
     /// A workflow that will dial the service is running, or about to start.
     pub change_ahead: bool,
+    /// See [`Scene::lacks_orders`].
+    pub lacks_orders: bool,
     /// What is unusual about its answers.
     pub note: Note,
     /// See [`Traffic::last_resort`](super::Traffic::last_resort).
@@ -199,6 +201,7 @@ impl ServiceState {
             dial: self.dial(),
             serving: self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice),
             change_ahead: self.change_ahead,
+            lacks_orders: self.lacks_orders,
             steer,
             now,
         }

@@ -123,6 +123,12 @@ impl Daemon {
             return Err(refusal(Rcode::REFUSED, format!("site {primary} takes the updates of {apex}")));
         }
         let format = self.format_for_updates().map_err(|why| refusal(Rcode::SERVFAIL, why))?;
+        if self.lacks_orders() {
+            return Err(refusal(
+                Rcode::SERVFAIL,
+                "the leader site has no shared state; see `pointsman status`",
+            ));
+        }
         if image.is_vacant(apex.as_wire()) {
             return Err(refusal(Rcode::SERVFAIL, format!("{apex} could not be loaded")));
         }

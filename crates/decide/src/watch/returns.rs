@@ -227,7 +227,7 @@ impl Daemon {
     ) -> Result<Receipt, Refusal> {
         let ends = Ends {
             activate: trigger.region,
-            deactivate: self.view().region(writer).map_err(Refusal::Unfit)?,
+            deactivate: self.view().region(writer).map_err(|why| Refusal::Unfit(why.message))?,
         };
         let plan = workflow.plan(&self.setup.config, ends).map_err(|why| Refusal::Unfit(why.to_string()))?;
         let (plan, gate) = (self.informed(plan), self.view().gate());

@@ -127,6 +127,8 @@ impl<'a> Inventory<'a> {
             site,
             sites,
             site_regions,
+            // Each site compares its own mode.
+            observers: _,
             evidence,
             listen,
             tls,

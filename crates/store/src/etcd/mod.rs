@@ -37,7 +37,8 @@ use self::session::{Request, Session};
 /// No member of the cluster answers.
 pub async fn read_shared(options: &EtcdStore, prefix: &str) -> Result<BTreeMap<String, String>, String> {
     let prefix = format!("{}{prefix}", options.prefix);
-    let (_, found) = read::all(&Client::connect(options).await?, &prefix, read::PAGE_KEYS).await?;
+    let mut limit = read::PageLimit::NONE;
+    let (_, found) = read::all(&Client::connect(options).await?, &prefix, &mut limit).await?;
     Ok(found.into_iter().filter_map(|change| Some((change.key, change.text?))).collect())
 }
 

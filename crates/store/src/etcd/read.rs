@@ -1,11 +1,33 @@
 //! Reads the store's content, and checks that it continues what a site has seen.
 
+use std::time::Duration;
+
 use pointsman_decide::{Feed, KeyChange};
+use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{Page, Pair, Range};
 use pointsman_io::etcd::{Client, Refusal, below};
 
-/// Maximum number of keys in one page.
-pub(super) const PAGE_KEYS: i64 = 256;
+/// Number of keys in the first page.
+const FIRST_KEYS: i64 = 256;
+/// Pages grow until they reach this size or take this long. Etcd walks through all remaining keys for each page, so
+/// small pages would take quadratic time.
+const PAGE_OCTETS: usize = 16 << 20;
+const PAGE_TIME: Duration = Duration::from_secs(2);
+
+/// The most keys in one page. It shrinks when a page fails, because the link may be too slow for it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PageLimit(i64);
+
+impl PageLimit {
+    pub(super) const NONE: Self = Self(i64::MAX);
+}
+
+/// The number of keys to ask for after a full page.
+fn next_limit(keys: i64, octets: usize, took: Duration) -> i64 {
+    let room = (PAGE_OCTETS as f64 / octets as f64).min(PAGE_TIME.div_duration_f64(took));
+    // Most of a page's time can be that walk, so a slow page is no reason for smaller ones.
+    (keys as f64 * room.clamp(1.0, 8.0)) as i64
+}
 
 /// A key below `prefix`, without that prefix. `exists`: it was not deleted.
 pub(super) fn change(prefix: &str, pair: &Pair, exists: bool) -> KeyChange {
@@ -18,12 +40,24 @@ pub(super) fn change(prefix: &str, pair: &Pair, exists: bool) -> KeyChange {
     }
 }
 
-/// All keys below a prefix at one revision, and that revision. `limit`: most keys in one page.
-pub(super) async fn all(client: &Client, prefix: &str, limit: i64) -> Result<(u64, Vec<KeyChange>), String> {
+/// All keys below a prefix at one revision, and that revision.
+pub(super) async fn all(
+    client: &Client,
+    prefix: &str,
+    most: &mut PageLimit,
+) -> Result<(u64, Vec<KeyChange>), String> {
     let Range { key, end } = below(prefix);
-    let (mut page, mut all) = (Page { key, end, limit, revision: 0 }, Vec::new());
+    let (mut page, mut all) = (Page { key, end, limit: FIRST_KEYS.min(most.0), revision: 0 }, Vec::new());
     loop {
-        let found = client.page(page.clone()).await?;
+        let asked = Clock.mono();
+        let found = client.page(page.clone()).await.inspect_err(|_| {
+            // A connection that fails at once says nothing about the size, unless the page was a large one.
+            if Clock.mono().since(asked) >= PAGE_TIME || page.limit > FIRST_KEYS {
+                most.0 = (page.limit / 4).max(1);
+            }
+        })?;
+        let octets = found.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
+        page.limit = next_limit(page.limit, octets, Clock.mono().since(asked)).min(most.0);
         if page.revision == 0 {
             page.revision = found.header.map_or(0, |header| header.revision);
         }

@@ -102,8 +102,7 @@ pub(super) struct Session {
     stands: bool,
     own: OwnKeys,
     history: History,
-    /// Maximum number of keys in one page. It shrinks while pages take too long.
-    page_keys: i64,
+    page_limit: read::PageLimit,
     /// See [`super::SharedStore::leads`].
     leads_until: Arc<AtomicU64>,
     /// Since when the store has been reached without a break, in milliseconds of the monotonic clock; 0: it is not.
@@ -127,7 +126,7 @@ impl Session {
             stands: false,
             own: OwnKeys::default(),
             history: History::default(),
-            page_keys: read::PAGE_KEYS,
+            page_limit: read::PageLimit::NONE,
             leads_until,
             joined_since,
         }
@@ -262,9 +261,9 @@ impl Session {
         // This comes before the lease, which nothing renews while a large store is read over a slow link.
         if !read::continues(client, &prefix, &self.feed).await? {
             self.forget("this site has to read the shared store again");
-            let read = read::all(client, &prefix, self.page_keys).await;
-            self.page_keys = if read.is_ok() { read::PAGE_KEYS } else { (self.page_keys / 4).max(1) };
-            content = Some(read?);
+            self.notify(SharedEvent::Reading);
+            content = Some(read::all(client, &prefix, &mut self.page_limit).await?);
+            self.page_limit = read::PageLimit::NONE;
         }
         let sent = Clock.mono();
         if self.lease.is_some_and(|lease| sent >= lease.until) {

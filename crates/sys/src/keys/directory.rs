@@ -1,7 +1,8 @@
 //! The directory of one zone's keys.
 
 use std::collections::BTreeMap;
-use std::fs::{File, TryLockError};
+use std::ffi::OsStr;
+use std::fs::{DirEntry, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::sleep;
@@ -81,6 +82,29 @@ impl KeyDirectory {
                 path.display()
             )),
         }
+    }
+
+    /// The state of the keys, whatever the permissions are; `None` if it is missing or damaged.
+    pub(crate) fn peek_ring(path: &Path) -> Option<KeyRing> {
+        read_ring(path).ok().flatten()
+    }
+
+    /// Whether a file with this name holds one of these keys.
+    pub(crate) fn is_key_file(ring: &KeyRing, name: &OsStr) -> bool {
+        ring.keys.iter().any(|key| *name == *key_name(key.algorithm, key.tag))
+    }
+
+    /// The files in a directory that hold keys or their state.
+    pub(crate) fn files(path: &Path) -> Result<Vec<DirEntry>, String> {
+        let all: std::io::Result<Vec<_>> = std::fs::read_dir(path).and_then(Iterator::collect);
+        let mut files = all.map_err(|why| format!("cannot read {}: {why}", path.display()))?;
+        files.retain(|file| {
+            let path = file.path();
+            path.ends_with(RING)
+                || path.ends_with(MARK)
+                || path.extension().is_some_and(|it| it == KEY_ENDING)
+        });
+        Ok(files)
     }
 
     /// The state of the keys; empty if there never were any.

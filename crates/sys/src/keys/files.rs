@@ -14,7 +14,7 @@ pub(super) const DIRECTORY_MODE: u32 = 0o700;
 
 /// Creates a directory that only its owner may enter. If root creates it, it is given to the owner of the
 /// directory above.
-pub(super) fn make_directory(path: &Path) -> Result<(), String> {
+pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
     if path.is_dir() {
         return Ok(());
     }
@@ -98,7 +98,7 @@ fn read_all(file: File, path: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// Writes a file that only its owner may read. After a crash it is either complete or unchanged.
-pub(super) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
+pub(crate) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
     let failed = |why: std::io::Error| format!("cannot write {}: {why}", path.display());
     let (home, name) = match (path.parent(), path.file_name()) {
         (Some(home), Some(name)) => (home, name),
@@ -121,7 +121,7 @@ pub(super) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
 }
 
 /// Opens the empty file that serves as lock.
-pub(super) fn lock_file(path: &Path) -> Result<File, String> {
+pub(crate) fn lock_file(path: &Path) -> Result<File, String> {
     let failed = |why: std::io::Error| format!("cannot open {}: {why}", path.display());
     let file =
         OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path);

@@ -13,13 +13,16 @@
 //! `sudo pointsman keys roll` has made.
 
 mod directory;
-mod files;
+pub(super) mod files;
 mod known;
 mod pem;
 mod prepare;
 mod volume;
 
 pub use directory::{KeyDirectory, signing_key, zone_keys};
-pub use prepare::{Moved, forget_lost_keys, lost, signed_zones, step_keys};
+pub use prepare::{
+    FIND_KEYS, Moved, forget_lost_keys, lost, may_make_first_keys, signed_zones, step_keys,
+    zones_without_keys,
+};
 pub(super) use prepare::{check_dropped, load_keys, prepare_keys};
 pub use volume::restore_key_permissions;

@@ -1,5 +1,6 @@
 //! Manages the keys of all signed zones: makes those that are missing, and advances rollovers that are due.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -66,13 +67,15 @@ fn policy_mismatch(ring: &KeyRing, policy: &KeyPolicy) -> Option<String> {
 ///
 /// With several sites it does nothing: every site uses the key files that an operator gave it. If a zone has
 /// no keys, but was signed before (by the previous configuration, or by the note of an earlier daemon), no
-/// new ones are made: the keys are lost, and an operator has to decide.
+/// new ones are made: the keys are lost, and an operator has to decide. `awaited`: zones that the shared store may
+/// have keys for.
 ///
 /// # Errors
 /// The keys of a zone that may not become vacant cannot be made or advanced.
 pub(crate) fn prepare_keys(
     config: &Config,
     older: Older<'_>,
+    awaited: &BTreeSet<Name>,
     now: Timestamp,
 ) -> Result<(Refused, Diagnostics), Diagnostics> {
     let (mut keyless, mut diagnostics) = (Refused::new(), Diagnostics::default());
@@ -83,7 +86,9 @@ pub(crate) fn prepare_keys(
     let known = Known::read(config).unwrap_or_else(|_| presumed(config));
     // All zones are checked before any key is made.
     for (zone, dnssec) in signed_zones(config) {
-        if let Err(why) = still_there(&zone.name, dnssec, older, &known, now) {
+        if !awaited.contains(&zone.name)
+            && let Err(why) = still_there(&zone.name, dnssec, older, &known, now)
+        {
             keyless.entry(zone.name.clone()).or_default().error(&dnssec.place, why);
         }
     }
@@ -91,7 +96,7 @@ pub(crate) fn prepare_keys(
         return Err(all_of(keyless));
     }
     for (zone, dnssec) in signed_zones(config) {
-        if keyless.contains_key(&zone.name) {
+        if keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
             continue;
         }
         let was_signed = signed_before(older, &zone.name).is_some() || known.directory(&zone.name).is_some();
@@ -128,7 +133,7 @@ pub(crate) fn prepare_keys(
     let zones = signed_zones(config).filter_map(|(zone, dnssec)| {
         // A zone whose keys are lost keeps its entry, which is the only evidence that it had any. One that
         // never had keys gets no entry.
-        let directory = match keyless.contains_key(&zone.name) {
+        let directory = match keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
             true => known.directory(&zone.name)?,
             false => &dnssec.directory,
         };
@@ -201,14 +206,23 @@ fn still_there(
     if peek_keys(old)?.is_some_and(|ring| is_free(&ring, &policy_of(served, &ring), now)) {
         return Ok(());
     }
-    let lost = lost(zone, &dnssec.directory);
-    Err(match served {
-        Some(_) => lost,
-        None => format!(
-            "{lost}; if the parent has no DS record for them, `pointsman keys generate {zone}` creates new keys"
-        ),
-    })
+    Err(lost(zone, &dnssec.directory))
 }
+
+/// The signed zones whose directories have no keys.
+pub fn zones_without_keys(config: &Config) -> impl Iterator<Item = &Name> {
+    let lacking = signed_zones(config).filter(|(_, dnssec)| matches!(peek_keys(&dnssec.directory), Ok(None)));
+    lacking.map(|(zone, _)| &zone.name)
+}
+
+/// Whether the daemon may make the first keys of a zone: it is the only site, and has not signed the zone before.
+pub fn may_make_first_keys(config: &Config, zone: &Name) -> bool {
+    config.sites.len() == 1 && Known::read(config).is_ok_and(|known| known.directory(zone).is_none())
+}
+
+/// What to do about a zone that has no keys at this site. New keys would break a zone that has some elsewhere.
+pub const FIND_KEYS: &str = "get the keys from another site, through etcd or by copying the directory, or from a backup; \
+                             for a zone that was never signed, see \"Sign a zone\" in the manual";
 
 /// The policy that a zone's keys follow. Without a previous configuration the times are those stored with the
 /// keys.
@@ -372,10 +386,6 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
             Ok(None) if !many => {}
             Ok(None) => {
                 let (name, directory) = (&zone.name, dnssec.directory.display());
-                let others = match config.store.shares_keys() {
-                    true => "the others get them from its daemon",
-                    false => "give the directory to all the others",
-                };
                 diagnostics
                     .error(
                         &dnssec.place,
@@ -383,7 +393,7 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
                             "{name} has no keys in {directory}, and with several sites no daemon makes any"
                         ),
                     )
-                    .help(format!("run `pointsman keys generate {name}` at one site, and {others}"));
+                    .help(FIND_KEYS);
             }
             Err(why) => drop(diagnostics.error(&dnssec.place, why)),
         }

@@ -18,6 +18,7 @@ mod advance;
 mod databases;
 mod disarm;
 mod fold;
+mod late;
 mod observe;
 mod orders;
 mod queries;
@@ -32,7 +33,7 @@ use terms::clipped;
 
 use super::call::ObligationId;
 use super::cause::{Cause, OrderVerb};
-use super::execution::Execution;
+use super::execution::{Execution, Inheritance};
 use super::obligation::Obligation;
 use super::record::{Order, Owes, Record, Replayed, Started, Subject};
 use super::seen::Seen;
@@ -40,6 +41,7 @@ use super::view::ExecutionView;
 use super::{Call, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token};
 
 pub use databases::Holder;
+pub use late::LateOutcome;
 pub use terms::{
     Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, Implausible, Mark, OutcomeReceipt, Receipt,
     Refusal,
@@ -96,7 +98,7 @@ pub struct Engine {
     fault: Option<Implausible>,
     /// When this process took over from one that may still be alive; `None` if the previous process has certainly
     /// ended.
-    inherited: Option<Mono>,
+    inherited: Option<Inheritance>,
     /// Name of the site that runs this engine, if there are several.
     owner: Option<String>,
     /// The maximum size of a batch, in records and in octets.
@@ -189,9 +191,9 @@ impl Engine {
     }
 
     /// Records that the previous process may still be alive, with calls in flight. Unless the target itself refuses old
-    /// tokens, such a call counts as lost only after its timeout.
-    pub fn inherits(&mut self, now: Mono) {
-        self.inherited = Some(now);
+    /// tokens, such a call counts as lost only after its timeout. `ended`: an epoch whose process has certainly ended.
+    pub fn inherits(&mut self, now: Mono, ended: Option<u64>) {
+        self.inherited = Some(Inheritance { since: now, ended });
     }
 
     // ── inputs ──

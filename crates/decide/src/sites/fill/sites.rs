@@ -1,9 +1,11 @@
 //! Starts and continues the fill when it is this site's turn.
 
 use pointsman_base::Now;
-use pointsman_config::Config;
 
 use super::Fill;
+use crate::Setup;
+use crate::arming::Unverified;
+use crate::keys::StateKey;
 use crate::sites::Sites;
 use crate::sites::protocol::LeaderWrite;
 
@@ -11,22 +13,28 @@ impl Sites {
     /// The next write of this site's copy, if it is this site's turn and it holds the key `leader`.
     pub(in crate::sites) fn continue_fill(
         &mut self,
-        config: &Config,
+        setup: &Setup,
         rng: &mut fastrand::Rng,
         now: Now,
     ) -> Option<LeaderWrite> {
+        let config = &*setup.config;
         let (term, recovery) = self.term.zip(self.recovery.as_ref())?;
-        let new = (recovery.fill.is_none() && self.should_fill(config)).then(|| {
+        let new = (recovery.fill.is_none() && self.should_fill(config, now.mono)).then(|| {
             let others: Vec<_> =
                 self.copies(config).into_values().filter(|_| recovery.alarm().is_some()).collect();
-            Fill::new(
+            let mut fill = Fill::new(
                 &self.copy,
                 self.head().unwrap_or(self.embedded),
                 &others,
                 &recovery.store,
                 term,
                 rng.u64(..),
-            )
+            );
+            let moves_writers = setup.workflows.iter().any(|workflow| !workflow.clusters().is_empty());
+            if self.assessment.start().is_some() && moves_writers {
+                fill.target.set(StateKey::Unverified, &Unverified::Empty);
+            }
+            fill
         });
         let recovery = self.recovery.as_mut()?;
         recovery.fill = recovery.fill.take().or(new);

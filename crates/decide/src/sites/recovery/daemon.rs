@@ -9,18 +9,22 @@ use pointsman_config::Config;
 use super::{Alarm, Recovery, Verdict, verdict};
 use crate::event::SitesEvent;
 use crate::keys::StateKey;
+use crate::reply::{Accepted, Pending, Refused, RefusedKind};
 use crate::sites::content::Content;
 use crate::sites::copy_report::{Choice, CopyReport, Counters};
 use crate::sites::fill::summary;
 use crate::sites::lineage::Version;
 use crate::sites::{COPY, Sites};
-use crate::{Daemon, Event, Order, OrderResult};
+use crate::{Daemon, Event, Order};
 
 /// How long recovery may last before the channels are asked for a decision. Sites reconnect within seconds.
 const NOTIFY_AFTER: Duration = Duration::from_secs(10);
 
 /// How long an operator's choice waits for the chosen site to begin.
 const CHOICE_LASTS: Duration = Duration::from_secs(20);
+
+/// How long a running site may take to notice that the store is back.
+const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 
 /// The subject of the notifications.
 const INCIDENT: &str = "shared-store";
@@ -54,6 +58,13 @@ impl Sites {
         copies.any(|copy| !store().is_some_and(|store| store.supersedes(copy)))
     }
 
+    /// Whether another site has orders from a history that this site's copy is not part of.
+    pub(in crate::sites) fn has_foreign_copy(&self, config: &Config) -> bool {
+        let Some(own) = self.copy.version() else { return false };
+        let used = self.copies(config).into_values().filter(|copy| !copy.is_unused);
+        used.filter_map(|copy| copy.version.as_ref()).any(|other| own.is_foreign_to(other))
+    }
+
     /// The other site that has begun to write its copy.
     fn filled_by_other(&self) -> Option<String> {
         self.recovery.as_ref()?.store.get(StateKey::Filling).filter(|site: &String| *site != self.name)
@@ -66,13 +77,18 @@ impl Sites {
     }
 
     /// Whether this site is the one that must write its copy to the store.
-    pub(in crate::sites) fn should_fill(&self, config: &Config) -> bool {
+    pub(in crate::sites) fn should_fill(&self, config: &Config, now: Mono) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| match recovery.alarm {
             Some(_) => {
                 verdict(&config.sites, &self.copies(config), recovery.store.version().as_ref())
                     == Verdict::From(&self.name)
             }
-            None => self.filled_by_other().is_none(),
+            None => {
+                // If etcd has just returned empty, the sites that have a copy may be about to reconnect.
+                let is_complete = config.sites.iter().all(|site| self.peers.reports.contains_key(site));
+                let waits = self.was_away && !is_complete && now.since(recovery.since) < RECONNECT_WAIT;
+                self.filled_by_other().is_none() && !waits
+            }
         })
     }
 
@@ -170,7 +186,9 @@ impl Daemon {
         if is_first || has_new_copy {
             let choice = recovery.alarm.as_mut().and_then(|alarm| alarm.report.choice.take());
             let (version, counters) = (sites.copy.version(), Counters::of(&sites.copy));
-            let report = CopyReport { version, summary: summary(&sites.copy, now), counters, choice };
+            let is_unused = sites.copy.is_unused();
+            let report =
+                CopyReport { version, summary: summary(&sites.copy, now), counters, is_unused, choice };
             let notified = recovery.alarm.as_ref().is_some_and(|alarm| alarm.notified);
             recovery.alarm = Some(Alarm { report, text: String::new(), chosen_at: now.mono, notified });
         }
@@ -196,11 +214,13 @@ impl Daemon {
         let words =
             format!("The shared state is restored from the copy of {writer}, and workflows can run again.");
         if let Some(choice) = alarm.as_ref().and_then(|alarm| alarm.report.choice.as_ref()) {
-            let answer = match choice.site == writer || sites.leader.is_none() {
-                true => Ok(words.clone()),
-                false => Err(format!("the copy of {writer} was written back instead")),
-            };
-            sites.orders.answer(ANSWER.to_owned(), answer);
+            let answer =
+                match choice.site == writer || sites.leader.is_none() {
+                    true => Ok(Accepted::stored(&words)),
+                    false => Err(RefusedKind::Conflict
+                        .because(format!("the copy of {writer} was written back instead"))),
+                };
+            self.replies.end_leader_wait(ANSWER, Pending::Nothing(answer));
         }
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
             self.notices.notify(INCIDENT, "restored", &words, true);
@@ -239,9 +259,8 @@ impl Daemon {
                 }
                 _ => format!("its `sites` may not list {}, so give the order at {site}", sites.name),
             };
-            sites
-                .orders
-                .answer(ANSWER.to_owned(), Err(format!("{site} has not written its copy back; {obstacle}")));
+            let why = format!("{site} has not written its copy back; {obstacle}");
+            self.replies.end_leader_wait(ANSWER, RefusedKind::Unavailable.because(why).into());
         }
         self.update_alarm();
     }
@@ -250,26 +269,34 @@ impl Daemon {
     ///
     /// # Errors
     /// The store is not behind, or the site cannot write its copy.
-    pub(crate) fn choose_copy(&mut self, site: &str, order: &Order, now: Now) -> Result<OrderResult, String> {
-        let sites = self.sites.as_mut().ok_or("the sites share no store, so there is no copy to choose")?;
+    pub(crate) fn choose_copy(&mut self, site: &str, order: &Order, now: Now) -> Result<Pending, Refused> {
+        let sites = self
+            .sites
+            .as_mut()
+            .ok_or_else(|| "the sites share no store, so there is no copy to choose".to_owned())?;
         if let Some(why) = sites.alone() {
-            return Err(format!("the shared store cannot be reached: {why}"));
+            return Err(
+                RefusedKind::Unavailable.because(format!("the shared store cannot be reached: {why}"))
+            );
         }
         let copies: Vec<String> = sites.copies(&self.setup.config).into_keys().map(str::to_owned).collect();
         let alarm = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut());
-        let alarm = alarm.ok_or("the store has the newest shared state, so there is no copy to choose")?;
+        let alarm = alarm.ok_or_else(|| {
+            "the store has the newest shared state, so there is no copy to choose".to_owned()
+        })?;
         if !copies.iter().any(|known| known == site) {
-            return Err(format!(
+            return Err(RefusedKind::NotFound.because(format!(
                 "`{site}` has not reported a copy; start it, or choose one of {}",
                 listed(&copies)
-            ));
+            )));
         }
         if let Some(choice) = &alarm.report.choice {
-            return Err(format!("{} has just chosen the copy of {}", choice.owner, choice.site));
+            return Err(RefusedKind::Conflict
+                .because(format!("{} has just chosen the copy of {}", choice.owner, choice.site)));
         }
         let choice =
             Choice { site: site.to_owned(), owner: order.owner.clone(), reason: order.reason.clone() };
         (alarm.report.choice, alarm.chosen_at) = (Some(choice), now.mono);
-        Ok(OrderResult::Asked(ANSWER.to_owned()))
+        Ok(Pending::Leader(ANSWER.to_owned()))
     }
 }

@@ -50,7 +50,7 @@ impl ZoneKeeper {
 
     /// Whether a zone may have another version although no answer has changed.
     pub(crate) fn has_news(&self) -> bool {
-        !self.shared_changed.is_empty()
+        self.moved || !self.shared_changed.is_empty()
     }
 
     /// What the leader has to write: the next version of each zone whose records are not those of the newest one.
@@ -133,7 +133,10 @@ impl VersionedZone {
                     format!("its records are not those that the sites share under serial {serial}")
                 }
             };
-            let (why, serial) = (self.barred.clone().or(Some(why)), with_updates(self.state.serial));
+            let why = self.barred.clone().or(Some(why));
+            // After a restart the state has the serial of the file.
+            let serial = with_updates(self.state.serial);
+            let serial = if self.has_published_after(serial) { self.published.serial } else { serial };
             let is_news = self.state.withheld != why || self.state.serial != serial;
             let state = Arc::make_mut(&mut self.state);
             state.withheld = why;

@@ -1,0 +1,36 @@
+//! Makes a backup of the running site.
+
+use std::sync::Arc;
+
+use pointsman_log::info;
+use pointsman_sys::backup;
+
+use super::{Reloader, blocking};
+
+impl Reloader {
+    /// Returns a backup of the store, the keys and the saved configuration.
+    ///
+    /// # Errors
+    /// The site has no state to back up, or a file cannot be read.
+    pub async fn backup(&self) -> Result<Vec<u8>, String> {
+        let _turn = self.turn.lock().await;
+        let query = self.handle.query(|daemon, running| {
+            let gap = daemon.knowledge().and_then(|knowledge| knowledge.gap().cloned());
+            (Arc::clone(&daemon.setup().config), running.journal.clone(), gap)
+        });
+        let (config, store, gap) = query.await.map_err(|gone| gone.to_string())?;
+        // A scheduled job would replace a good backup with an empty one.
+        if let Some(gap) = gap {
+            return Err(format!("this site has no shared state, because {gap}; back up another site"));
+        }
+        let store = store.ok_or("this site's store is not open; `pointsman status` shows why")?;
+        let pack = move || {
+            let file = backup::scratch_file(&config)?;
+            store.copy_to(&file).map_err(|why| why.to_string())?;
+            backup::pack(&config, file)
+        };
+        let archive = blocking(pack).await??;
+        info!(event = "store.backup", bytes = archive.len(), "a backup was made, with the private keys");
+        Ok(archive)
+    }
+}

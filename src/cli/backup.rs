@@ -1,0 +1,73 @@
+//! `backup` and `restore`.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use pointsman_io::Clock;
+use pointsman_store::Reader;
+use pointsman_sys::backup::Restoration;
+
+use super::args::Common;
+use super::client;
+use super::exit::{Done, Exit};
+use super::text::print_message;
+
+pub(super) fn backup(common: &Common, file: &Path) -> Done {
+    ensure_local(common)?;
+    let shown = file.display();
+    let unwritten = |why: io::Error| Exit::Missing(format!("cannot write {shown}: {why}"));
+    if file == Path::new("-") {
+        let mut out = io::stdout();
+        if out.is_terminal() {
+            return Err(Exit::No("a backup is not text: redirect the output, or name a file".to_owned()));
+        }
+        return out.write_all(&client::backup(common)?).and_then(|()| out.flush()).map_err(unwritten);
+    }
+    if fs::symlink_metadata(file).is_ok_and(|found| !found.is_file()) {
+        return Err(Exit::No(format!(
+            "{shown} is not a regular file: name a file, or `-` for standard output"
+        )));
+    }
+    let archive = client::backup(common)?;
+    replace(file, &archive).map_err(unwritten)?;
+    let message = format!(
+        "wrote {shown} ({} bytes); keep it private, because it includes any DNSSEC keys",
+        archive.len()
+    );
+    print_message(common.output, &message);
+    Ok(())
+}
+
+/// An earlier backup stays until the new one is complete.
+fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut draft = path.as_os_str().to_owned();
+    draft.push(format!(".{}.new", std::process::id()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let written =
+        file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&draft, path));
+    written.inspect_err(|_| drop(fs::remove_file(&draft)))?;
+    std::path::absolute(path)?.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+}
+
+pub(super) fn restore(common: &Common, file: &Path) -> Done {
+    ensure_local(common)?;
+    let (config, _) = pointsman_sys::load_config(&common.config)?;
+    let refused = |why: String| Exit::No(format!("nothing was restored: {why}"));
+    let restoration = Restoration::prepare(&config, file).map_err(refused)?;
+    let verified = Reader::open(restoration.directory()).and_then(|store| store.verify().and(store.state()));
+    verified.map_err(|why| refused(format!("the store in {} is damaged: {why}", file.display())))?;
+    let interrupted =
+        |why| Exit::Missing(format!("{why}; fix that, and restore again before you start the daemon"));
+    let mut lines = vec![format!("restored {} from {}", config.state_directory().display(), file.display())];
+    lines.extend(restoration.apply(Clock.now().wall).map_err(interrupted)?);
+    lines.push("start the daemon, and check `pointsman status`".to_owned());
+    print_message(common.output, &lines.join("\n"));
+    Ok(())
+}
+
+fn ensure_local(common: &Common) -> Done {
+    let why = "a backup contains private keys, so the API does not carry it: run this at the site, without `--server`";
+    if common.remote.is_used() { Err(Exit::No(why.to_owned())) } else { Ok(()) }
+}
