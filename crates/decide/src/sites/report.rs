@@ -10,6 +10,7 @@ use pointsman_workflow::State;
 
 use super::content::{read, text};
 use super::election::Candidate;
+use super::evidence::assess;
 use super::protocol::Head;
 use super::site_report::{Sighting, SiteReport};
 use super::{CLOCKS, Changes, Sites};
@@ -104,7 +105,9 @@ impl Daemon {
     pub(super) fn is_eligible(&self) -> bool {
         let (config, Some(sites)) = (&self.setup.config, &self.sites) else { return false };
         let home = config.site_regions.get(&config.site.name);
-        let is_lost = home.is_some_and(|region| self.view().turned(*region).health().is_bad());
+        // Not by the stored health: only a leader could correct that, and all sites may be in lost regions.
+        let is_lost =
+            home.is_some_and(|region| assess(config, *region, &sites.peers.reports).health.is_bad());
         let is_blind = self.senses.self_check.blind().is_some();
         let has_others = sites.peers.reports.keys().any(|site| *site != sites.name);
         // A successor process may still have to hand everything back to its predecessor.
