@@ -7,7 +7,7 @@ use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_decide::anycast::Announcement;
 use pointsman_decide::view::Unconfirmed;
-use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Reply, Setup};
+use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Reply, ServedKeys, Setup};
 use pointsman_declared::{DeclaredView, Ledger};
 use pointsman_dns::Counts;
 use pointsman_health::Finding;
@@ -59,7 +59,7 @@ pub(super) enum ControlMessage {
     Confirmed(By),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
-    Keys(Arc<Setup>, Vec<ZoneView>, Option<Vec<Arc<ZoneKeys>>>),
+    Keys(Arc<Setup>, Vec<ZoneView>, ServedKeys, Option<Vec<Arc<ZoneKeys>>>),
     /// The results of resolving alias targets.
     Resolved(Vec<Lookup>),
     /// Result of testing whether workflows could be carried out now.
@@ -296,9 +296,10 @@ impl Handle {
         &self,
         setup: Arc<Setup>,
         zones: Vec<ZoneView>,
+        served: ServedKeys,
         keys: Option<Vec<Arc<ZoneKeys>>>,
     ) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Keys(setup, zones, keys)).await.map_err(|_| DaemonStopped)
+        self.messages.send(ControlMessage::Keys(setup, zones, served, keys)).await.map_err(|_| DaemonStopped)
     }
 
     /// Reports the results of resolving alias targets.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp, listed};
 use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
-use pointsman_decide::{Order, OrderKind, Reply, Setup};
+use pointsman_decide::{Order, OrderKind, Reply, ServedKeys, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
 use pointsman_sign::{
@@ -68,6 +68,8 @@ struct KeyMaintenance {
     refused: HashMap<Name, u32>,
     /// For each zone whose rollover waits for other sites: the state of its keys, and since when it waits.
     waiting: HashMap<Name, (Vec<KeyView>, Mono)>,
+    /// The last keys of each zone that were both served and in the store.
+    served: ServedKeys,
     /// The zones whose blocked rollover was logged.
     blocked: HashSet<Name>,
     /// The setup that `read` and `asked` belong to.
@@ -141,10 +143,14 @@ impl KeyMaintenance {
                 moves: serving && leads && (setup.config.sites.len() == 1 || secret.is_some()),
                 is_everywhere: lagging.is_empty(),
                 config: Arc::clone(&setup.config),
-                sharing: secret.map(|secret| Sharing { secret: secret.clone(), newest }),
+                sharing: secret.map(|secret| Sharing { secret: secret.clone(), newest, is_from_copy: true }),
                 now,
             };
             let mut result = spawn_blocking(move || task.run()).await.ok()?;
+            let is_shared = result.offer.is_none() && result.view.trouble.is_none();
+            if let Some(keys) = result.keys.as_ref().filter(|keys| is_shared && in_force.contains(keys)) {
+                self.served.insert(zone.name.clone(), keys.digest());
+            }
             if let Some(offer) = result.offer.take() {
                 let mark = offer.keys.mark.clone();
                 let what = OrderKind::ShareKeys {
@@ -173,7 +179,10 @@ impl KeyMaintenance {
         let waits = !self.waiting.is_empty() || wanted.len() < views.len();
         let next = views.iter().filter_map(|view| view.next).min();
         let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
-        weak.upgrade()?.keys(setup, views, (!same).then_some(wanted)).await.ok()?;
+        let signed: HashSet<&Name> = views.iter().map(|view| &view.zone).collect();
+        self.served.retain(|zone, _| signed.contains(zone));
+        self.waiting.retain(|zone, _| signed.contains(zone));
+        weak.upgrade()?.keys(setup, views, self.served.clone(), (!same).then_some(wanted)).await.ok()?;
         Some(match (settled, waits) {
             (false, _) => SOON,
             (true, true) => WAITING,

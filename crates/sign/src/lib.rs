@@ -13,6 +13,7 @@ mod life;
 mod nsec;
 mod parent;
 mod policy;
+mod reconcile;
 mod rollover;
 mod rrset;
 mod validity;

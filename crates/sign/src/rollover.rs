@@ -386,16 +386,6 @@ impl KeyRing {
         true
     }
 
-    /// Whether these keys from a backup are more likely than the `present` ones to be those that resolvers trust.
-    pub fn replaces(&self, present: &Self) -> bool {
-        let is_shared =
-            |key: &KeyRecord| self.keys.iter().any(|own| (own.tag, own.role) == (key.tag, key.role));
-        let has_had_ds = |key: &KeyRecord| key.role.is_entry() && key.life.active.is_some();
-        let changed = |ring: &Self| ring.keys.iter().map(|key| key.state().1).max();
-        // A daemon that has started on an empty disk has generated later keys, which the parent does not know.
-        !present.keys.iter().any(|key| is_shared(key) || has_had_ds(key)) || changed(self) > changed(present)
-    }
-
     /// When the zone may be served without signatures; `None` while that is not known.
     pub fn free_at(&self, policy: &KeyPolicy, now: Timestamp) -> Option<Timestamp> {
         Some(later(self.unsign?.ds_gone?, self.timing(policy, now).ds_known()))

@@ -61,7 +61,9 @@ impl Keys {
         let zone = Name::parse("example.com").unwrap();
         let offer = self.sync(&zone, daemon.shared_keys(&zone));
         let digest = stable_hash(format!("{:?}", self.served()?).as_bytes());
-        daemon.serves_keys([(zone.clone(), digest)].into());
+        if offer.is_none() {
+            daemon.serves_keys([(zone.clone(), digest)].into());
+        }
         if let Some(ring) = self.ring.as_mut().filter(|_| daemon.decides() && daemon.has_joined()) {
             if !ring.in_force && offer.is_none() && daemon.sites_without_keys(&zone, digest).is_empty() {
                 ring.put_in_force(now);

@@ -40,7 +40,7 @@ const SEEDS: u32 = 5;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// The same for seeds that need [`trouble::coincidences`].
-const FOUND_BY_COINCIDENCE: &[u64] = &[];
+const FOUND_BY_COINCIDENCE: &[u64] = &[13_011, 13_108, 13_389];
 /// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
 /// [`FOUND`].
 const KNOWN: &[(u64, &str)] = &[];

@@ -31,7 +31,7 @@ pub struct Rollback {
     /// The newest ordinary write, or complete copy, that the store has accepted.
     newest: Option<Head>,
     /// The store lacks that write.
-    is_behind: bool,
+    pub is_behind: bool,
     /// The copy that is being written back.
     source: Option<Head>,
     /// There are two histories, and a site has the one that the store lacks.

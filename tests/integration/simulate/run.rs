@@ -585,7 +585,10 @@ impl Run<'_> {
     }
 
     fn event(&mut self, site: &str, event: Event) {
-        if let Event::Leader { leads: true, epoch, .. } = event {
+        // A restored store can issue an epoch again, to a site that cannot know of the lost term.
+        if let Event::Leader { leads: true, epoch, .. } = event
+            && !self.rollback.is_behind
+        {
             let kept = self.rules.leads(site, epoch);
             self.check(kept);
         }

@@ -98,7 +98,10 @@ impl Control {
                 }
                 self.daemon.reloaded(zone, taken.err().map(|why| why.brief), by, Clock.now());
             }
-            ControlMessage::Keys(setup, zones, keys) => self.keys(&setup, zones, keys),
+            ControlMessage::Keys(setup, zones, served, keys) => {
+                self.daemon.serves_keys(served);
+                self.keys(&setup, zones, keys);
+            }
             ControlMessage::Resolved(lookups) => self.daemon.resolved(lookups, Clock.now()),
             ControlMessage::Ready(readiness) => self.daemon.note_readiness(readiness),
             ControlMessage::Saved => {
@@ -251,8 +254,6 @@ impl Control {
             return;
         }
         self.daemon.show_keys(zones);
-        let served = self.daemon.keys_in_force();
-        self.daemon.serves_keys(served.iter().map(|keys| (keys.zone().clone(), keys.digest())).collect());
         if let Some(keys) = keys {
             self.signatures.set_keys(keys, setup, self.daemon.image());
         }

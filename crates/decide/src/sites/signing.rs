@@ -27,7 +27,8 @@ enum Exemption {
 }
 
 impl Daemon {
-    /// Records which keys this site serves, for the other sites.
+    /// Records which keys this site serves, for the other sites. They must be keys from the store: a step that only
+    /// this site has made can still be replaced by an earlier one.
     pub fn serves_keys(&mut self, keys: ServedKeys) {
         if let Some(sites) = self.sites.as_mut().filter(|sites| sites.served_keys != keys) {
             sites.own.push((format!("signing/{}", sites.name), Some(text(&keys))));

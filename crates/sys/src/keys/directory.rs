@@ -224,6 +224,16 @@ impl KeyDirectory {
         Ok(Some(KeyBundle { ring, files }))
     }
 
+    /// Copies the keys into a new subdirectory, and returns its path.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn copy_aside(&self, now: Timestamp) -> Result<PathBuf, String> {
+        let aside = self.path.join(now.strftime("replaced-%Y%m%dT%H%M%SZ").to_string());
+        self.bundle()?.map_or(Ok(()), |keys| Self::lock(&aside)?.take(&keys))?;
+        Ok(aside)
+    }
+
     /// Replaces all keys by those of another site.
     ///
     /// # Errors
