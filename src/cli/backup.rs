@@ -1,7 +1,7 @@
 //! `backup` and `restore`.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -25,9 +25,9 @@ pub(super) fn backup(common: &Common, file: &Path) -> Done {
         }
         return out.write_all(&client::backup(common)?).and_then(|()| out.flush()).map_err(unwritten);
     }
-    if fs::symlink_metadata(file).is_ok_and(|found| !found.is_file()) {
+    if fs::symlink_metadata(file).is_ok_and(|found| !found.is_file() || (found.len() > 0 && !is_gzip(file))) {
         return Err(Exit::No(format!(
-            "{shown} is not a regular file: name a file, or `-` for standard output"
+            "{shown} exists and is not a backup: name another file, or `-` for standard output"
         )));
     }
     let archive = client::backup(common)?;
@@ -38,6 +38,11 @@ pub(super) fn backup(common: &Common, file: &Path) -> Done {
     );
     print_message(common.output, &message);
     Ok(())
+}
+
+fn is_gzip(path: &Path) -> bool {
+    let mut magic = [0; 2];
+    File::open(path).and_then(|mut file| file.read_exact(&mut magic)).is_ok() && magic == [0x1f, 0x8b]
 }
 
 /// An earlier backup stays until the new one is complete.

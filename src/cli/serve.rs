@@ -12,14 +12,17 @@ use pointsman_base::{Diagnostics, FileStamp, show_span};
 use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Handle, Options, Reloader, UPGRADE_WAIT_DEFAULT};
 use pointsman_decide::Setup;
+use pointsman_decide::view::Status;
 use pointsman_io::{Certificate, PemFiles};
 use pointsman_log::{info, warn};
 use pointsman_serve::Sockets;
 use pointsman_sys::{self as sys, Format, Origin, PassedSockets, Predecessor, Starting, Succession, Systemd};
+use pointsman_wire::Name;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Sleep, sleep};
 
 use super::args::Common;
+use super::client;
 use super::exit::{Done, Exit};
 use super::text::{colour, complain};
 use super::upgrade;
@@ -92,9 +95,8 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     }
     drop(passed);
     let setup = sys::expect_shared_keys(setup, fetched.is_ok());
-    // A predecessor may still sign with keys whose files are gone.
-    if let Some(zone) = setup.awaits_keys.first().filter(|_| predecessor.is_some() && sockets.is_some()) {
-        return Err(Exit::Missing(format!("{zone} has no keys: {}", sys::FIND_KEYS)));
+    if predecessor.is_some() && !setup.awaits_keys.is_empty() {
+        ensure_no_keys_are_lost(common, &setup)?;
     }
     let (setup, made) = sys::make_keys(&setup, None).map_err(refused)?;
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
@@ -113,6 +115,17 @@ fn ensure_no_zone_is_lost(setup: &Setup) -> Result<(), Diagnostics> {
     match Predecessor::is_there() && !diagnostics.is_empty() {
         true => Err(diagnostics),
         false => Ok(()),
+    }
+}
+
+/// The same for a predecessor that answers for a zone whose key files are missing.
+fn ensure_no_keys_are_lost(common: &Common, setup: &Setup) -> Done {
+    let status: Status = client::get(&common.local(), "/v1/status", &[])?;
+    let waits = |zone: &&Name| status.signed_zones.iter().any(|it| it.zone == **zone && it.keys.is_empty());
+    let answers = |zone: &&Name| status.zones.iter().any(|it| it.name == zone.to_string() && !it.vacant);
+    match setup.awaits_keys.iter().find(|zone| status.serving && answers(zone) && !waits(zone)) {
+        Some(zone) => Err(Exit::Missing(format!("{zone} has no key files: {}", sys::FIND_KEYS))),
+        None => Ok(()),
     }
 }
 

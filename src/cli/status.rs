@@ -42,7 +42,7 @@ fn show_status(status: &Status, (executions, obligations): &Work, filter: &Filte
         match &status.shared_state {
             _ if !status.serving => paint("not serving", Paint::Warn, colour),
             Some(Knowledge::None(_)) => paint("serving without the shared state", Paint::Bad, colour),
-            Some(Knowledge::Older(_)) => paint("serving from an older copy", Paint::Warn, colour),
+            Some(Knowledge::Older(_)) => paint("serving from its own copy", Paint::Warn, colour),
             Some(Knowledge::Current) | None => paint("serving", Paint::Good, colour),
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),

@@ -280,3 +280,28 @@ fn errors_in_workflows_are_reported() {
         all_or_first(&complaints(&source, read));
     }
 }
+
+#[test]
+fn settings_that_cannot_recognise_or_forgive_anything_are_reported() {
+    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 2, site: None };
+    for (check, service, key, severity) in [
+        ("application: {}", "", "`application`", Severity::Error),
+        ("application: {header: 'x app'}", "", "`header`", Severity::Error),
+        ("", "serve_at_least: 50%", "`serve_at_least`", Severity::Warning),
+        ("", "failback: {auto: {forgive: 1s}}", "`forgive`", Severity::Warning),
+    ] {
+        let text = format!(
+            "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:0']}}\n\
+             zones: [{{name: x.test, file: z}}]\n\
+             regions: {{a: {{layers: {{service: [{{http: {{url: 'http://127.0.0.1:9/', {check}}}}}]}}}}}}\n\
+             services: {{s: {{names: [s.x.test], policy: a, answers: {{a: 192.0.2.1}}, {service}}}}}\n"
+        );
+        let found =
+            config::parse(&SourceText::new("p.yaml", text), &around).map_or_else(|all| all, |(_, all)| all);
+        assert!(
+            found.iter().any(|it| it.severity == severity && it.message.contains(key)),
+            "{}",
+            found.render(false)
+        );
+    }
+}

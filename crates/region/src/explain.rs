@@ -186,6 +186,7 @@ fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     let eligibility = &scene.eligibility[region];
     let mut words = match chosen {
         true => "it gets the clients".to_owned(),
+        false if scene.lacks_orders && scene.dial.is_none() => "its share is unknown".to_owned(),
         false => "dialled to 0: a workflow or an operator moves this service, health does not".to_owned(),
     };
     if let Some(health) = eligibility.known.filter(|health| *health != Health::Healthy) {

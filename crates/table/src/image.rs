@@ -241,6 +241,11 @@ impl Image {
         self.zone(apex).and_then(|zone| self.numbered(zone)).is_some_and(|zone| zone.file.is_vacant)
     }
 
+    /// See [`Self::withholding`].
+    pub fn is_withheld(&self, zone: u16) -> bool {
+        self.numbered(zone).is_some_and(|zone| zone.is_withheld)
+    }
+
     /// The same image, in which queries for these zones get SERVFAIL.
     pub fn withholding(self: &Arc<Self>, zones: &BTreeSet<u16>) -> Arc<Self> {
         let mut image = Arc::clone(self);

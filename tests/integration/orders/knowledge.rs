@@ -10,7 +10,7 @@ use super::sites::{ALICE, Sites, dial, request, run};
 
 const CLUSTER: &str = "clusters: {db: {postgres: {across: {eu: [\"host=192.0.2.1 user=p\"], us: [\"host=192.0.2.2 user=p\"]}}}}\n";
 const PROMOTION: &str = "stages:\n  promote: {agent: database, spec: {cluster: db, role: writer}}\n";
-const HOOK: &str = "version: 1\nname: move\nstages:\n  hook: {agent: http, timeout: 100s, spec: {url: \"http://192.0.2.9/\"}}\n";
+const HOOK: &str = "version: 1\nname: move\nstages:\n  hook: {agent: http, timeout: 1h, attempt_timeout: 20s, spec: {url: \"http://192.0.2.9/\"}}\n";
 
 #[test]
 fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion() {
@@ -87,9 +87,9 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
     let failed = Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None };
     for (seconds_away, decision, outcome, expected) in [
         (1, None, &applied, StageState::Applied),
-        (300, None, &applied, StageState::Applied),
-        (300, Some("applied"), &failed, StageState::Vouched),
-        (300, Some("not_applied"), &applied, StageState::Running),
+        (60, None, &applied, StageState::Applied),
+        (60, Some("applied"), &failed, StageState::Vouched),
+        (60, Some("not_applied"), &applied, StageState::Running),
     ] {
         let mut sites = Sites::installed("", 0, HOOK);
         sites.lead(0, 1);
@@ -103,6 +103,7 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
         if let Some(word) = decision {
             let stage = json!({"stage": {"execution": execution, "stage": "hook"}});
             sites.give(1, ALICE, None, &json!({"steer": {"of": stage, "word": word}})).unwrap();
+            sites.pass(5);
         }
         sites.reconnect();
         let state = sites.daemons[1].execution("move", sites.now).unwrap().stages[0].state;

@@ -171,4 +171,6 @@ fn the_http_port_can_have_tls_and_require_a_login() {
     assert_eq!(ask("GET /metrics", &site.bearer("alice")), 200);
     assert_eq!(ask("GET /metrics", &site.bearer("bob")), 403);
     assert_eq!(ask("POST /v1/orders", &site.bearer("bob")), 404);
+    assert_eq!(ask("GET /v1/backup", &site.bearer("alice")), 404);
+    assert_eq!(site.connect().ask("GET /v1/backup", &site.bearer("alice"), "").status, 404);
 }

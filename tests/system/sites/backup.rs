@@ -67,6 +67,10 @@ async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() 
     let site = &mut trio.sites[0];
     roll(site);
     until("a third key", PATIENCE, || published(site).len() == 3);
+    assert_eq!(
+        site.cli(&["backup", site.directory().join("state/pointsman.redb").to_str().unwrap()]).code,
+        Some(1)
+    );
     assert_eq!(site.cli(&["restore", &file]).code, Some(1), "the daemon runs");
     site.stop();
     let whole = std::fs::read(&file).unwrap();

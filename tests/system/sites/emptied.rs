@@ -52,6 +52,7 @@ async fn an_emptied_site_denies_no_update_and_recovers_with_its_link() {
     let advice = site.get("/v1/anycast");
     assert_eq!([&advice["state"], &advice["cause"]], ["last_resort", "no_shared_state"]);
     assert!(site.cli(&["status"]).out.contains("store start-empty"));
+    assert!(!site.cli(&["zone", "export", ZONE]).succeeded());
     assert!(!site.cli(&["backup", "-"]).succeeded());
     trio.links[2].set(LinkState::Open);
     until("the site to answer", PATIENCE, || !fails(site, "host"));

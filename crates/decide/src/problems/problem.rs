@@ -88,6 +88,8 @@ pub enum ProblemKind {
     TransfersWithheld,
     /// The keys of a zone cannot be maintained, or its parent has other DS records.
     Dnssec,
+    /// A key rollover waits for a site.
+    RolloverBlocked,
 }
 
 /// What has a problem.

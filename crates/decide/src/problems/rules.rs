@@ -325,7 +325,7 @@ fn names(status: &Status) -> Vec<Problem> {
         let zones = status.signed_zones.iter().filter(|zone| zone.blocked_by.contains(site));
         let zones: Vec<String> = zones.map(|zone| zone.zone.to_string()).collect();
         let summary = format!("the key rollover of {} waits for site {site}", listed(&zones));
-        Problem::new(Kind::Dnssec, Warning, Subject::Site(site.clone()), summary)
+        Problem::new(Kind::RolloverBlocked, Warning, Subject::Site(site.clone()), summary)
             .because("it may still answer with older keys. Reconnect it, or, if no queries reach it:")
             .waiting_for([suggested(&OrderKind::RollWithout { site: site.clone() }, status.at)])
     });

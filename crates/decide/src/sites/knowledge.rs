@@ -85,7 +85,9 @@ impl Gap {
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoCopy => "its state directory is new, and it has not received the state from etcd",
+            Self::NoCopy => {
+                "its state directory is new or unreadable, and it has not received the state from etcd"
+            }
             Self::CopyElsewhere => {
                 "etcd has lost the state, and another site has not written its copy back yet"
             }

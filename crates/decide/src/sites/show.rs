@@ -139,6 +139,7 @@ impl Sites {
             if let Some(report) = report.filter(|_| !here) {
                 for (service, answers) in &report.answers {
                     if own.answers.get(service).is_some_and(|here| here != answers) {
+                        let answers = if answers.is_empty() { "no region" } else { answers };
                         differs.push(format!("it answers {service} with {answers}"));
                     }
                 }

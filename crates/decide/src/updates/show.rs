@@ -69,6 +69,11 @@ pub fn zone_text(table: &Table, name: &str) -> Result<String, String> {
     let image = table.image();
     let zone = Name::parse(name).ok().and_then(|apex| image.zone(apex.as_wire()));
     let zone = zone.ok_or_else(|| format!("there is no zone `{name}`"))?;
+    if image.is_withheld(zone) {
+        return Err(format!(
+            "this site lacks the updates or the keys of `{name}`: export it at another site"
+        ));
+    }
     let soa = soa_with_serial(&image.soa(zone), table.serial(zone).unwrap_or_default());
     let mut text: String =
         lines(&soa).into_iter().map(|line| line + "\n").chain(image.texts(zone).skip(1)).collect();

@@ -85,3 +85,18 @@ pub(super) async fn continues(client: &Client, prefix: &str, feed: &Feed) -> Res
     }
     Ok(true)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_grow_until_they_are_large_or_slow() {
+        let fifth_page = |octets: usize, took: Duration| {
+            (1..5).fold(FIRST_KEYS, |keys, _| next_limit(keys, keys as usize * octets, took))
+        };
+        assert_eq!(fifth_page(256, Duration::from_millis(50)), 65_536);
+        assert_eq!(fifth_page(1 << 14, Duration::ZERO), 1024);
+        assert_eq!(fifth_page(256, PAGE_TIME * 2), FIRST_KEYS);
+    }
+}
