@@ -43,7 +43,10 @@ const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 const FOUND_BY_COINCIDENCE: &[u64] = &[13_011, 13_108, 13_389];
 /// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
 /// [`FOUND`].
-const KNOWN: &[(u64, &str)] = &[];
+const KNOWN: &[(u64, &str)] = &[
+    (14_128, "a single site that restarts while its disk is full can reuse a serial"),
+    (14_332, "an emptied site takes old keys from a restored store while no other site is connected"),
+];
 
 /// A seed, and the case that is generated from it.
 struct Case {

@@ -388,6 +388,8 @@ impl Run<'_> {
 
     fn reload(&mut self, site: usize, variant: u8) {
         let setup = self.layout.setup(site, variant);
+        // A shorter hold-down must not move the deadline into the past.
+        self.stalls.forget(site);
         self.sites[site].reload(setup, self.now);
         self.collect(site);
     }

@@ -27,7 +27,7 @@ pub struct Stalls {
 }
 
 impl Stalls {
-    /// The site's process has exited or is paused.
+    /// The site's process has exited, is paused or has another configuration.
     pub fn forget(&mut self, site: usize) {
         self.since.retain(|(of, _), _| *of != site);
     }
