@@ -288,7 +288,7 @@ fn settings_that_cannot_recognise_or_forgive_anything_are_reported() {
         ("application: {}", "", "`application`", Severity::Error),
         ("application: {header: 'x app'}", "", "`header`", Severity::Error),
         ("", "serve_at_least: 50%", "`serve_at_least`", Severity::Warning),
-        ("", "failback: {auto: {forgive: 1s}}", "`forgive`", Severity::Warning),
+        ("", "failback: {auto: {forgive: 100ms}}", "`forgive`", Severity::Warning),
     ] {
         let text = format!(
             "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:0']}}\n\

@@ -721,6 +721,8 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_region_load_stale",
         "pointsman_region_readmitted_services",
         "pointsman_region_utilisation_ratio",
+        "pointsman_shared_state",
+        "pointsman_site_blocked_rollovers",
         "pointsman_site_clock_offset_seconds",
         "pointsman_site_connected",
         "pointsman_site_leads",
