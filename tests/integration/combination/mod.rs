@@ -68,12 +68,16 @@ fn the_scenarios_reach_every_rule() {
     panic!("no scenario reaches {missing:?}");
 }
 
-#[test]
-fn a_restored_store_does_not_bring_old_keeps_back() {
+fn spilling_sites() -> Sites {
     let is_suitable =
         |it: &Layout| it.sites == 3 && it.web[0].spill && matches!(it.web[0].policy, Policy::Sticky(_));
     let layout = (0..).map(|seed| Scenario::of(seed).layout).find(is_suitable).unwrap();
-    let mut sites = Sites::start(&layout, &layout.load(Some(0)), 10.0);
+    Sites::start(&layout, &layout.load(Some(0)), 10.0)
+}
+
+#[test]
+fn a_restored_store_does_not_bring_old_keeps_back() {
+    let mut sites = spilling_sites();
     let backup = sites.reports();
     sites.all.iter_mut().for_each(|site| site.loads.extend([('a', Some(200.0))]));
     sites.now = sites.now.after(SPILL_ROUND);
@@ -81,5 +85,18 @@ fn a_restored_store_does_not_bring_old_keeps_back() {
     let keeps = sites.all[0].keeps();
     assert!(keeps.contains_key(&'a'));
     sites.restore(backup);
+    assert!(sites.all.iter().all(|site| site.keeps() == keeps));
+}
+
+#[test]
+fn sites_that_read_different_loads_spill_alike() {
+    let mut sites = spilling_sites();
+    for (site, load) in sites.all.iter_mut().zip([200.0, 90.0, 10.0]) {
+        site.loads.extend([('a', Some(load))]);
+    }
+    sites.now = sites.now.after(SPILL_ROUND);
+    sites.probe(1);
+    let keeps = sites.all[0].keeps();
+    assert!(keeps.contains_key(&'a'));
     assert!(sites.all.iter().all(|site| site.keeps() == keeps));
 }
