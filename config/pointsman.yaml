@@ -73,4 +73,4 @@ services:
 workflows:
   - {file: workflows/petstore-failover.yaml, when: {region: eu-west, turns: [no_quorum, unreachable], for: 10s}}
 
-reload_guard: {enforce: true}   # refuse changes that are likely to hurt, such as a file that was cut off
+reload_guard: {enforce: true, strict: true}   # refuse changes that are likely to hurt, such as a file that was cut off

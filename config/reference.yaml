@@ -50,7 +50,7 @@ listen:                         # required; addresses to listen on
       carries: dns              # inner protocol: dns (over TCP), tls or https; default: dns
   http: "127.0.0.1:8053"        # address:port of the HTTP API, status page and metrics; without TLS and login
                                 # unless `api.http` says otherwise; default: no HTTP
-  api:                          # address:port, such as "0.0.0.0:8443": all commands over TLS, for callers
+  api: null                     # address:port, such as "0.0.0.0:8443": all commands over TLS, for callers
                                 # with a credential; needs `api:` below; default: off
   control: ../state/control.sock             # Unix socket for commands; default: control.sock in
                                 # $RUNTIME_DIRECTORY, or else next to this file
@@ -150,8 +150,10 @@ follow: false                   # true: reload automatically when this file, an 
                                 # a zone file changes (docs/reference/changes.md); default: false
 reload_guard:                   # stops changes that are likely to hurt (docs/reference/changes.md)
   enforce: true                 # true: refuse them; default: false, which warns and alerts
-  max_removed_percent: 30       # share of the names of a zone, or of all services; default: 30; 0 to 100
-  min_names: 10                 # any share may be removed from fewer names; default: 10
+  strict: true                  # true: all kinds of hazards count, such as lost triggers or checks;
+                                # default: false, which only warns of those
+  max_removed_percent: 30       # share of the names that a change may affect; default: 30; 0 to 100
+  min_names: 10                 # fewer names, or fewer new warnings, are no hazard; default: 10
 
 zones:                          # zone files (RFC 1035) with the static records; default: none
   - name: gtm.example.com       # required; the apex

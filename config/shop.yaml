@@ -9,7 +9,7 @@ mode: act
 site: {name: fra1}
 listen: {dns: ["0.0.0.0:53", "[::]:53"], http: "127.0.0.1:8053"}
 zones: [{name: gtm.example.com, file: zones/gtm.example.com.zone}]
-reload_guard: {enforce: true}
+reload_guard: {enforce: true, strict: true}
 store: {embedded: {path: state}}
 
 clusters:

@@ -1,14 +1,13 @@
-//! `diff` and `reload`: shows a change of the configuration, and applies it.
+//! `reload`, and the configuration that the daemon serves.
 
 use std::sync::Arc;
 
-use pointsman_control::{Reloaded, Served};
+use pointsman_control::Served;
 use pointsman_decide::{Conditions, Setup};
-use pointsman_diff::{Diff, Hazard, compare};
 use pointsman_sys as sys;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::args::{Common, DiffArguments, FailOn, Output, ReloadArguments};
+use super::args::{Common, Output, ReloadArguments};
 use super::client;
 use super::exit::{Done, Exit};
 use super::paste::pasted;
@@ -33,42 +32,18 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
         ("reason", reason.clone()),
     ];
     let query: Vec<_> = query.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect();
-    let Reloaded { said, changes } = client::post(common, route, &query)?;
+    let reply: Value = client::post(common, route, &query)?;
+    let message = reply["said"].as_str().unwrap_or_default();
     match common.output {
-        Output::Json => print_json(&json!({"message": said, "changes": changes})),
-        Output::Text => print(&format!("{}\n", pasted(common, &said))),
+        Output::Json => print_json(&json!({
+            "message": message,
+            "changes": reply["changes"],
+            "hazards": reply.get("hazards").unwrap_or(&json!([])),
+            "hash": reply["hash"],
+        })),
+        Output::Text => print(&format!("{}\n", pasted(common, message))),
     }
     Ok(())
-}
-
-pub(super) fn diff(common: &Common, arguments: &DiffArguments) -> Done {
-    let (old, conditions, new) = match arguments.files.as_slice() {
-        [old, new] => (sys::load_for_analysis(old)?.0, Conditions::default(), new),
-        files => {
-            let (old, conditions) = served(common)?;
-            (old, conditions, files.first().unwrap_or(&common.config))
-        }
-    };
-    let (new, hazards) = sys::load_for_comparison(new, &old, &conditions)?;
-    let changes = compare(&old, &new, &conditions);
-    let is_enforced = old.config.reload_guard.and(new.config.reload_guard).enforce;
-    match common.output {
-        Output::Json => {
-            let hazards = hazards.iter().map(|it| json!({"description": it.description, "hash": it.hash}));
-            print_json(&json!({
-                "site": new.config.site.name,
-                "changes": changes,
-                "hazards": hazards.collect::<Vec<_>>(),
-                "guard_enforced": is_enforced,
-            }));
-        }
-        Output::Text => print(&text(&changes, arguments.all, &hazards, is_enforced)),
-    }
-    match arguments.fail_on {
-        Some(FailOn::Change) if !changes.is_empty() => Err(Exit::No(String::new())),
-        Some(FailOn::Hazard) if !hazards.is_empty() => Err(Exit::No(String::new())),
-        _ => Ok(()),
-    }
 }
 
 /// The configuration that the daemon serves, and its health and orders. Configurations that are read afterwards are
@@ -83,17 +58,4 @@ pub(super) fn served(common: &Common) -> Result<(Arc<Setup>, Conditions), Exit> 
         .caused_by(&errors)
     })?;
     Ok((objects.map_or_else(|| Arc::clone(&setup), |objects| setup.with_declared(objects, None)), conditions))
-}
-
-fn text(changes: &Diff, all: bool, hazards: &[Hazard], is_enforced: bool) -> String {
-    let details = changes.details(if all { usize::MAX } else { Diff::SUMMARY_ENTRIES });
-    let mut parts = vec![format!("{}\n", changes.headline()), details];
-    if !hazards.is_empty() {
-        let title =
-            if is_enforced { "The reload guard refuses this change" } else { "The reload guard warns" };
-        let lines = hazards.iter().map(|it| format!("  {} (--accept {})\n", it.description, it.hash));
-        parts.push(format!("{title}\n{}", lines.collect::<String>()));
-    }
-    parts.retain(|part| !part.is_empty());
-    parts.join("\n")
 }

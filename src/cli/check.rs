@@ -1,7 +1,7 @@
 //! `check`: prints all errors in the configuration, or else its guarantees.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{listed, rounded_span, rounded_up_span, show_span};
@@ -13,17 +13,22 @@ use pointsman_region::{Guarantee, JITTER, together_max};
 use pointsman_store::Reader;
 use pointsman_sys as sys;
 
-use super::args::{Common, Output};
+use super::args::{CheckArguments, CheckFailOn, Common, Output};
 use super::exit::{Done, Exit};
 use super::text::{Paint, colour, complain, count, paint, print, print_json};
-use super::{client, promotion};
+use super::{check_sites, client, promotion};
 
 /// Stands for the name of each service in an entry that several services share.
 const ANY_SERVICE: &str = "SERVICE";
 
-pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, all_services: bool) -> Done {
-    let loaded = sys::load(file);
-    let (setup, warnings) = match loaded {
+pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
+    let CheckArguments { ref file, secrets, resolve, all_services, fail_on } = *arguments;
+    let file = file.as_ref().unwrap_or(&common.config);
+    let loaded = match secrets {
+        true => sys::load(file).map(|(setup, warnings)| (vec![setup], warnings)),
+        false => check_sites::load(&sys::ConfigFile::read(file)?, common.site.as_deref()),
+    };
+    let (setups, warnings) = match loaded {
         Ok(loaded) => loaded,
         Err(diagnostics) if diagnostics.is_unreadable() => return Err(diagnostics.into()),
         Err(diagnostics) => {
@@ -31,19 +36,24 @@ pub(super) fn run(common: &Common, file: &Path, secrets: bool, resolve: bool, al
             return Err(Exit::unusable(&diagnostics, format!("{}: {count}", file.display())));
         }
     };
+    if fail_on == CheckFailOn::Warning && !warnings.is_empty() {
+        let count = count(warnings.iter().len(), "warning");
+        return Err(Exit::unusable(&warnings, format!("{}: {count}", file.display())));
+    }
+    let setup = &setups[0];
     complain(&warnings.render(colour(true)));
-    warn_of_updates(common, &setup);
+    warn_of_updates(common, setup);
     if secrets {
         read_secrets(&setup.config)?;
         // `serve` also checks their content, for example that a TSIG secret is Base64.
         sys::load_to_serve(file).map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
     }
-    let resolved = if resolve { Some(resolve_aliases(&setup)?) } else { None };
+    let resolved = if resolve { Some(resolve_aliases(setup)?) } else { None };
     let guarantees = setup.guarantees();
     match common.output {
-        Output::Json => print_json(&promotion::with_waits(&setup, &guarantees)),
+        Output::Json => print_json(&promotion::with_waits(setup, &guarantees)),
         Output::Text => {
-            print(&report(&file.display().to_string(), &setup, &guarantees, secrets, resolved, all_services))
+            print(&report(&file.display().to_string(), &setups, &guarantees, secrets, resolved, all_services))
         }
     }
     Ok(())
@@ -109,29 +119,45 @@ fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
     }
 }
 
+fn inventory(Setup { config, workflows, .. }: &Setup) -> String {
+    format!(
+        "{}, {}, {} with {}, {}, {}, {}",
+        count(config.regions.len(), "region"),
+        count(config.checks.len(), "check"),
+        count(config.clusters.len(), "cluster"),
+        count(config.groups.values().map(|group| group.members.len()).sum(), "member"),
+        count(config.zones.len(), "zone"),
+        count(config.services.len(), "service"),
+        count(workflows.len(), "workflow"),
+    )
+}
+
 /// `resolved`: the addresses of alias targets; `None` if they were not resolved.
 fn report(
     path: &str,
-    setup: &Setup,
+    setups: &[Arc<Setup>],
     guarantees: &[Guarantee],
     secrets_read: bool,
     resolved: Option<Vec<Lookup>>,
     all_services: bool,
 ) -> String {
+    let setup = &*setups[0];
     let config = &setup.config;
-
-    let voters: usize = config.groups.values().map(|group| group.members.len()).sum();
-    let mut out = format!(
-        "{path} is {}: {}, {}, {} with {}, {}, {}, {}\n",
-        paint("valid", Paint::Good, colour(false)),
-        count(config.regions.len(), "region"),
-        count(config.checks.len(), "check"),
-        count(config.clusters.len(), "cluster"),
-        count(voters, "member"),
-        count(config.zones.len(), "zone"),
-        count(config.services.len(), "service"),
-        count(setup.workflows.len(), "workflow"),
-    );
+    let mut out = format!("{path} is {}: {}\n", paint("valid", Paint::Good, colour(false)), inventory(setup));
+    for other in
+        setups[1..].iter().filter(|it| inventory(it) != inventory(setup) || it.guarantees() != guarantees)
+    {
+        let site = &other.config.site.name;
+        out.push_str(&format!(
+            "{site} differs from {} (see `check --site {site}`): {}\n",
+            config.site.name,
+            inventory(other)
+        ));
+    }
+    let absent = config.tls.iter().chain(&config.api.tls).filter(|files| !files.key.exists());
+    for key in absent.map(|files| files.key.display()) {
+        out.push_str(&format!("{key} is not on this machine, so its certificate was not checked\n"));
+    }
     if !config.secrets.is_empty() {
         let words = match secrets_read {
             true => "can be read by the current user",

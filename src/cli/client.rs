@@ -125,11 +125,9 @@ fn body_of((status, answer): (StatusCode, Vec<u8>)) -> Result<Vec<u8>, Exit> {
             None => String::from_utf8_lossy(&answer).into_owned(),
         };
         let exit = if status.is_client_error() { Exit::No(detail) } else { Exit::Missing(detail) };
-        let field = ["diagnostics", "kind"].into_iter().find_map(|name| Some((name, problem.get(name)?)));
-        return Err(match field {
-            Some((name, value)) => exit.with_field(name, value.clone()),
-            None => exit,
-        });
+        let fields = ["diagnostics", "kind", "changes", "hazards", "hash"];
+        let fields = fields.into_iter().filter_map(|name| Some((name, problem.get(name)?.clone())));
+        return Err(fields.fold(exit, |exit, (name, value)| exit.with_field(name, value)));
     }
     Ok(answer)
 }

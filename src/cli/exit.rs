@@ -84,10 +84,10 @@ impl Exit {
     pub(super) fn report(self, common: &Common) -> ExitCode {
         let (code, message, details) = self.into_parts(common);
         complain(&(details.iter().map(|it| it.text.as_str()).collect::<String>() + &message));
-        if common.output == Output::Json && !(message.is_empty() && details.is_none()) {
+        if common.output == Output::Json && !(message.is_empty() && details.is_empty()) {
             let message = if message.is_empty() { "a file has errors or cannot be read" } else { &message };
             let mut error = json!({"error": message.trim_end()});
-            if let Some(Details { field: (name, value), .. }) = details {
+            for Details { field: (name, value), .. } in details {
                 error[name] = value;
             }
             print_json(&error);
@@ -95,15 +95,16 @@ impl Exit {
         ExitCode::from(code)
     }
 
-    fn into_parts(self, common: &Common) -> (u8, String, Option<Details>) {
+    fn into_parts(self, common: &Common) -> (u8, String, Vec<Details>) {
         match self {
-            Self::No(message) => (1, pasted(common, &message), None),
-            Self::Missing(message) => (3, message, None),
-            Self::TimedOut(message) => (4, message, None),
-            Self::LastResort => (5, String::new(), None),
+            Self::No(message) => (1, pasted(common, &message), Vec::new()),
+            Self::Missing(message) => (3, message, Vec::new()),
+            Self::TimedOut(message) => (4, message, Vec::new()),
+            Self::LastResort => (5, String::new(), Vec::new()),
             Self::Detailed(exit, details) => {
-                let (code, message, _) = exit.into_parts(common);
-                (code, message, Some(*details))
+                let (code, message, mut all) = exit.into_parts(common);
+                all.push(*details);
+                (code, message, all)
             }
         }
     }

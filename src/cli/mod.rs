@@ -7,6 +7,8 @@ mod args;
 mod backup;
 mod change;
 mod check;
+mod check_sites;
+mod diff;
 mod client;
 mod convert;
 mod drain_wait;
@@ -65,9 +67,7 @@ pub fn run() -> ExitCode {
     }
     let done = match command {
         Command::Serve { log, accept } => serve::run(&common, log, &accept),
-        Command::Check { file, secrets, resolve, all_services } => {
-            check::run(&common, file.as_ref().unwrap_or(&common.config), secrets, resolve, all_services)
-        }
+        Command::Check(arguments) => check::run(&common, &arguments),
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),
         Command::WhatIf(arguments) => what_if::run(&common, &arguments),
@@ -104,7 +104,7 @@ pub fn run() -> ExitCode {
         Command::Backup { file } => backup::backup(&common, &file),
         Command::Restore { file } => backup::restore(&common, &file),
         Command::Reload(arguments) => change::reload(&common, &arguments),
-        Command::Diff(arguments) => change::diff(&common, &arguments),
+        Command::Diff(arguments) => diff::run(&common, &arguments),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Schema(arguments) => schema::run(&arguments),
         Command::Completions { shell } => manual::completions(shell),

@@ -16,7 +16,9 @@ use pointsman_decide::view::Status;
 use pointsman_io::{Certificate, PemFiles};
 use pointsman_log::{info, warn};
 use pointsman_serve::Sockets;
-use pointsman_sys::{self as sys, Format, Origin, PassedSockets, Predecessor, Starting, Succession, Systemd};
+use pointsman_sys::{
+    self as sys, Format, Origin, PassedSockets, Predecessor, Start, Starting, Succession, Systemd,
+};
 use pointsman_wire::Name;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Sleep, sleep};
@@ -53,12 +55,12 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         let _inside = runtime.enter();
         Signals::listen().map_err(no_signal)?
     };
-    let (config, _) = sys::load_config(&common.config).map_err(refused)?;
+    let config = sys::config_at_start(&common.config).map_err(refused)?;
     let restored = sys::restore_key_permissions(&config);
     let stamps = if config.follow { sys::ConfigFiles::current_stamps(&common.config) } else { Vec::new() };
     let fetched =
         runtime.block_on(control::fetch_keys(&config)).inspect_err(|why| complain(&format!("{why}\n")));
-    let ((setup, warnings), origin) =
+    let ((setup, warnings), start) =
         sys::load_at_start(&common.config, &config, accepted).map_err(refused)?;
     drop(config);
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
@@ -103,7 +105,7 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, (setup, origin, stamps), signals, (sockets, ports), predecessor, starting))
+    runtime.block_on(serve(common, (setup, start, stamps), signals, (sockets, ports), predecessor, starting))
 }
 
 /// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
@@ -207,7 +209,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
 
 async fn serve(
     common: &Common,
-    (setup, origin, stamps): (Arc<Setup>, Origin, Vec<Option<FileStamp>>),
+    (setup, start, stamps): (Arc<Setup>, Start, Vec<Option<FileStamp>>),
     mut signals: Signals,
     (mut sockets, ports): (Option<Sockets>, Ports),
     predecessor: Option<Predecessor>,
@@ -247,11 +249,11 @@ async fn serve(
         return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
     }
     // During a trial the daemon starts from its saved configuration, without loading the files.
-    if matches!(origin, Origin::Files | Origin::Refused(_)) {
+    if matches!(start.origin, Origin::Files | Origin::Refused(_)) {
         reloader.started_with(stamps);
     }
     // If the daemon has ended, the loop below reports that.
-    let _ = reloader.started(origin).await;
+    let _ = reloader.started(start).await;
     admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
         .map_err(Exit::Missing)?;
     ports.serve(handle.clone(), Arc::clone(&reloader), metrics).map_err(Exit::Missing)?;

@@ -343,6 +343,23 @@ fn deletions_beyond_the_guard_are_held_even_if_they_are_slow() {
 }
 
 #[test]
+fn a_strict_guard_holds_the_loss_of_one_namespace() {
+    for (guard, blogs, held) in [("strict: true", 3, 3), ("strict: true", 1, 0), ("strict: false", 3, 0)] {
+        let config = parse(&format!("{CONFIG}reload_guard: {{enforce: true, {guard}}}\n")).unwrap();
+        let mut site = Site { config, ..Site::new() };
+        let nth = |namespace, nth| object(namespace, &format!("n{nth}"), &format!("{namespace}{nth}.apps"));
+        let deleted: Vec<_> = (0..blogs).map(|it| nth("blog", it)).chain([nth("shop", 0)]).collect();
+        (1..20).map(|it| nth("shop", it)).chain(deleted.clone()).for_each(|object| site.apply("eu", &object));
+        deleted.iter().for_each(|object| site.event("eu", Kind::GlobalService, object, true));
+        site.after(10, &[]);
+        assert_eq!(site.served().len(), 19 + held, "{guard}, {blogs}");
+        let hashes: Vec<_> = site.outcome.held.values().map(|held| held.hash.clone()).collect();
+        site.after(1, &hashes);
+        assert_eq!(site.served().len(), 19);
+    }
+}
+
+#[test]
 fn routes_give_addresses_and_backends() {
     let metadata = json!({"namespace": "shop", "name": "web"});
     let path = |service: &str| json!({"paths": [{"backend": {"service": {"name": service}}}]});

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,6 +74,11 @@ impl Drop for Home {
 #[track_caller]
 fn valid<T>(loaded: Result<T, pointsman_base::Diagnostics>) -> T {
     loaded.unwrap_or_else(|errors| panic!("{}", errors.render(false)))
+}
+
+#[track_caller]
+fn compared(path: &Path, old: &Setup, conditions: &Conditions) -> sys::Comparison {
+    valid(valid(sys::ConfigFile::read(path)).compare(None, old, conditions))
 }
 
 /// A random configuration.
@@ -282,7 +287,7 @@ fn reported_changes_are_those_that_queries_show() {
         for step in 0..STEPS {
             (0..rng.u8(1..4)).for_each(|_| model.mutate(&mut rng));
             let (_, conditions) = run(&old, down.as_slice());
-            let (new, _) = valid(sys::load_for_comparison(&model.write(&home), &old, &conditions));
+            let new = compared(&model.write(&home), &old, &conditions).setup;
             let (diff, after) = (compare(&old, &new, &conditions), observe(&model, &new, down));
             for (&(lost, name, client), was) in &before {
                 let is = &after[&(lost, name, client)];
@@ -327,7 +332,7 @@ fn edited(name: &str, edit: impl Fn(String) -> String, conditions: &Conditions) 
     let old = valid(sys::load_for_analysis(&old.write(SHOP, ""))).0;
     let path = new.write(SHOP, "");
     std::fs::write(&path, edit(std::fs::read_to_string(&path).unwrap())).unwrap();
-    let (new, hazards) = valid(sys::load_for_comparison(&path, &old, conditions));
+    let sys::Comparison { setup: new, hazards, .. } = compared(&path, &old, conditions);
     (compare(&old, &new, conditions), hazards)
 }
 
@@ -367,8 +372,8 @@ fn the_order_and_the_directory_of_files_do_not_count() {
     assert!(copied.unwrap().success());
     for file in ["config/reference.yaml", "config/pointsman.yaml"] {
         let old = valid(sys::load_for_analysis(&repository().join(file))).0;
-        let (new, hazards) =
-            valid(sys::load_for_comparison(&copy.0.join(file), &old, &Conditions::default()));
+        let sys::Comparison { setup: new, hazards, .. } =
+            compared(&copy.0.join(file), &old, &Conditions::default());
         assert_eq!(
             (compare(&old, &new, &Conditions::default()), hazards),
             (Diff::default(), Vec::new()),
@@ -391,7 +396,7 @@ fn the_order_and_the_directory_of_files_do_not_count() {
         std::fs::read_to_string(&path).unwrap().replace("      for: 10s ", "      for: 11s "),
     )
     .unwrap();
-    let (new, _) = valid(sys::load_for_comparison(&path, &old, &Conditions::default()));
+    let new = compared(&path, &old, &Conditions::default()).setup;
     let diff = compare(&old, &new, &Conditions::default());
     let triggers = ["make-room when eu-west returns", "reference when eu-west fails"];
     assert_eq!(settings(&diff), triggers.map(|name| (Section::Trigger, name, Edit::Changed)));

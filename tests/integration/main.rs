@@ -13,6 +13,7 @@ mod declared;
 mod diff;
 mod engine;
 mod fuzz;
+mod hazards;
 mod latency;
 mod layers;
 mod load;

@@ -221,6 +221,7 @@ fn scene<'a>(config: &'a Config, state: &'a State) -> Scene<'a> {
         serving: Serving::Before(&state.serving),
         change_ahead: false,
         lacks_orders: false,
+        stays_in: None,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::from_secs(100)),
     }

@@ -163,6 +163,41 @@ async fn clients_are_not_sent_to_an_unfit_region() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_changed_policy_sends_no_clients_to_a_standby() {
+    let Some((_fra, _ams, clusters)) = databases() else { return };
+    let mut world = World::new("orders-reordered", &clusters, "shop-db", PROMOTE, "").await;
+    world.start();
+    let daemon = &mut world.daemon;
+    let config = std::fs::read_to_string(daemon.config()).unwrap();
+    daemon.write(
+        "pointsman.yaml",
+        &config.replace("[fra, ams]", "[ams]").replace("fra: {a: [192.0.2.10]}, ", ""),
+    );
+    assert!(daemon.cli(&["check"]).succeeded() && !daemon.cli(&["reload"]).succeeded());
+
+    // The change first arrives with a restart, and then by a reload.
+    let reordered = config.replace("[fra, ams]", "[ams, fra]").replace("192.0.2.10", "192.0.2.11");
+    daemon.write("pointsman.yaml", &reordered);
+    daemon.stop();
+    daemon.start();
+    assert_eq!(daemon.addresses(SHOP), ["192.0.2.11"]);
+    for (text, staying, address) in [(&config, 0, "192.0.2.10"), (&reordered, 1, "192.0.2.11")] {
+        daemon.write("pointsman.yaml", text);
+        let reload: serde_json::Value = daemon.cli_json(&["reload"]);
+        assert_eq!(reload["changes"]["staying"].as_array().map_or(0, Vec::len), staying);
+        assert_eq!(daemon.status().staying_services.len(), staying);
+        assert_eq!(daemon.addresses(SHOP), [address]);
+    }
+
+    let run = ["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--reason"];
+    until("the command", PATIENCE, || daemon.cli(&["status"]).out.contains(&run.join(" ")));
+    assert!(daemon.cli(&[&run[..], &["planned"]].concat()).succeeded());
+    assert_eq!(world.wait_for_the_end().state, State::Succeeded);
+    assert_eq!(world.daemon.addresses(SHOP), ["198.51.100.10"]);
+    assert_eq!(world.daemon.status().staying_services, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn writing_clients_are_not_sent_to_a_standby() {
     let Some((_fra, ams, clusters)) = databases() else { return };
     let mut world = World::new("orders-standby", &clusters, "shop-db", PROMOTE, "").await;

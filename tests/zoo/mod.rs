@@ -269,6 +269,7 @@ pub fn led_beside(lines: &str) -> Table {
         serving: Serving::Before(&pointsman_region::Placement::default()),
         change_ahead: false,
         lacks_orders: false,
+        stays_in: None,
         steer: pointsman_region::Steer::NONE,
         now: Mono(Duration::ZERO),
     };

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use pointsman_base::Diagnostics;
-use pointsman_control::DaemonStopped;
+use pointsman_control::{DaemonStopped, ReloadRefused};
 use pointsman_decide::Refused;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -50,32 +49,27 @@ impl IntoResponse for Problem {
 
 /// An error response (RFC 9457).
 pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
-    problem_in_files(status, detail, &Diagnostics::default())
+    problem_with(status, detail, json!({}))
 }
 
-/// A problem with the locations of its causes.
-pub(super) fn problem_in_files(status: StatusCode, detail: &str, diagnostics: &Diagnostics) -> Response {
-    problem_with(
-        status,
-        detail,
-        (!diagnostics.is_empty()).then(|| ("diagnostics", json!(diagnostics.located()))),
-    )
+/// The response to a reload that was refused, with the locations of the causes.
+pub(super) fn refused_reload(ReloadRefused { message, diagnostics, review, .. }: &ReloadRefused) -> Response {
+    let mut extensions = json!(review);
+    if !diagnostics.is_empty() {
+        extensions["diagnostics"] = json!(diagnostics.located());
+    }
+    problem_with(StatusCode::CONFLICT, message, extensions)
 }
 
 /// The response to an order that was refused.
 pub(super) fn refusal(status: StatusCode, refused: &Refused) -> Response {
-    problem_with(status, &refused.message, Some(("kind", json!(refused.kind))))
+    problem_with(status, &refused.message, json!({"kind": refused.kind}))
 }
 
-fn problem_with(status: StatusCode, detail: &str, extension: Option<(&str, Value)>) -> Response {
-    let mut body = json!({
-        "title": status.canonical_reason().unwrap_or("error"),
-        "status": status.as_u16(),
-        "detail": detail,
-    });
-    if let Some((name, value)) = extension {
-        body[name] = value;
-    }
+fn problem_with(status: StatusCode, detail: &str, mut body: Value) -> Response {
+    body["title"] = json!(status.canonical_reason().unwrap_or("error"));
+    body["status"] = json!(status.as_u16());
+    body["detail"] = json!(detail);
     (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
 }
 

@@ -15,7 +15,7 @@ use pointsman_workflow::By;
 use serde::{Deserialize, Serialize};
 
 use super::access::{Caller, Denied};
-use super::problem::{problem, problem_in_files};
+use super::problem::{problem, refused_reload};
 
 #[derive(Deserialize)]
 pub(super) struct Parameters {
@@ -90,7 +90,7 @@ pub(super) async fn confirm(
 ) -> Result<Response, Denied> {
     let request = asked.request(&caller)?;
     let confirmed = async move { reloader.confirm(request.by).await };
-    Ok(respond(async { confirmed.await.map(|said| Reloaded { said, changes: None }) }).await)
+    Ok(respond(async { confirmed.await.map(|said| Reloaded { said, review: Default::default() }) }).await)
 }
 
 pub(super) async fn roll_back(
@@ -108,7 +108,7 @@ async fn respond<T: Serialize + Send + 'static>(
 ) -> Response {
     match tokio::spawn(work).await {
         Ok(Ok(answer)) => Json(answer).into_response(),
-        Ok(Err(why)) => problem_in_files(StatusCode::CONFLICT, &why.message, &why.diagnostics),
+        Ok(Err(why)) => refused_reload(&why),
         Err(why) => problem(StatusCode::INTERNAL_SERVER_ERROR, &why.to_string()),
     }
 }

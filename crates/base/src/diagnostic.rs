@@ -180,6 +180,11 @@ impl Diagnostics {
 }
 
 impl Diagnostic {
+    /// Whether it prevents loading.
+    pub fn is_error(&self) -> bool {
+        self.severity == Severity::Error
+    }
+
     /// Adds a hint on how to fix the problem.
     pub fn help(&mut self, help: impl Into<String>) -> &mut Self {
         self.help = Some(shortened(&help.into()).into_owned());

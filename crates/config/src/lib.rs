@@ -7,6 +7,7 @@
 //! to secrets.
 
 mod bind;
+mod blank;
 mod calendar;
 mod conninfo;
 mod dns_options;
@@ -21,10 +22,12 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    CopyMethod, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost, ReadDirectory,
-    control_socket, declared_service, parse, parse_bus, parse_database_host, parse_host_port, parse_status,
-    parse_url, parse_with,
+    CopyMethod, CurrentFiles, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost,
+    ReadDirectory, SiteList, StateLocation, control_socket, declared_service, parse, parse_bus,
+    parse_confirmed, parse_database_host, parse_host_port, parse_status, parse_url, parse_with,
+    readable_part, state_location,
 };
+pub use blank::BlankKey;
 pub use calendar::Calendar;
 pub use conninfo::Conninfo;
 pub use dns_options::*;

@@ -77,6 +77,29 @@ impl Node {
         }
     }
 
+    /// The value at the end of a path of keys and list positions.
+    pub(crate) fn at(&self, path: &[impl AsRef<str>]) -> Option<&Node> {
+        path.iter().try_fold(self, |node, step| match &node.value {
+            Value::List(items) => items.get(step.as_ref().parse::<usize>().ok()?),
+            _ => node.get(step.as_ref()),
+        })
+    }
+
+    /// Whether two values are equal, apart from their places and the order of keys.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        match (&self.value, &other.value) {
+            (Value::List(mine), Value::List(theirs)) => {
+                mine.len() == theirs.len()
+                    && mine.iter().zip(theirs).all(|(mine, theirs)| mine.is_like(theirs))
+            }
+            (Value::Map(mine), Value::Map(theirs)) => {
+                let has = |(key, node): &(Key, Node)| other.get(&key.text).is_some_and(|it| node.is_like(it));
+                mine.len() == theirs.len() && mine.iter().all(has)
+            }
+            (mine, theirs) => mine == theirs,
+        }
+    }
+
     /// The value as messages quote it.
     pub(super) fn shown(&self) -> String {
         match &self.value {

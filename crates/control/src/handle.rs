@@ -15,6 +15,7 @@ use pointsman_probe::Inbox;
 use pointsman_serve::AnswerMeter;
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store::Reader;
+use pointsman_sys::Review;
 use pointsman_wire::Name;
 use pointsman_workflow::{By, Readiness};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -57,6 +58,8 @@ pub(super) enum ControlMessage {
     Saved,
     /// An operator has confirmed that reload.
     Confirmed(By),
+    /// What this process serves differently from the last one.
+    ChangedAtStart(String, By),
     /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
     /// only for this setup.
     Keys(Arc<Setup>, Vec<ZoneView>, ServedKeys, Option<Vec<Arc<ZoneKeys>>>),
@@ -94,11 +97,23 @@ pub struct ReloadRefused {
     pub brief: String,
     /// The errors in files, if those are the reason.
     pub diagnostics: Diagnostics,
+    /// What the change would have done.
+    pub review: Box<Review>,
+}
+
+impl ReloadRefused {
+    pub(crate) fn in_files(message: String, diagnostics: Diagnostics) -> Self {
+        Self { message, brief: diagnostics.brief(), diagnostics, review: Box::default() }
+    }
+
+    pub(crate) fn with_review(self, review: Review) -> Self {
+        Self { review: Box::new(review), ..self }
+    }
 }
 
 impl From<String> for ReloadRefused {
     fn from(message: String) -> Self {
-        Self { brief: message.clone(), message, diagnostics: Diagnostics::default() }
+        Self { brief: message.clone(), message, diagnostics: Diagnostics::default(), review: Box::default() }
     }
 }
 
@@ -289,6 +304,11 @@ impl Handle {
     /// Journals the confirmation of a reload.
     pub(super) async fn confirmed(&self, by: By) -> Result<(), DaemonStopped> {
         self.messages.send(ControlMessage::Confirmed(by)).await.map_err(|_| DaemonStopped)
+    }
+
+    /// Journals what this process serves differently from the last one.
+    pub(super) async fn changed_at_start(&self, change: String, by: By) -> Result<(), DaemonStopped> {
+        self.messages.send(ControlMessage::ChangedAtStart(change, by)).await.map_err(|_| DaemonStopped)
     }
 
     /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they have not changed.

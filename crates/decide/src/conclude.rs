@@ -37,6 +37,9 @@ impl Daemon {
         for _ in 0..ROUNDS_MAX {
             self.update_outside();
             moved.extend(&self.step_traffic(now));
+            if self.judge_moves(now) {
+                moved.extend(&self.step_traffic(now));
+            }
             if self.balance(now.mono) {
                 moved.extend(&self.step_traffic(now));
             }
@@ -199,6 +202,22 @@ impl Daemon {
         self.outside.quarantined = config.regions.ids().filter(owes).collect();
         self.outside.dialling = dialling;
         self.outside.lacks_orders = self.lacks_orders();
+        let shared = |name: &str| self.sites.as_ref()?.home(name);
+        if !self.outside.lacks_orders && self.homes.review(&self.setup, &shared, &mut self.outbox) {
+            self.outside.staying = self.homes.staying();
+        }
+    }
+
+    /// Allows or refuses the moves that changed policies ask for. Returns whether it has judged any.
+    fn judge_moves(&mut self, now: Now) -> bool {
+        let verdicts = self.homes.verdicts(self.view(), now);
+        for (service, entry) in &verdicts {
+            self.homes.settle(&self.setup.config, *service, entry, &mut self.outbox);
+        }
+        if !verdicts.is_empty() {
+            self.outside.staying = self.homes.staying();
+        }
+        !verdicts.is_empty()
     }
 
     /// Advances the engine. Returns whether it has dialled a service or ended a wait, which requires another round of

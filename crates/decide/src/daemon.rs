@@ -59,6 +59,7 @@ use super::anycast::Anycast;
 use super::arming::Arming;
 use super::bulletin::Bulletin;
 use super::dial_book::{DialBook, StoredDial};
+use super::homes::Homes;
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
 use super::keys::StateKey;
@@ -148,6 +149,7 @@ pub struct Daemon {
     pub(super) arming: Arming,
     pub(super) anycast: Anycast,
     pub(super) traffic: Traffic,
+    pub(super) homes: Homes,
     pub(super) balancer: Balancer,
     pub(super) aliases: Aliases,
     pub(super) triggers: Triggers,
@@ -233,6 +235,7 @@ impl Daemon {
         let positions = Positions::restored(&state);
         let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
+        let homes = Homes::restored(&state);
         let dials = local_dials(&state);
         let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
         let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some(), &mut events);
@@ -261,6 +264,7 @@ impl Daemon {
             arming,
             anycast,
             traffic,
+            homes,
             balancer,
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,

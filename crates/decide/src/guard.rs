@@ -124,13 +124,25 @@ impl StateView<'_> {
         if config.services[service].switched_by == SwitchedBy::Health {
             return Vec::new();
         }
-        let mut objections = Vec::new();
-        for region in self.gaining(service, shares) {
-            objections.extend(self.unfit(region, Some(service), &BTreeSet::new(), now));
-            let standbys = self.clusters_of(service).into_iter();
-            objections.extend(standbys.filter_map(|cluster| self.standby(cluster, region)));
-        }
-        objections
+        self.gaining(service, shares)
+            .into_iter()
+            .flat_map(|region| self.against_gain(service, region, now))
+            .collect()
+    }
+
+    /// The objections to sending a region more clients of a service that a workflow switches.
+    pub(super) fn against_gain(&self, service: ServiceId, region: RegionId, now: Now) -> Vec<Objection> {
+        let standbys =
+            self.clusters_of(service).into_iter().filter_map(|cluster| self.standby(cluster, region));
+        self.unfit(region, Some(service), &BTreeSet::new(), now).into_iter().chain(standbys).collect()
+    }
+
+    /// Whether [`Self::against_gain`] rests on results of this process.
+    pub(super) fn has_measured(&self, service: ServiceId, region: RegionId) -> bool {
+        let mut groups = self.clusters_of(service).into_iter().filter_map(|cluster| self.servers(cluster));
+        (self.senses.regions[region].measured() || self.setup.config.regions[region].layers.is_empty())
+            && self.senses.places.get(&(service, region)).is_none_or(|place| place.measured())
+            && groups.all(|group| self.senses.groups[group].round.is_some())
     }
 
     /// The regions that would get more of a service's clients by these shares.

@@ -24,6 +24,8 @@ pub(super) enum StateKey<'a> {
     Service(&'a str),
     /// A service's dial at all sites.
     Dial(&'a str),
+    /// Where the service with this DNS name is before its first dial.
+    Home(&'a str),
     /// Automation is switched off.
     Automation,
     /// The newest order that drained or released a site.
@@ -67,6 +69,7 @@ impl<'a> StateKey<'a> {
             Some(("release", name)) => Self::Release(name),
             Some(("service", name)) => Self::Service(name),
             Some(("dial", name)) => Self::Dial(name),
+            Some(("home", name)) => Self::Home(name),
             Some(("site-drain", name)) => Self::SiteDrain(name),
             Some(("ordered", subject)) => Self::Ordered(subject),
             Some(("writer", name)) => Self::Writer(name),
@@ -107,6 +110,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Release(name) => ("release/", name),
             Self::Service(name) => ("service/", name),
             Self::Dial(name) => ("dial/", name),
+            Self::Home(name) => ("home/", name),
             Self::Automation => ("automation", ""),
             Self::SiteDrain(name) => ("site-drain/", name),
             Self::Ordered(subject) => ("ordered/", subject),
@@ -143,7 +147,7 @@ mod tests {
         let keys = "region/eu place/shop/eu group/db health/eu override/eu release/eu service/shop dial/shop automation \
                     ordered/dial/shop writer/db update/example.com. zone/example.com. keys/example.com. store/disarmed \
                     records/example.com./a.example.com./A store/ahead store/lineage store/filling store/unverified \
-                    site-drain/fra1";
+                    site-drain/fra1 home/shop.example.com.";
         for text in keys.split_whitespace() {
             let key = StateKey::parse(text);
             assert!(!matches!(key, StateKey::Other(_)), "{text}");

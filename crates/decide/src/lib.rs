@@ -35,6 +35,7 @@ mod follow;
 mod forecast;
 mod guard;
 pub mod history;
+mod homes;
 mod idempotency;
 mod journal;
 mod keys;
@@ -96,15 +97,15 @@ pub use reply::{Accepted, AcceptedKind, OrderId, Refused, RefusedKind, Reply};
 pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use request::{IdempotencyKey, OrderRequest};
 pub use sense::{Change, GroupState, HealthTracker};
-pub use setup::{Declared, Setup, Sources, Unguarded, Warned, in_place_of_refused};
+pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};
 pub use sites::{
     Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Gap, Head, Interruption, KeyChange,
     Knowledge, Leader, LeaderWrite, ServedKeys, SharedEvent, SharedJournal, SharedWork, StoreMode,
     StoreUsage, convert, spare_sites,
 };
 pub use traffic::{
-    Absence, Conditions, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,
-    ServiceMemory, Traffic,
+    Absence, Conditions, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition,
+    ServiceCondition, ServiceMemory, Traffic,
 };
 use trigger::TriggerState;
 pub use updates::{

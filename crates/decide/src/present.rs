@@ -104,7 +104,8 @@ impl Setup {
 impl Daemon {
     /// The present conditions, for `pointsman diff` and the reload guard.
     pub fn conditions(&self) -> Conditions {
-        self.traffic.conditions(&self.setup.config)
+        let homes = self.traffic.stepped().map(|now| self.homes.conditions(self.view(), now));
+        Conditions { homes: homes.unwrap_or_default(), ..self.traffic.conditions(&self.setup.config) }
     }
 
     /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have advanced while its
@@ -163,7 +164,7 @@ impl Daemon {
 
     fn present_state(&self) -> BTreeMap<String, Value> {
         let config = &self.setup.config;
-        let mut state: BTreeMap<String, Value> = self.writers.state().collect();
+        let mut state: BTreeMap<String, Value> = self.writers.state().chain(self.homes.state()).collect();
         let mut put = |key: StateKey<'_>, value: Value| drop(state.insert(key.to_string(), value));
         for id in config.regions.ids() {
             let name = config.regions.name(id);

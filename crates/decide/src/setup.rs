@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{
-    Diagnostics, Index as _, SecretRef, ServiceId, SourceText, Timestamp, rounded_up_span, show_span,
+    Diagnostics, Index as _, SecretRef, ServiceId, SourceSpan, SourceText, Timestamp, rounded_up_span,
+    show_span,
 };
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_declared::{Key, Ledger};
@@ -71,30 +72,13 @@ pub struct Declared {
     pub(super) files: Option<Arc<Config>>,
 }
 
-/// The last change of each kind that the reload guard would have refused if it were enforced.
+/// When the reload guard has last let a hazard pass with a warning.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Unguarded {
-    /// Changes of zone files.
-    pub zones: BTreeMap<Name, Warned>,
-    /// A change of the configuration or of a list of networks.
-    pub config: Option<Warned>,
-}
-
-/// A change that the reload guard has warned of.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Warned {
-    /// When the files were read.
-    pub at: Timestamp,
-    /// What the change did.
-    pub description: String,
-}
-
-impl Unguarded {
-    /// The warnings that an earlier setup did not have.
-    pub fn since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Warned> {
-        let all = |it: &'a Self| it.zones.values().chain(&it.config);
-        all(self).filter(move |warned| all(earlier).all(|known| known != *warned))
-    }
+    /// Zone files that have lost names.
+    pub zones: BTreeMap<Name, Timestamp>,
+    /// Any other hazard.
+    pub config: Option<Timestamp>,
 }
 
 /// The texts of a configuration: its file, the included files, the workflows and the lists of networks.
@@ -104,6 +88,14 @@ pub struct Sources {
     pub path: PathBuf,
     /// By path, which is relative for the files in the configuration's directory, and empty for the file itself.
     pub texts: BTreeMap<PathBuf, Arc<SourceText>>,
+}
+
+impl Sources {
+    /// The whole configuration file.
+    pub fn main_file(&self) -> SourceSpan {
+        let text = self.texts.values().next().cloned();
+        SourceSpan::whole(&text.unwrap_or_else(|| SourceText::new(self.path.display().to_string(), "")))
+    }
 }
 
 /// What is served in place of a refused zone, as text that precedes its errors.
@@ -213,6 +205,18 @@ impl Setup {
         Self { names: service_names(&config), config, ..self.clone() }
     }
 
+    /// A copy of the setup with the services of objects, which can only be compared: its image lacks their names.
+    #[must_use]
+    pub fn with_uncompiled(&self, objects: impl IntoIterator<Item = (String, Service)>) -> Self {
+        let mut config = Config::clone(&self.config);
+        for (name, service) in objects {
+            let _ = config.services.push(&name, service);
+        }
+        let audiences = config.services.values().map(Audience::unlocated).collect();
+        let declared = Declared { files: Some(Arc::clone(&self.config)), ..Declared::default() };
+        Self { audiences, declared, ..self.with_config(Arc::new(config)) }
+    }
+
     /// A copy of the setup under another site's name. Settings that `sites` has for that site are not applied.
     #[must_use]
     pub fn named(&self, site: &str) -> Arc<Self> {
@@ -264,7 +268,7 @@ impl Setup {
     }
 
     /// The service that has exactly this name.
-    pub(super) fn service_named(&self, name: &Name) -> Option<ServiceId> {
+    pub fn service_named(&self, name: &Name) -> Option<ServiceId> {
         self.names.get(name).copied()
     }
 

@@ -266,6 +266,7 @@ impl Daemon {
             disarmed: self.disarmed(),
             state_new_since: self.new_since(),
             refused_reloads: self.refused_reloads().collect(),
+            staying_services: self.homes.views(self.view(), now),
             unconfirmed_reload: self.unconfirmed().cloned(),
             database_alerts: self.database_alerts(now),
             protection: self.protection(),

@@ -7,6 +7,7 @@ use super::ServiceMemory;
 use super::anycast::SiteOrder;
 use super::arming::Ahead;
 use super::dial_book::StoredDial;
+use super::homes::StoredHome;
 use super::keys::StateKey;
 use super::order::Off;
 use super::sites::{Lineage, Stamp};
@@ -28,6 +29,7 @@ impl StateKey<'_> {
             Self::Override(_) => is::<Override>(text),
             Self::Service(_) => is::<ServiceMemory>(text),
             Self::Dial(_) => is::<StoredDial>(text),
+            Self::Home(_) => is::<StoredHome>(text),
             Self::Automation => is::<Off>(text),
             Self::SiteDrain(_) => is::<SiteOrder>(text),
             Self::Ordered(_) => is::<Stamp>(text),

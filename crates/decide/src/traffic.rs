@@ -11,11 +11,14 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{
-    Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Membership, Note, OutageState, Override,
-    OverrideKind, Progress, Readiness, Reason, Rule, Scene, Steer, describe_rule, last_resort, reasons,
+    Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Home, Membership, Note, OutageState,
+    Override, OverrideKind, Progress, Readiness, Reason, Rule, Scene, Steer, describe_rule, last_resort,
+    reasons,
 };
 
-pub use self::conditions::{Absence, Conditions, PlaceCondition, RegionCondition, ServiceCondition};
+pub use self::conditions::{
+    Absence, Conditions, HomeCondition, PlaceCondition, RegionCondition, ServiceCondition,
+};
 pub use self::outlook::Outlook;
 use self::places::own_eligibility;
 pub(crate) use self::places::{Shortcoming, Shortcomings};
@@ -84,6 +87,8 @@ impl Moved {
 pub struct Outside {
     /// The site has no shared state, so it knows only the dials that were given there.
     pub lacks_orders: bool,
+    /// Services that do not follow their changed policy, and where they stay.
+    pub staying: BTreeMap<ServiceId, Home>,
     /// Regions that owe an obligation, and must not serve.
     pub quarantined: BTreeSet<RegionId>,
     /// Services that will be dialled by a workflow which is running or about to start.
@@ -232,11 +237,15 @@ impl Traffic {
             let waits = state.roster.members().values().any(Membership::is_held);
             let progress = state.roster.advance(service, now.wall);
             let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);
-            let is_same = state.change_ahead == ahead && state.lacks_orders == outside.lacks_orders;
+            let stays_in = outside.staying.get(&id);
+            let is_same = state.change_ahead == ahead
+                && state.stays_in.as_ref() == stays_in
+                && state.lacks_orders == outside.lacks_orders;
             if only_time && !waits && !is_steered && is_same {
                 continue;
             }
             state.change_ahead = ahead;
+            state.stays_in = stays_in.cloned();
             state.lacks_orders = outside.lacks_orders;
             let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
             let trees = audiences[id.position()].trees();
@@ -322,6 +331,11 @@ impl Traffic {
     /// The regions that secondary servers get for a service while it answers none, because no region is fit.
     pub(crate) fn last_resort(&self, service: ServiceId) -> &[RegionId] {
         &self.services[service].last_resort
+    }
+
+    /// The time of the last step.
+    pub(crate) fn stepped(&self) -> Option<Now> {
+        self.stepped
     }
 
     /// Stays the same while health, orders and answers do, until the next reload.

@@ -62,6 +62,9 @@ pub struct Status {
     /// Reloads that were refused. The previous configuration or zone stays in use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_reloads: Vec<RefusedReload>,
+    /// The first services that a changed policy has not moved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staying_services: Vec<StayingService>,
     /// The reload that is rolled back unless it is confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_reload: Option<Unconfirmed>,
@@ -156,6 +159,21 @@ pub struct SiteView {
     /// How it differs from this site.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differs: Vec<String>,
+}
+
+/// A service that a changed policy has not moved, because `dial` would refuse that move.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct StayingService {
+    /// Its name.
+    pub service: String,
+    /// Where its clients are.
+    pub regions: Vec<String>,
+    /// Where its policy would send them.
+    pub preferred: Vec<String>,
+    /// Why the move was not made.
+    pub why: String,
+    /// The command that makes the move.
+    pub command: String,
 }
 
 /// A reload that was refused, and has not succeeded since.

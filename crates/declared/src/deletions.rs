@@ -1,5 +1,6 @@
 //! Removes the objects that a cluster no longer has, unless too many have disappeared.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, stable_hash};
@@ -29,13 +30,14 @@ pub(crate) struct Deletions<'a> {
 }
 
 impl Deletions<'_> {
-    /// Removes or holds the missing copies. Returns whether some wait for their time.
-    pub fn settle(&self, ledger: &mut Ledger) -> bool {
+    /// Removes or holds the missing copies. Returns whether some wait for their time. `warned`: gets the namespaces
+    /// that lose too many objects, if the guard lets that pass.
+    pub fn settle(&self, ledger: &mut Ledger, warned: &mut BTreeSet<String>) -> bool {
         if self.held(ledger).is_some_and(|held| self.accepted.contains(&held.hash)) {
             self.remove(ledger, true);
-            ledger.removed.remove(self.region);
+            ledger.removed.retain(|scope, _| region_of(scope) != self.region);
         }
-        if let Some(times) = ledger.removed.get_mut(self.region) {
+        for times in ledger.removed.values_mut() {
             times.retain(|time| self.age(*time) < WINDOW);
         }
         let missing: Vec<Missing> = self.missing(ledger).map(|(_, missing)| missing).collect();
@@ -47,20 +49,54 @@ impl Deletions<'_> {
         let recent = ledger.removed.get(self.region).map_or(0, Vec::len);
         let before =
             recent + ledger.entries.values().filter(|it| it.copies.contains_key(self.region)).count();
-        let is_mass = before >= self.limits.min_names
-            && (missing.len() + recent) * 100 > before * self.limits.max_removed_percent;
+        let is_mass = self.limits.is_exceeded(missing.len() + recent, before);
         let is_empty_handed = cluster.objects.is_empty() && waiting().any(|missing| !missing.was_reported);
         if is_mass || is_empty_handed {
-            let copies = ledger.entries.values_mut().filter_map(|entry| entry.copies.get_mut(self.region));
-            copies.filter_map(|copy| copy.missing.as_mut()).for_each(|missing| missing.is_held = true);
+            self.hold(ledger, |_| true);
             return false;
         }
         if newest < QUIET && oldest < WAIT_MAX {
             return true;
         }
+        let shrunk = self.shrunk_namespaces(ledger);
+        match self.limits.enforce && self.limits.strict {
+            true => self.hold(ledger, |key| shrunk.contains(key.namespace())),
+            false => warned.extend(shrunk),
+        }
+        let removed = self.missing(ledger).filter(|(_, missing)| !missing.is_held);
+        let scopes: Vec<_> =
+            removed.flat_map(|(key, _)| [self.region.to_owned(), self.scope(key.namespace())]).collect();
+        scopes.into_iter().for_each(|scope| ledger.removed.entry(scope).or_default().push(self.now));
         self.remove(ledger, false);
-        ledger.removed.entry(self.region.to_owned()).or_default().extend(waiting().map(|_| self.now));
         false
+    }
+
+    /// The namespaces that lose too large a share of their objects, or all of several.
+    fn shrunk_namespaces(&self, ledger: &Ledger) -> BTreeSet<String> {
+        let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        for (key, entry) in &ledger.entries {
+            let Some(copy) = entry.copies.get(self.region) else { continue };
+            let (missing, all) = counts.entry(key.namespace()).or_default();
+            *missing += usize::from(copy.missing.is_some());
+            *all += 1;
+        }
+        counts.retain(|namespace, &mut (missing, all)| {
+            let recent = ledger.removed.get(&self.scope(namespace)).map_or(0, Vec::len);
+            let limits = self.limits.for_emptied(missing == all && all + recent > 1);
+            missing > 0 && limits.is_exceeded(missing + recent, all + recent)
+        });
+        counts.into_keys().map(str::to_owned).collect()
+    }
+
+    /// The key of a namespace in [`Ledger::removed`].
+    fn scope(&self, namespace: &str) -> String {
+        format!("{}/{namespace}", self.region)
+    }
+
+    fn hold(&self, ledger: &mut Ledger, is_chosen: impl Fn(&Key) -> bool) {
+        let entries = ledger.entries.iter_mut().filter(|(key, _)| is_chosen(key));
+        let missing = entries.filter_map(|(_, entry)| entry.copies.get_mut(self.region)?.missing.as_mut());
+        missing.for_each(|missing| missing.is_held = true);
     }
 
     /// The deletion that waits for an operator.
@@ -91,4 +127,9 @@ impl Deletions<'_> {
     fn age(&self, time: Timestamp) -> Duration {
         self.now.duration_since(time).unsigned_abs()
     }
+}
+
+/// The region of a key of [`Ledger::removed`].
+pub(crate) fn region_of(scope: &str) -> &str {
+    scope.split_once('/').map_or(scope, |(region, _)| region)
 }

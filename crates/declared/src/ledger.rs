@@ -12,7 +12,8 @@ use super::object::{Key, Spec, Target};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Ledger {
     pub(crate) entries: BTreeMap<Key, Entry>,
-    /// By region: when copies were removed recently, so that a slow mass deletion is noticed too.
+    /// By `REGION` and by `REGION/NAMESPACE`: when copies were removed recently, so that a slow mass deletion is
+    /// noticed too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) removed: BTreeMap<String, Vec<Timestamp>>,
     /// The regions whose clusters were listed at least once. Any other cluster may have objects that are unknown here.

@@ -1,5 +1,6 @@
 //! Updates the ledger from what the clusters have now.
 
+use std::collections::BTreeSet;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use pointsman_table::Image;
 use pointsman_wire::Name;
 
 use super::cluster::Cluster;
-use super::deletions::Deletions;
+use super::deletions::{Deletions, region_of};
 use super::ledger::{Entry, LastKnown, Ledger, Missing};
 use super::object::{Key, Object, Spec};
 use super::rules::{Reason, Rejection, Rules};
@@ -43,6 +44,8 @@ pub struct Outcome {
     pub rejected: BTreeMap<Key, BTreeMap<String, Rejection>>,
     /// By region.
     pub held: BTreeMap<String, HeldDeletion>,
+    /// The namespaces that have just lost more objects than a strict guard allows.
+    pub shrunk: BTreeSet<String>,
     /// Some deletions wait for their time, so the next result may differ with the same clusters.
     pub is_waiting: bool,
 }
@@ -60,7 +63,7 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
     let regions: Vec<&str> = rules.section.regions.iter().map(|id| &**config.regions.name(*id)).collect();
     ledger.listed.extend(clusters.keys().cloned());
     ledger.listed.retain(|region| regions.contains(&region.as_str()));
-    ledger.removed.retain(|region, times| !times.is_empty() && regions.contains(&region.as_str()));
+    ledger.removed.retain(|scope, times| !times.is_empty() && regions.contains(&region_of(scope)));
     // Until an object has an address its names do not exist, so a dynamic update can take them.
     ledger.entries.retain(|key, entry| {
         entry.copies.values().any(|copy| !copy.addresses.is_empty()) || rules.check(key, &entry.spec).is_ok()
@@ -77,7 +80,7 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
     for region in regions {
         let cluster = clusters.get(region).map(|cluster| &**cluster);
         let deletions = Deletions { region, cluster, limits: config.reload_guard, accepted, now };
-        outcome.is_waiting |= deletions.settle(&mut ledger);
+        outcome.is_waiting |= deletions.settle(&mut ledger, &mut outcome.shrunk);
         outcome.held.extend(deletions.held(&ledger).map(|held| (region.to_owned(), held)));
     }
     ledger.entries.retain(|_, entry| !entry.copies.is_empty());

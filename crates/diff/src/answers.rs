@@ -79,7 +79,7 @@ pub(crate) fn changes(
 ) -> Vec<AnswerChange> {
     let setups = [old, new];
     let dials = Dials::new(&old.config, conditions);
-    let situations = |lost: Option<&str>| setups.map(|setup| Situation::new(setup.into(), &dials, lost));
+    let situations = |lost: Option<&str>| setups.map(|setup| Situation::new(setup, &dials, lost));
     let regions: BTreeSet<&str> = setups.iter().flat_map(|setup| setup.config.regions.names()).collect();
     let losses: BTreeMap<&str, _> = regions.into_iter().map(|name| (name, situations(Some(name)))).collect();
     let present = situations(None);

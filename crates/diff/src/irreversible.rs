@@ -13,6 +13,7 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
     reasons.extend(revoked.map(|(_, what)| format!("a rollback would restore {what}")));
     let revoked = revoked_access(&old.config.api, &new.config.api);
     reasons.extend(revoked.iter().map(|what| format!("a rollback would restore {what}")));
+    reasons.extend(old.config.suspended.iter().map(|what| format!("a rollback would restore {what}")));
     let (before, after) = (signing(&old.config), signing(&new.config));
     let resigned: BTreeSet<_> = before.symmetric_difference(&after).map(|(zone, _)| zone).collect();
     reasons.extend(

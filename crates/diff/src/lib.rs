@@ -13,6 +13,8 @@ mod irreversible;
 mod preview;
 mod records;
 mod report;
+mod restart;
+mod staying;
 mod routing;
 mod settings;
 mod text;
@@ -23,24 +25,35 @@ pub use answer::{Answer, Variant};
 pub use answers::AnswerChange;
 pub use clients::Clients;
 pub use dials::{DialChange, dial_changes};
-pub use hazard::{Hazard, Removal, emptied_lists, service_hazards, upset_latency_map};
+pub use hazard::{Change, ConfigChange, Hazard, HazardKind, OldZone, ZoneChange, hazards};
 pub use irreversible::irreversible;
 pub use preview::Preview;
 pub use records::RecordChange;
 pub use report::Diff;
-pub use routing::Routing;
+pub use restart::needs_restart;
 pub use settings::{Edit, Section, SettingChange};
+pub use staying::Staying;
 
 /// Compares two setups. `new` must have been [armed](Setup::armed) against `old`, which compares their records.
 pub fn compare(old: &Setup, new: &Setup, conditions: &Conditions) -> Diff {
-    let records = records::changes(old, new);
+    Diff { records: records::changes(old, new), ..compare_configs(old, new, conditions) }
+}
+
+/// [`compare`] without [`Diff::records`].
+pub fn compare_configs(old: &Setup, new: &Setup, conditions: &Conditions) -> Diff {
     if std::sync::Arc::ptr_eq(&old.config, &new.config) {
-        return Diff { records, ..Diff::default() };
+        return Diff::default();
     }
     let groups = clients::Groups::new(&old.world, &new.world);
     let answers = answers::changes(old, new, conditions, &groups);
     let settings = settings::changes(old, new, &answers, &groups);
-    Diff { answers, records, dials: dial_changes(&old.config, &new.config, conditions), settings }
+    Diff {
+        answers,
+        records: Vec::new(),
+        staying: staying::changes(old, new, conditions),
+        dials: dial_changes(&old.config, &new.config, conditions),
+        settings,
+    }
 }
 
 /// Only [`Diff::answers`] of [`compare`].

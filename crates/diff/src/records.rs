@@ -23,14 +23,14 @@ pub struct RecordChange {
     pub unlisted: Option<[usize; 2]>,
 }
 
+impl RecordChange {
+    pub(crate) fn empty(zone: &Name) -> Self {
+        Self { zone: zone.to_string(), view: None, removed: Vec::new(), added: Vec::new(), unlisted: None }
+    }
+}
+
 pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
-    let empty = |zone: &Name| RecordChange {
-        zone: zone.to_string(),
-        view: None,
-        removed: Vec::new(),
-        added: Vec::new(),
-        unlisted: None,
-    };
+    let empty = RecordChange::empty;
     let count = |image: &Image, zone: &Name| image.zone(zone.as_wire()).map_or(0, |zone| image.records(zone));
     let whole = |zone: &Name| RecordChange {
         unlisted: Some([count(&old.image, zone), count(&new.image, zone)]),

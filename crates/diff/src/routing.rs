@@ -1,34 +1,12 @@
 //! What a configuration's services answer under given conditions.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
 use pointsman_base::{Index as _, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_decide::{Conditions, Outlook, Setup};
-use pointsman_region::{Audience, Choice, Dial};
+use pointsman_region::{Choice, Dial};
 use pointsman_wire::Name;
-
-/// The parts of a setup that decide which regions are answered.
-#[derive(Clone, Copy, Debug)]
-pub struct Routing<'a> {
-    /// The configuration.
-    pub config: &'a Config,
-    /// The classes of each service's clients.
-    pub audiences: &'a [Arc<Audience>],
-    /// How many of the services are from the files. Those of Kubernetes objects follow them.
-    pub of_files: usize,
-}
-
-impl<'a> From<&'a Setup> for Routing<'a> {
-    fn from(setup: &'a Setup) -> Self {
-        Self {
-            config: &setup.config,
-            audiences: &setup.audiences,
-            of_files: setup.file_config().services.len(),
-        }
-    }
-}
 
 /// The shares of a dial, by region.
 pub(crate) type Shares = BTreeMap<String, u32>;
@@ -59,18 +37,18 @@ impl<'a> Dials<'a> {
 
 /// One configuration under the conditions, perhaps with one more region lost.
 pub(crate) struct Situation<'a> {
-    routing: Routing<'a>,
+    setup: &'a Setup,
     dials: &'a Dials<'a>,
     outlook: Outlook<'a>,
 }
 
 impl<'a> Situation<'a> {
-    pub(crate) fn new(routing: Routing<'a>, dials: &'a Dials<'a>, lost: Option<&str>) -> Self {
-        Self { routing, dials, outlook: Outlook::new(routing.config, dials.conditions, lost) }
+    pub(crate) fn new(setup: &'a Setup, dials: &'a Dials<'a>, lost: Option<&str>) -> Self {
+        Self { setup, dials, outlook: Outlook::new(&setup.config, dials.conditions, lost) }
     }
 
     pub(crate) fn choice(&self, service: ServiceId) -> Choice {
-        let Routing { config, audiences, .. } = self.routing;
+        let Setup { config, audiences, .. } = self.setup;
         let dial =
             self.dials.of(config, service).map(|shares| Dial { shares: shares.clone(), ..Dial::default() });
         self.outlook.choice(service, audiences[service.position()].trees(), dial)
@@ -79,7 +57,7 @@ impl<'a> Situation<'a> {
     /// Whether some of a service's clients get no region that may serve them. For a service that a workflow switches,
     /// that is the region that it points at.
     pub(crate) fn is_stranded(&self, service: ServiceId) -> bool {
-        let by_workflow = self.routing.config.services[service].switched_by == SwitchedBy::Workflow;
+        let by_workflow = self.setup.config.services[service].switched_by == SwitchedBy::Workflow;
         let eligibility = self.outlook.eligibility(service);
         self.choice(service).outcomes.iter().any(|outcome| {
             let regions = outcome.pick.regions();

@@ -35,6 +35,7 @@ impl Diff {
         let zones: BTreeSet<_> = self.records.iter().map(|change| &change.zone).collect();
         list("records changed", zones.into_iter().collect());
         list("dials affected", self.dials.iter().map(|dial| &dial.service).collect());
+        list("not moved", self.staying.iter().map(|it| &it.service).collect());
         let mut settings: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for SettingChange { section, edit, name, .. } in &self.settings {
             settings.entry((*section, *edit)).or_default().push(name);
@@ -55,6 +56,9 @@ impl Diff {
                 Some(region) => format!("Answers if {region} is lost"),
             };
             sections.push(section(&title, changes.iter().map(answer), entries_max));
+        }
+        if !self.staying.is_empty() {
+            sections.push(section("Not moved", self.staying.iter().map(ToString::to_string), entries_max));
         }
         if !self.dials.is_empty() {
             sections.push(section("Dials", self.dials.iter().map(ToString::to_string), entries_max));

@@ -224,6 +224,8 @@ pub enum Rule {
     },
     /// A workflow switches the service, and the site cannot know its dial.
     UnknownDial,
+    /// A workflow switches the service, and a dial to the first choice of its changed policy would be refused.
+    Stays,
     /// The policy, among regions that may serve.
     Policy {
         /// The best grade among the policy's regions. It chose from those, and from the re-admitted ones.

@@ -8,7 +8,7 @@ use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
 use super::choice::{Outcome, Rule, Sticky};
 use super::returns::step_span;
-use super::{Choice, Eligibility, Grade, Membership, Pick, SPILL_ROUND, Serving, Steer, Tree};
+use super::{Choice, Eligibility, Grade, Home, Membership, Pick, SPILL_ROUND, Serving, Steer, Tree};
 
 /// The inputs of a choice.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +21,8 @@ pub struct Scene<'a> {
     pub members: &'a BTreeMap<RegionId, Membership>,
     /// The shares that a workflow or an operator has set; `None` if none were.
     pub dial: Option<&'a Dial>,
+    /// Where a service without a dial stays, although its policy prefers other regions.
+    pub stays_in: Option<&'a Home>,
     /// What the service answered last.
     pub serving: Serving<'a>,
     /// A workflow that will dial this service is running.
@@ -132,12 +134,26 @@ fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
     match dialled(&service.regions, tree, scene, |_| true) {
         Some(pick) => (pick, Rule::Dial { dialled: true }),
         None if scene.lacks_orders => (Pick::Servfail, Rule::UnknownDial),
-        None => (initial(tree), Rule::Dial { dialled: false }),
+        None => match at_home(service, tree, scene) {
+            Some(pick) => (pick, Rule::Stays),
+            None => (initial(tree), Rule::Dial { dialled: false }),
+        },
     }
 }
 
-/// The dial's shares above zero, among those of `regions` that `may` serve; `None` if none is left. If the policy
-/// itself is sticky, each client keeps drawing the same region.
+/// The answer of a service that stays where it was before its policy changed.
+fn at_home(service: &Service, tree: &Tree, scene: &Scene<'_>) -> Option<Pick> {
+    let home = scene.stays_in?;
+    let share = |region: RegionId| home.share(scene.regions.name(region));
+    // The home does not say which clients were where, so the new policy divides them among the old regions.
+    let located = home.depends_on_location().then(|| tree.prefer(&|it| share(it).is_some(), &|_| true));
+    located.flatten().or_else(|| {
+        let shares = service.regions.iter().filter_map(|region| Some((*region, share(*region)?.max(1))));
+        divided(shares.collect(), tree)
+    })
+}
+
+/// The dial's shares above zero, among those of `regions` that `may` serve; `None` if none is left.
 fn dialled(
     regions: &[RegionId],
     tree: &Tree,
@@ -152,6 +168,11 @@ fn dialled(
             shares.push((*region, share));
         }
     }
+    divided(shares, tree)
+}
+
+/// If the policy itself is sticky, each client keeps drawing the same region.
+fn divided(shares: Vec<(RegionId, u32)>, tree: &Tree) -> Option<Pick> {
     if shares.is_empty() {
         return None;
     }
@@ -447,6 +468,7 @@ mod tests {
             serving: Serving::Before(&crate::Placement::anywhere(serving.to_vec())),
             change_ahead: false,
             lacks_orders: false,
+            stays_in: None,
             steer: Steer::NONE,
             now: Mono(11 * SECOND),
         };

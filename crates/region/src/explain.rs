@@ -40,6 +40,9 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
     };
     let rule_text = match rule {
         Rule::Dial { dialled: true } => by(true),
+        Rule::Stays => {
+            "stays where it was: a dial to the new policy's first choice would have been refused".to_owned()
+        }
         Rule::UnknownDial => "SERVFAIL: this site has no shared state, so the dial is unknown".to_owned(),
         Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
         Rule::Policy { among: Grade::InService, dialled } => by(dialled),

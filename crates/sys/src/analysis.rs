@@ -1,11 +1,12 @@
 //! Loads configurations that are only analysed. That needs no secrets, keys, certificates or name of a site.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::Diagnostics;
+use pointsman_base::{Diagnostics, SourceText};
+use pointsman_config::SiteList;
 use pointsman_decide::{Conditions, Setup, Sources};
-use pointsman_diff::Hazard;
+use pointsman_diff::{Diff, Hazard, compare, needs_restart};
 
 use super::files::{Files, absolute};
 use super::guard::Guard;
@@ -32,22 +33,93 @@ pub fn load_copy_for_analysis(saved: &Saved) -> Result<Arc<Setup>, Diagnostics> 
     Ok(analyse(&files, &mut Guard::listing(Older::Nowhere))?.0)
 }
 
-/// Like [`load_for_analysis`], for a configuration that is to replace `old`. Also returns what the reload guard finds.
-///
-/// # Errors
-/// Every error in the files.
-pub fn load_for_comparison(
-    path: &Path,
-    old: &Setup,
-    conditions: &Conditions,
-) -> Result<(Arc<Setup>, Vec<Hazard>), Diagnostics> {
-    let mut guard = Guard::listing(Older::Served(old));
-    let (new, _) = analyse(&Files::on_disk(&absolute(path)), &mut guard)?;
-    if !new.refused.is_empty() {
-        return Err(all_of(new.refused.clone()).sorted());
+/// A main file that is loaded for several sites. It is read only once, because it may be a pipe.
+#[derive(Debug)]
+pub struct ConfigFile {
+    path: PathBuf,
+    text: Arc<SourceText>,
+}
+
+/// What a change would do at one site.
+#[derive(Debug)]
+pub struct Comparison {
+    /// The new setup.
+    pub setup: Arc<Setup>,
+    /// The effects.
+    pub changes: Diff,
+    /// What the reload guard finds.
+    pub hazards: Vec<Hazard>,
+    /// Why a reload would be refused whatever the guard says.
+    pub refusal: Option<String>,
+}
+
+impl ConfigFile {
+    /// Reads the file.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn read(path: &Path) -> Result<Self, Diagnostics> {
+        Ok(Self { path: path.to_owned(), text: Files::on_disk(path).config()? })
     }
-    guard.admit_config((old.into(), &old.world), &new, conditions)?;
-    Ok((new.armed(Arc::default(), Some(old)), guard.into_found()))
+
+    /// The sites that it names.
+    pub fn sites(&self) -> SiteList {
+        SiteList::of(&self.text)
+    }
+
+    /// Like [`load`](super::load()), but without private keys on a machine that has no state. `site`: `None` for that of
+    /// the process or of the file.
+    ///
+    /// # Errors
+    /// Every error in the files.
+    pub fn check(&self, site: Option<&str>) -> Result<Loaded, Diagnostics> {
+        let files = Files::for_site(&self.path, &self.text, site);
+        load_with(&files, Purpose::Check, &mut Guard::listing(Older::Nowhere), |_, _| Vec::new())
+    }
+
+    /// Like [`Self::check`], for a site that runs on another machine.
+    ///
+    /// # Errors
+    /// Every error in the files.
+    pub fn check_elsewhere(&self, site: &str) -> Result<Loaded, Diagnostics> {
+        analyse(&Files::for_site(&self.path, &self.text, Some(site)), &mut Guard::listing(Older::Nowhere))
+    }
+
+    /// [`load_for_analysis`] for a site.
+    ///
+    /// # Errors
+    /// Every error in the files.
+    pub fn analyse(&self, site: Option<&str>) -> Result<Arc<Setup>, Diagnostics> {
+        Ok(analyse(&self.comparable(site), &mut Guard::listing(Older::Nowhere))?.0)
+    }
+
+    /// Compares the files with a setup that they are to replace.
+    ///
+    /// # Errors
+    /// Every error in the files.
+    pub fn compare(
+        &self,
+        site: Option<&str>,
+        old: &Setup,
+        conditions: &Conditions,
+    ) -> Result<Comparison, Diagnostics> {
+        let mut guard = Guard::listing(Older::Served(old));
+        let (new, _) = analyse(&self.comparable(site), &mut guard)?;
+        if !new.refused.is_empty() {
+            return Err(all_of(new.refused.clone()).sorted());
+        }
+        let setup = new.armed(Arc::default(), Some(old));
+        let changes = compare(old, &setup, conditions);
+        guard.admit_config([old, &setup], &changes, conditions)?;
+        let hazards = guard.into_findings().into_iter().map(|finding| finding.hazard).collect();
+        let refusal = needs_restart(old, &setup).or_else(|| conditions.displaced(&old.config, &setup.config));
+        Ok(Comparison { setup, changes, hazards, refusal })
+    }
+
+    /// A comparison needs absolute paths.
+    fn comparable(&self, site: Option<&str>) -> Files<'static> {
+        Files::for_site(&absolute(&self.path), &self.text, site)
+    }
 }
 
 fn analyse(files: &Files<'_>, guard: &mut Guard<'_>) -> Result<Loaded, Diagnostics> {

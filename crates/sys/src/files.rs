@@ -18,11 +18,18 @@ use super::saved::{LostSecret, Saved, Texts};
 /// Largest configuration file that is read.
 pub(super) const CONFIG_BYTES_MAX: u64 = 64 << 20;
 
+/// The texts that are read in place of invalid files, by their keys. `None`: an included file is left out.
+pub(super) type Replaced = BTreeMap<PathBuf, Option<String>>;
+
 /// The files of one configuration.
 pub(super) struct Files<'a> {
     path: PathBuf,
     /// `None`: the files are read from the disk.
     copy: Option<(&'a Saved, Texts)>,
+    /// The site to read them for; `None`: that of the process, or else that of the file.
+    site: Option<String>,
+    /// `Some` if the files on disk are invalid.
+    replaced: Option<Replaced>,
     read: RefCell<BTreeMap<PathBuf, Arc<SourceText>>>,
     /// The directories that were included from the disk, also if they could not be read.
     directories: RefCell<Vec<PathBuf>>,
@@ -31,7 +38,14 @@ pub(super) struct Files<'a> {
 impl<'a> Files<'a> {
     /// `path`: the configuration file.
     pub(super) fn on_disk(path: &Path) -> Self {
-        Self { path: path.to_owned(), copy: None, read: RefCell::default(), directories: RefCell::default() }
+        Self {
+            path: path.to_owned(),
+            copy: None,
+            site: None,
+            replaced: None,
+            read: RefCell::default(),
+            directories: RefCell::default(),
+        }
     }
 
     /// The files of a copy, as if they were in the place of `known`.
@@ -45,6 +59,25 @@ impl<'a> Files<'a> {
             diagnostics
         })?;
         Ok(Self { copy: Some((saved, texts)), ..Self::on_disk(&known.path) })
+    }
+
+    /// The files on disk for one site, given the text of the main file.
+    pub(super) fn for_site(path: &Path, main: &Arc<SourceText>, site: Option<&str>) -> Self {
+        let read = RefCell::new([(PathBuf::new(), Arc::clone(main))].into());
+        Self { site: site.map(str::to_owned), read, ..Self::on_disk(path) }
+    }
+
+    /// Makes these the stand-in for invalid files. It grants only the access that those confirm.
+    pub(super) fn replacing(self, replaced: Replaced) -> Self {
+        Self { replaced: Some(replaced), ..self }
+    }
+
+    pub(super) fn stand_in_for_invalid(&self) -> bool {
+        self.replaced.is_some()
+    }
+
+    pub(super) fn site(&self) -> Option<&str> {
+        self.site.as_deref()
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -62,6 +95,10 @@ impl<'a> Files<'a> {
         known.map_or_else(|| self.text(&self.path, || read(&self.path, CONFIG_BYTES_MAX)), Ok)
     }
 
+    pub(super) fn config_or_empty(&self) -> Arc<SourceText> {
+        self.config().unwrap_or_else(|_| SourceText::new(self.path.display().to_string(), ""))
+    }
+
     /// A file that the configuration names at this place.
     pub(super) fn named(&self, path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
         self.text(path, || named(path, place))
@@ -71,10 +108,10 @@ impl<'a> Files<'a> {
     pub(super) fn directory(&self, directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
         let Some((_, texts)) = &self.copy else {
             self.directories.borrow_mut().push(directory.to_owned());
-            let sources = read_directory(directory)?;
-            let keyed = sources.iter().map(|source| (self.key(Path::new(source.name())), Arc::clone(source)));
-            self.read.borrow_mut().extend(keyed);
-            return Ok(sources);
+            let is_left_out = |path: &Path| self.replacement(&self.key(path)).is_some_and(Option::is_none);
+            let sources =
+                read_directory(directory)?.into_iter().filter(|it| !is_left_out(Path::new(it.name())));
+            return sources.map(|it| self.text(Path::new(it.name()), || Ok(Arc::clone(&it)))).collect();
         };
         let key = self.key(directory);
         let names =
@@ -92,7 +129,8 @@ impl<'a> Files<'a> {
         from_disk: impl FnOnce() -> Result<Arc<SourceText>, E>,
     ) -> Result<Arc<SourceText>, E> {
         let key = self.key(path);
-        let source = match self.copy.as_ref().and_then(|(_, texts)| texts.get(&key)) {
+        let copied = self.copy.as_ref().and_then(|(_, texts)| texts.get(&key));
+        let source = match copied.or_else(|| self.replacement(&key)?.as_ref()) {
             Some(text) => SourceText::new(path.display().to_string(), text),
             None => from_disk()?,
         };
@@ -112,6 +150,10 @@ impl<'a> Files<'a> {
     /// The texts that were read.
     pub(super) fn sources(&self) -> Sources {
         Sources { path: self.path.clone(), texts: self.read.borrow().clone() }
+    }
+
+    fn replacement(&self, key: &Path) -> Option<&Option<String>> {
+        self.replaced.as_ref()?.get(key)
     }
 
     /// See [`Sources::texts`].

@@ -1,19 +1,52 @@
 //! The reload guard: refuses or reports changes that are valid but likely to hurt, such as a file that was cut off.
-//! The rules are in [`pointsman_diff`].
+//! The rules are in [`pointsman_diff::hazards`].
 
-use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use pointsman_base::{Diagnostics, SourceSpan};
+use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReloadGuard, ZoneFile};
-use pointsman_decide::{Conditions, Setup, Unguarded, Warned};
-use pointsman_diff::{Hazard, Removal, Routing, emptied_lists, service_hazards, upset_latency_map};
+use pointsman_decide::{Conditions, Setup, Unguarded};
+use pointsman_diff::{Change, ConfigChange, Diff, Hazard, HazardKind, ZoneChange, hazards};
 use pointsman_geo::World;
 use pointsman_io::Clock;
-use pointsman_table::Found;
+use pointsman_wire::Name;
 use pointsman_zone::Zone;
+use serde::Serialize;
 
 use super::older::Older;
+use super::targets::check_targets;
+
+/// A hazard, and what the guard has done about it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Finding {
+    /// The hazard.
+    #[serde(flatten)]
+    pub hazard: Hazard,
+    /// The guard's decision.
+    pub verdict: Verdict,
+}
+
+/// What the guard does about a hazard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Its change is not applied, because of this hazard or another one.
+    Refused,
+    /// It is only a warning.
+    Warned,
+    /// An operator has allowed it.
+    Accepted,
+}
+
+impl Finding {
+    /// Appends the accepted hazards to the headline of a change, for the history.
+    pub fn with_accepted(headline: String, findings: &[Self]) -> String {
+        let accepted = findings.iter().filter(|finding| finding.verdict == Verdict::Accepted);
+        accepted.fold(headline, |line, Self { hazard, .. }| {
+            format!("{line}; by --accept {}: {}", hazard.hash, hazard.description)
+        })
+    }
+}
 
 /// Judges the changes of one load.
 pub(super) struct Guard<'a> {
@@ -24,7 +57,9 @@ pub(super) struct Guard<'a> {
     is_passive: bool,
     /// The hashes of the hazards that an operator allows.
     accepted: &'a [String],
-    found: Vec<Hazard>,
+    findings: Vec<Finding>,
+    /// The zones that have passed a comparison. At a start, only changed zones are compared.
+    compared_zones: Vec<Name>,
     unguarded: Unguarded,
 }
 
@@ -42,7 +77,15 @@ impl<'a> Guard<'a> {
     pub(super) fn listing(older: Older<'a>) -> Self {
         let unguarded = older.served().map(|setup| setup.unguarded.clone()).unwrap_or_default();
         let earlier = older.served().map(|setup| setup.config.reload_guard);
-        Self { older, earlier, is_passive: true, accepted: &[], found: Vec::new(), unguarded }
+        Self {
+            older,
+            earlier,
+            is_passive: true,
+            accepted: &[],
+            findings: Vec::new(),
+            compared_zones: Vec::new(),
+            unguarded,
+        }
     }
 
     pub(super) fn older(&self) -> Older<'a> {
@@ -54,24 +97,29 @@ impl<'a> Guard<'a> {
     }
 
     /// Judges a change that cannot be compared with the earlier configuration. Returns the warnings.
-    pub(super) fn admit_unknown(&mut self, new: &Setup, why: &str) -> Result<Diagnostics, Diagnostics> {
-        let file = new.sources.texts.values().next().map(SourceSpan::whole);
-        let hazard = file.map(|file| Hazard::unknown(new.config.digest, why, &file));
-        self.admit_all(&new.config, hazard.into_iter().collect())
+    pub(super) fn admit_incomparable(&mut self, new: &Setup, why: &str) -> Result<Diagnostics, Diagnostics> {
+        self.judge(&new.config, vec![Hazard::incomparable(new, why)], None)
     }
 
-    /// Passes a zone and its warnings on, unless it removes too much and the guard is enforced.
+    /// Passes a zone and its warnings on, unless the guard refuses it.
     pub(super) fn admit_zone(
         &mut self,
         config: &Config,
         file: &ZoneFile,
         (zone, mut warnings): (Zone, Diagnostics),
     ) -> Result<(Zone, Diagnostics), Diagnostics> {
-        let cause = file.file.display().to_string();
-        let removal = self.removal(config, &zone);
-        let hazard = removal.and_then(|it| it.hazard(self.limits(config), &cause, "the zone's", &file.place));
-        if let Some(warned) = self.judge(config, hazard.into_iter().collect(), &mut warnings)? {
-            self.unguarded.zones.insert(file.name.clone(), warned);
+        if !self.older.is_known_to_equal(config, &zone)
+            && let Some(old) = self.older.records(config, &file.name)
+        {
+            let all_warnings = || {
+                let mut all = warnings.clone();
+                check_targets(std::slice::from_ref(&zone), config, &mut all);
+                all
+            };
+            let change = ZoneChange { config, file, old: &old, new: &zone, warnings: &all_warnings };
+            let found = hazards(Change::Zone(change), self.limits(config));
+            warnings.extend(self.judge(config, found, Some(&file.name))?);
+            self.compared_zones.push(file.name.clone());
         }
         Ok((zone, warnings))
     }
@@ -79,76 +127,58 @@ impl<'a> Guard<'a> {
     /// Judges a whole configuration, after its zones. Returns the warnings.
     pub(super) fn admit_config(
         &mut self,
-        (old, old_world): (Routing<'_>, &World),
-        new: &Setup,
+        [old, new]: [&Setup; 2],
+        diff: &Diff,
         conditions: &Conditions,
     ) -> Result<Diagnostics, Diagnostics> {
-        let config = &*new.config;
-        let Some(file) = new.sources.texts.values().next().map(SourceSpan::whole) else {
-            return Ok(Diagnostics::default());
-        };
-        let is_in_zone =
-            |name: &[u8]| matches!(new.image.locate(name, false), Found::Node(node) if node.name() == name);
-        let mut hazards = service_hazards([old, new.into()], conditions, is_in_zone, &file);
-        let mut limits = self.limits(config);
-        if config.zones.is_empty() {
-            // A file that is cut off loses small zones too.
-            limits.min_names = 1;
-        }
-        for zone in old.config.zones.iter().filter(|zone| new.image.zone(zone.name.as_wire()).is_none()) {
-            let mut names = BTreeSet::new();
-            self.older.each_name(config, &zone.name, &mut |name| names.extend([name.to_vec()]));
-            let before = names.len();
-            names.retain(|name| !is_in_zone(name));
-            let whose = format!("the zone {}'s", zone.name.to_string().trim_end_matches('.'));
-            hazards.extend(Removal { before, names }.hazard(limits, "the configuration", &whose, &file));
-        }
-        hazards.extend(emptied_lists(config, old_world, &new.world));
-        hazards.extend(upset_latency_map(config, self.limits(config), old_world, &new.world));
-        self.admit_all(config, hazards)
+        let older = self.older;
+        let change =
+            ConfigChange { old, new, diff, conditions, old_zone: &|name| older.records(&new.config, name) };
+        self.judge(&new.config, hazards(Change::Config(change), self.limits(&new.config)), None)
     }
 
     /// Judges new geo files under the same configuration. Returns the warnings.
     pub(super) fn admit_world(&mut self, old: &Setup, new: &World) -> Result<Diagnostics, Diagnostics> {
-        let mut hazards = emptied_lists(&old.config, &old.world, new);
-        hazards.extend(upset_latency_map(&old.config, self.limits(&old.config), &old.world, new));
-        self.admit_all(&old.config, hazards)
+        self.judge(&old.config, hazards(Change::World(old, new), self.limits(&old.config)), None)
     }
 
-    fn admit_all(&mut self, config: &Config, hazards: Vec<Hazard>) -> Result<Diagnostics, Diagnostics> {
-        let mut warnings = Diagnostics::default();
-        if let Some(warned) = self.judge(config, hazards, &mut warnings)? {
-            self.unguarded.config = Some(warned);
-        }
-        Ok(warnings)
-    }
-
-    /// Returns the hazards that pass with a warning, if there are any.
+    /// Decides about the hazards of one change. Returns the warnings. `zone`: the zone whose files have changed.
     fn judge(
         &mut self,
         config: &Config,
-        mut hazards: Vec<Hazard>,
-        warnings: &mut Diagnostics,
-    ) -> Result<Option<Warned>, Diagnostics> {
-        self.found.extend(hazards.iter().cloned());
-        let all: String = hazards.iter().flat_map(|hazard| [" --accept ", &hazard.hash]).collect();
-        hazards.retain(|hazard| !self.accepted.contains(&hazard.hash));
-        if self.is_passive || hazards.is_empty() {
-            return Ok(None);
-        }
-        if self.limits(config).enforce {
-            let mut errors = Diagnostics::default();
-            for Hazard { description, place, .. } in hazards {
+        hazards: Vec<Hazard>,
+        zone: Option<&Name>,
+    ) -> Result<Diagnostics, Diagnostics> {
+        let is_enforced = self.limits(config).enforce && !self.is_passive;
+        let binds = |hazard: &Hazard| is_enforced && !hazard.is_advisory;
+        let is_accepted = |hazard: &Hazard| self.accepted.contains(&hazard.hash);
+        let is_refused = hazards.iter().any(|hazard| binds(hazard) && !is_accepted(hazard));
+        let flags: String =
+            hazards.iter().filter(|it| binds(it)).flat_map(|it| [" --accept ", &it.hash]).collect();
+        let mut diagnostics = Diagnostics::default();
+        for hazard in hazards {
+            let Hazard { description, place, .. } = &hazard;
+            let verdict = match is_refused {
+                true if binds(&hazard) => Verdict::Refused,
+                false if is_accepted(&hazard) => Verdict::Accepted,
+                _ => Verdict::Warned,
+            };
+            if verdict == Verdict::Refused && !is_accepted(&hazard) {
                 // Part of the message, because `status` shows no hints.
-                errors.error(&place, format!("{description}; `pointsman reload{all}` allows exactly that"));
+                diagnostics
+                    .error(place, format!("{description}; `pointsman reload{flags}` allows exactly that"));
+            } else if verdict == Verdict::Warned && !is_refused {
+                diagnostics
+                    .warn(place, description)
+                    .help("`reload_guard: {enforce: true, strict: true}` refuses such changes");
+                match zone.filter(|_| hazard.kind == HazardKind::RemovedNames) {
+                    Some(zone) => drop(self.unguarded.zones.insert(zone.clone(), Clock.now().wall)),
+                    None => self.unguarded.config = Some(Clock.now().wall),
+                }
             }
-            return Err(errors);
+            self.findings.push(Finding { hazard, verdict });
         }
-        for Hazard { description, place, .. } in &hazards {
-            warnings.warn(place, description).help("`reload_guard: {enforce: true}` refuses such changes");
-        }
-        let descriptions: Vec<_> = hazards.into_iter().map(|hazard| hazard.description).collect();
-        Ok(Some(Warned { at: Clock.now().wall, description: descriptions.join("; ") }))
+        if is_refused { Err(diagnostics) } else { Ok(diagnostics) }
     }
 
     /// Notes in a setup what has passed with a warning.
@@ -159,31 +189,11 @@ impl<'a> Guard<'a> {
         setup
     }
 
-    /// All hazards, including accepted ones.
-    pub(super) fn into_found(self) -> Vec<Hazard> {
-        self.found
+    pub(super) fn compared_zones(&self) -> &[Name] {
+        &self.compared_zones
     }
 
-    /// `None` if the zone keeps all its names.
-    fn removal(&self, config: &Config, zone: &Zone) -> Option<Removal> {
-        let mut removed = BTreeSet::new();
-        self.older.each_name(config, zone.apex(), &mut |name| {
-            if zone.find(name).is_none() {
-                removed.insert(name.to_vec());
-            }
-        });
-        if removed.is_empty() {
-            return None;
-        }
-        let mut kept = HashSet::new();
-        self.older.each_name(config, zone.apex(), &mut |name| {
-            kept.extend(zone.find(name).map(|owner| owner.name()));
-        });
-        let before = kept.len() + removed.len();
-        // A name that has become a service is still answered.
-        for (name, _) in config.services.values().flat_map(|service| &service.names) {
-            removed.remove(name.as_wire());
-        }
-        Some(Removal { before, names: removed })
+    pub(super) fn into_findings(self) -> Vec<Finding> {
+        self.findings
     }
 }

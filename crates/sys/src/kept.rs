@@ -7,18 +7,21 @@
 //! | `trial.json` | the deadline of a reload that is not confirmed, or the fact that it was rolled back |
 //! | `previous.json` | the configuration and the zones to roll back to |
 //! | `objects.json` | the `GlobalService` objects, with their last known addresses and readiness |
+//! | `location.json` | only in the default state directory, if that exists: which state directory was used last |
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use pointsman_base::Timestamp;
-use pointsman_config::Config;
+use pointsman_config::{Config, Store};
 use pointsman_decide::{Conditions, Setup};
 use pointsman_declared::Ledger;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::files::absolute;
+use super::load::environment;
 use super::saved::Saved;
 use super::zones::{DRAFT, MARKER, write};
 
@@ -27,6 +30,15 @@ const CONDITIONS: &str = "conditions.json";
 const OBJECTS: &str = "objects.json";
 pub(super) const TRIAL: &str = "trial.json";
 const PREVIOUS: &str = "previous.json";
+const LOCATION: &str = "location.json";
+
+/// Leads from a configuration file to its state, for a start that cannot read the file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Location {
+    pub config: PathBuf,
+    pub site: String,
+    pub state: PathBuf,
+}
 
 /// A reload that is rolled back unless it is confirmed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,9 +61,28 @@ pub struct Kept {
 impl Kept {
     /// In the state directory of this configuration.
     pub fn of(config: &Config) -> Self {
-        Self {
-            directory: config.state_directory().join("configuration"),
-            marker: config.store.kept_zones().join(MARKER),
+        Self::at(config.state_directory())
+    }
+
+    pub(super) fn at(state: &Path) -> Self {
+        let store = Store { path: state.to_owned(), etcd: None };
+        Self { directory: state.join("configuration"), marker: store.kept_zones().join(MARKER) }
+    }
+
+    pub(super) fn location(&self) -> Option<Location> {
+        self.read(LOCATION).ok().flatten()
+    }
+
+    fn keep_location(setup: &Setup) {
+        let default = environment(&setup.sources.path).default_state();
+        let location = Location {
+            config: absolute(&setup.sources.path),
+            site: setup.config.site.name.clone(),
+            state: absolute(setup.config.state_directory()),
+        };
+        // The directory may be read-only if the configuration names another one. No note is better than an old one.
+        if default.is_dir() && Self::at(&default).write(LOCATION, &location).is_err() {
+            let _ = Self::at(&default).remove(LOCATION);
         }
     }
 
@@ -67,6 +98,7 @@ impl Kept {
     /// Saves the configuration that is served.
     pub fn keep_served(&self, setup: &Setup) -> Result<(), String> {
         self.write(SERVED, &Saved::without_zones(setup))?;
+        Self::keep_location(setup);
         if self.is_current() {
             return Ok(());
         }

@@ -23,6 +23,8 @@ mod kept;
 mod keys;
 mod latency;
 mod load;
+mod locate;
+mod reload;
 mod log;
 mod older;
 mod open_files;
@@ -38,11 +40,12 @@ mod tsig;
 mod zone_files;
 mod zones;
 
-pub use analysis::{load_copy_for_analysis, load_for_analysis, load_for_comparison};
+pub use analysis::{Comparison, ConfigFile, load_copy_for_analysis, load_for_analysis};
 pub use config_files::ConfigFiles;
 pub use descriptors::raise_descriptor_limit;
 pub use file_stamps::{files_of, stamps};
 pub use geo::{geo_stamps, load_world};
+pub use guard::{Finding, Verdict};
 pub use handover::{Predecessor, Succession, Successor};
 pub use kept::{Kept, Trial};
 pub use keys::{
@@ -51,13 +54,15 @@ pub use keys::{
 };
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
-    control_socket, expect_shared_keys, load, load_bus, load_config, load_database_host, load_to_reload,
-    load_to_roll_back, load_to_serve, load_zone, make_keys, name_site, reload_world, reload_zone,
+    expect_shared_keys, load, load_bus, load_config, load_database_host, load_to_serve, load_zone, make_keys,
+    name_site,
 };
+pub use locate::{config_at_start, control_socket};
 pub use log::{Format, start as start_logging};
 pub use open_files::OpenFiles;
 pub use passed::PassedSockets;
+pub use reload::{Review, load_to_reload, load_to_roll_back, reload_world};
 pub use saved::Saved;
-pub use start::{Origin, load_at_start};
+pub use start::{Origin, Start, load_at_start};
 pub use systemd::{Starting, Systemd};
 pub use zones::keep_zones;

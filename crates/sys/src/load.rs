@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use pointsman_base::{Diagnostics, SourceText};
-use pointsman_config::yaml::{self, Value};
-use pointsman_config::{self as config, Bus, CertificateFiles, Config, DatabaseHost, Environment, ZoneFile};
-use pointsman_decide::{Conditions, Setup};
+use pointsman_base::Diagnostics;
+use pointsman_config::{
+    self as config, Bus, CertificateFiles, Config, CurrentFiles, DatabaseHost, Environment, SiteList,
+    ZoneFile,
+};
+use pointsman_decide::Setup;
 use pointsman_io::{Clock, Identity, PemFiles, Unusable, is_open_to_everybody};
 use pointsman_region::{idle_fastest, idle_rules, late_domains};
 use pointsman_table::{CookieSecret, DnsRuntime, Image};
-use pointsman_wire::{Name, RecordType};
+use pointsman_wire::Name;
 use pointsman_workflow::{self as workflow, Workflow};
 use pointsman_zone::{self as zone, Zone};
 
-use super::aliases::check_aliases;
-use super::cuts::check_cuts;
 use super::declared::with_objects;
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
@@ -24,10 +24,7 @@ use super::guard::Guard;
 use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
 use super::older::Older;
 use super::read::{ZONE_BYTES_MAX, read};
-use super::saved::{LostSecret, Saved};
 use super::secrets::cookie_secrets;
-use super::signing::check_signing;
-use super::targets::check_targets;
 use super::tsig::load_transfer_keys;
 use super::zone_files::{parse_zone, read_zone};
 use super::zones::{Refused, all_of, load_image};
@@ -38,8 +35,10 @@ pub(super) type Loaded = (Arc<Setup>, Diagnostics);
 /// What a configuration is read for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To be served, or checked, on this machine.
+    /// To be served on this machine.
     Use,
+    /// To be checked. Private keys may be missing, unless the machine has a state directory and so is a site.
+    Check,
     /// To be analysed anywhere: without keys, certificates and this machine's directories.
     Analyse,
 }
@@ -72,33 +71,6 @@ pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
 /// As for [`load`]; also secrets that cannot be read or are invalid.
 pub fn load_to_serve(path: &Path) -> Result<Loaded, Diagnostics> {
     serve_with(&Files::on_disk(path), &mut Guard::new(Older::Kept, None, &[]))
-}
-
-/// [`load_to_serve`] for a running daemon, with the reload guard. `accepted`: hashes that the guard has printed.
-///
-/// # Errors
-/// As for [`load_to_serve`]; also what the guard refuses.
-pub fn load_to_reload(
-    path: &Path,
-    served: &Setup,
-    conditions: &Conditions,
-    accepted: &[String],
-) -> Result<Loaded, Diagnostics> {
-    let mut guard = Guard::after(served, accepted);
-    let (setup, mut warnings) = serve_with(&Files::on_disk(path), &mut guard)?;
-    warnings.extend(guard.admit_config((served.into(), &served.world), &setup, conditions)?);
-    Ok((guard.mark(setup), warnings))
-}
-
-/// [`load_to_serve`] for the copy of an earlier configuration. Secrets and followed zones are read from their files.
-///
-/// # Errors
-/// As for [`load_to_serve`].
-pub fn load_to_roll_back(previous: &Saved, served: &Setup) -> Result<Loaded, Diagnostics> {
-    let mut guard = Guard::after(served, &[]);
-    let (setup, warnings) =
-        serve_with(&Files::of_copy(previous, &served.sources, LostSecret::Fail)?, &mut guard)?;
-    Ok((guard.mark(setup), warnings))
 }
 
 pub(super) fn serve_with(files: &Files<'_>, guard: &mut Guard<'_>) -> Result<Loaded, Diagnostics> {
@@ -184,9 +156,11 @@ pub(super) fn load_with(
 ) -> Result<Loaded, Diagnostics> {
     let (mut config, mut diagnostics) = parse_config(files, purpose)?;
     config.digest = files.copy().map_or(config.digest, |saved| saved.digest);
-    let (older, is_used) = (guard.older(), purpose == Purpose::Use);
+    let older = guard.older();
+    let is_used = purpose != Purpose::Analyse;
+    let needs_keys = purpose == Purpose::Use || config.state_directory().exists();
     if is_used {
-        for files in config.tls.iter().chain(&config.api.tls) {
+        for files in config.tls.iter().chain(&config.api.tls).filter(|it| needs_keys || it.key.exists()) {
             check_certificate(files, &mut diagnostics);
         }
         super::api::check_client_ca(&config.api, &mut diagnostics);
@@ -196,8 +170,8 @@ pub(super) fn load_with(
     let read = |file: &ZoneFile| {
         let copy = match purpose {
             // The daemon would load a followed file anyway.
-            Purpose::Use if file.follow => None,
-            Purpose::Use => files.zone(&config, file),
+            Purpose::Use | Purpose::Check if file.follow => None,
+            Purpose::Use | Purpose::Check => files.zone(&config, file),
             Purpose::Analyse => {
                 files.zone(&config, file).or_else(|| files.copy().map(|_| zone::vacant(&file.name)))
             }
@@ -232,6 +206,9 @@ pub(super) fn load_with(
             let is_awaited =
                 |name: &Name| older.served().is_some_and(|served| served.awaits_keys.contains(name));
             keyless.retain(|name, _| !older.may_vacate(name) && !is_awaited(name));
+            if is_used && !needs_keys {
+                zones_without_keys(&config).for_each(|name| drop(keyless.remove(name)));
+            }
             if !keyless.is_empty() {
                 diagnostics.extend(all_of(keyless));
                 return Err(diagnostics.sorted());
@@ -272,28 +249,27 @@ pub(super) fn parse_config(
 ) -> Result<(Config, Diagnostics), Diagnostics> {
     let source = files.config()?;
     let parse = |environment: &Environment| {
-        config::parse_with(&source, environment, &mut |directory| files.directory(directory))
+        let read_directory = &mut |directory: &Path| files.directory(directory);
+        if !files.stand_in_for_invalid() {
+            return config::parse_with(&source, environment, read_directory);
+        }
+        let disk = Files::on_disk(files.path());
+        let current = CurrentFiles::read(&disk.config_or_empty(), environment, &mut |it| disk.directory(it));
+        config::parse_confirmed(&source, environment, read_directory, &current)
     };
-    let environment = environment(files.path());
-    if purpose == Purpose::Use {
+    let mut environment = environment(files.path());
+    environment.site = files.site().map(str::to_owned).or(environment.site);
+    if purpose != Purpose::Analyse {
         return parse(&environment);
     }
     let environment = Environment { state: None, runtime: None, ..environment };
-    parse(&environment).or_else(|errors| match any_site(&source).filter(|_| environment.site.is_none()) {
-        Some(site) => parse(&Environment { site: Some(site), ..environment }),
-        None => Err(errors),
+    parse(&environment).or_else(|errors| match SiteList::of(&source) {
+        SiteList { own: None, listed, .. } if environment.site.is_none() => {
+            let site = listed.into_iter().next().unwrap_or_else(|| "any".to_owned());
+            parse(&Environment { site: Some(site), ..environment })
+        }
+        _ => Err(errors),
     })
-}
-
-/// A site to analyse a configuration for; `None` if the file names its own.
-fn any_site(source: &Arc<SourceText>) -> Option<String> {
-    let tree =
-        yaml::parse(source).ok().filter(|tree| tree.get("site").and_then(|it| it.get("name")).is_none())?;
-    let first = tree.get("sites").and_then(|sites| match &sites.value {
-        Value::List(names) => Some(names.first()?.place.text().trim_matches(['"', '\'']).to_owned()),
-        _ => Some(sites.keys().next()?.text.clone()),
-    });
-    Some(first.unwrap_or_else(|| "any".to_owned()))
 }
 
 /// Reads where an agent gets its calls, if that is over Kafka.
@@ -312,93 +288,12 @@ pub fn load_database_host(path: &Path) -> Result<(DatabaseHost, Diagnostics), Di
     config::parse_database_host(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
-/// Path of the control socket that a configuration names, even if the file has errors elsewhere.
-///
-/// # Errors
-/// The file cannot be read, or is not YAML.
-pub fn control_socket(path: &Path) -> Result<PathBuf, Diagnostics> {
-    config::control_socket(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
-}
-
 /// Reads one zone file.
 ///
 /// # Errors
 /// Every error in the file and in those that it includes.
 pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
-}
-
-/// Reads the file of one zone of a setup, and compiles it with the other zones as they are served. Errors
-/// and changes in the files of the others do not matter.
-///
-/// # Errors
-/// There is no such zone, or every error in its file.
-pub fn reload_zone(setup: &Setup, name: &Name, accepted: &[String]) -> Result<Loaded, Diagnostics> {
-    let config = setup.file_config();
-    let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
-        return Ok((Arc::new(setup.clone()), Diagnostics::default()));
-    };
-    let mut guard = Guard::after(setup, accepted);
-    let (zone, mut diagnostics) =
-        read_zone(file).and_then(|read| guard.admit_zone(config, file, read)).map_err(Diagnostics::sorted)?;
-    let mut zones = vec![zone];
-    check_signing(&zones, config, &mut diagnostics);
-    check_targets(&zones, &setup.config, &mut diagnostics);
-    check_aliases(&zones, config, &mut diagnostics);
-    zones.extend(outlines(&setup.image, name));
-    check_cuts(&zones, config, &mut diagnostics);
-    if diagnostics.fatal() {
-        return Err(diagnostics.sorted());
-    }
-    // The file may take a name from an object, or release one.
-    let bare = setup.with_declared(Arc::default(), None);
-    let (image, more) = bare.image.with_zone(&zones[0], &config.services).map_err(Diagnostics::sorted)?;
-    diagnostics.extend(more);
-    let mut next = bare.with_image(image);
-    next.refused.remove(name);
-    let next = with_objects(Arc::new(next), Older::Served(setup), &mut diagnostics);
-    Ok((guard.mark(next.armed(Arc::clone(&setup.tsig), Some(setup))), diagnostics.sorted()))
-}
-
-/// Reads the geo files of a setup again, with the reload guard.
-///
-/// # Errors
-/// Every error in the files, and what the guard refuses.
-pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
-    let (files, mut guard) = (Files::on_disk(&served.sources.path), Guard::after(served, &[]));
-    let (world, mut warnings) = read_world(&served.config.geo, &files, Some(&served.world))?;
-    // An unusable latency map must not hold back the other files. If those are unchanged, there is nothing to apply.
-    if let Some((file, why)) =
-        served.config.geo.latency.as_ref().zip(world.latency().and_then(|it| it.trouble.as_ref()))
-        && world.layers() == served.world.layers()
-    {
-        let mut errors = Diagnostics::default();
-        errors.error(&file.place, why);
-        return Err(errors);
-    }
-    warnings.extend(guard.admit_world(served, &world)?);
-    let mut setup = guard.mark(served.with_world(world)?);
-    Arc::make_mut(&mut Arc::make_mut(&mut setup).sources).texts.extend(files.sources().texts);
-    Ok((setup, warnings))
-}
-
-/// The zones above and below one, with only their SOA records and their delegations of each other.
-fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
-    let related = image.apexes().filter_map(|other| Name::from_wire(other).ok());
-    let related: Vec<Name> =
-        related.filter(|other| other.is_at_or_under(apex) || apex.is_at_or_under(other)).collect();
-    let outline = |zone: &Name| {
-        let number = image.zone(zone.as_wire())?;
-        let names = related.iter().filter(|name| name.is_at_or_under(zone)).map(Name::as_wire);
-        let sets: Vec<_> = names
-            .flat_map(|name| image.file_sets(number, name).into_iter().map(move |set| (name, set)))
-            .collect();
-        let sets = sets.iter().filter(|(_, set)| matches!(set.rtype, RecordType::SOA | RecordType::NS));
-        let records = sets
-            .flat_map(|(name, set)| set.records.iter().map(|rdata| (*name, set.rtype, set.ttl, &rdata[..])));
-        Some(zone::restore(zone, records))
-    };
-    related.iter().filter(|zone| *zone != apex).filter_map(outline).collect()
 }
 
 /// Checks that the configured certificate can be shown to clients.
@@ -420,7 +315,11 @@ fn check_certificate(files: &CertificateFiles, diagnostics: &mut Diagnostics) {
     }
 }
 
-fn load_workflows(config: &Config, files: &Files<'_>, diagnostics: &mut Diagnostics) -> Vec<Workflow> {
+pub(super) fn load_workflows(
+    config: &Config,
+    files: &Files<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Vec<Workflow> {
     let mut workflows: Vec<Workflow> = Vec::new();
     for use_ in &config.workflows {
         let read =
@@ -445,7 +344,7 @@ fn load_workflows(config: &Config, files: &Files<'_>, diagnostics: &mut Diagnost
     workflows
 }
 
-fn environment(path: &Path) -> Environment {
+pub(super) fn environment(path: &Path) -> Environment {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let first = |variable: &str| {
         let value = std::env::var(variable).ok()?;

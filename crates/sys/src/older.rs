@@ -5,10 +5,10 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 
-use pointsman_base::SourceText;
+use pointsman_base::{SourceText, stable_hash};
 use pointsman_config::{Config, ViewFile};
 use pointsman_decide::Setup;
-use pointsman_transfer::Records;
+use pointsman_diff::OldZone;
 use pointsman_wire::Name;
 use pointsman_zone::{self as zone, Zone, ZoneView};
 
@@ -56,27 +56,24 @@ impl<'s> Older<'s> {
         }
     }
 
-    /// Visits the names in the previous version of a zone, some of them repeatedly. Unlike [`Self::version`] it builds no
-    /// zone, because every load of every zone calls it.
-    pub(super) fn each_name(self, config: &Config, apex: &Name, visit: &mut dyn FnMut(&[u8])) {
+    /// The records of the previous version of a zone.
+    pub(super) fn records(self, config: &Config, name: &Name) -> Option<OldZone<'s>> {
         match self {
-            Self::Nowhere => {}
-            Self::Served(Setup { image, .. }) => {
-                let Some(zone) = image.zone(apex.as_wire()) else { return };
-                let mut walk = image.contents(zone);
-                std::iter::from_fn(|| walk.next(image)).for_each(|node| visit(node.name()));
-                Records(&image.alias_records(zone)).for_each(|record| visit(record.owner()));
-            }
-            Self::Kept => {
-                let file = File::open(config.store.kept_zone(apex)).into_iter();
-                // Each line is one record, and begins with its absolute name.
-                for line in file.flat_map(|file| BufReader::new(file).lines().map_while(Result::ok)) {
-                    if let Some(Ok(name)) = line.split(' ').next().map(Name::parse) {
-                        visit(name.as_wire());
-                    }
-                }
-            }
+            Self::Served(Setup { image, .. }) if image.is_vacant(name.as_wire()) => None,
+            Self::Served(Setup { image, .. }) => Some(OldZone::Compiled(image, image.zone(name.as_wire())?)),
+            Self::Nowhere | Self::Kept => Some(OldZone::Parsed(Arc::new(self.version(config, name)?))),
         }
+    }
+
+    /// Whether the state directory has exactly this zone. Most starts change no zone, and should not parse each twice.
+    pub(super) fn is_known_to_equal(self, config: &Config, zone: &Zone) -> bool {
+        let store = &config.store;
+        matches!(self, Self::Kept)
+            && has_lines_of(&store.kept_zone(zone.apex()), zone)
+            && zone
+                .views()
+                .iter()
+                .all(|it| has_lines_of(&store.kept_view(zone.apex(), &it.label), &it.records))
     }
 
     pub(super) fn version(self, config: &Config, name: &Name) -> Option<Zone> {
@@ -94,6 +91,19 @@ impl<'s> Older<'s> {
             }
         }
     }
+}
+
+/// Whether a file has the lines of a zone, in any order.
+fn has_lines_of(path: &Path, zone: &Zone) -> bool {
+    let Ok(mut file) = File::open(path).map(BufReader::new) else { return false };
+    let mut sum = 0u64;
+    zone.each_line(|line| sum = sum.wrapping_add(stable_hash(line.as_bytes())));
+    let mut line = Vec::new();
+    while file.read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
+        sum = sum.wrapping_sub(stable_hash(line.strip_suffix(b"\n").unwrap_or(&line)));
+        line.clear();
+    }
+    sum == 0
 }
 
 /// Parses a version of a zone that was saved. `read` returns the text of a view by its label, or that of the zone.

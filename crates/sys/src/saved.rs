@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pointsman_base::{SourceText, hex};
-use pointsman_config::{ReloadGuard, ZoneFile, literal_secrets};
+use pointsman_config::{ReloadGuard, ZoneFile, literal_secrets, readable_part};
 use pointsman_decide::{Setup, Sources};
 use pointsman_zone::Zone;
 use ring::digest;
@@ -108,10 +108,27 @@ impl Saved {
         self.files == other.files
     }
 
+    /// Whether the copy has a file with this text.
+    pub(super) fn has(&self, key: &Path, source: &Arc<SourceText>) -> bool {
+        self.files.get(key).is_some_and(|file| *file == SavedText::of(source))
+    }
+
     /// Puts the secrets back. They are looked for in `known`, and in the files that this is a copy of.
     pub(super) fn texts(&self, known: &Sources, lost: LostSecret) -> Result<Texts, String> {
+        self.each_text(known, lost).into_iter().map(|(path, text)| Ok((path, text?))).collect()
+    }
+
+    /// Like [`Self::texts`], with a result for each file.
+    pub(super) fn each_text(
+        &self,
+        known: &Sources,
+        lost: LostSecret,
+    ) -> BTreeMap<PathBuf, Result<String, String>> {
         let on_disk = self.files.iter().filter(|(_, file)| !file.gaps.is_empty()).filter_map(|(path, _)| {
-            Some(SourceText::from_octets("", regular(&Self::location(path, &known.path)).ok()?))
+            Some(readable_part(&SourceText::from_octets(
+                "",
+                regular(&Self::location(path, &known.path)).ok()?,
+            )))
         });
         let sources: Vec<Arc<SourceText>> = known.texts.values().cloned().chain(on_disk).collect();
         let secrets = sources.iter().flat_map(|source| {
@@ -123,8 +140,8 @@ impl Saved {
             let text = file.filled(&secrets, lost).map_err(|line| {
                 let file = Self::location(path, &known.path);
                 format!("line {line} of {} had a secret that the files no longer have", file.display())
-            })?;
-            Ok((path.clone(), text))
+            });
+            (path.clone(), text)
         });
         texts.collect()
     }

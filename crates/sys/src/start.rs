@@ -1,32 +1,44 @@
 //! Chooses the configuration that a daemon starts with: its files, or the one that it served last.
 //!
-//! A start must not apply what a running daemon would not serve. So the kept configuration is served if the guard refuses
-//! the files, and from the beginning of a trial until it is confirmed or a later reload has applied the files.
+//! A start must not apply what a running daemon would not serve, and must not end what it would. So the kept
+//! configuration is served if the files are invalid or the guard refuses them, and from the beginning of a trial until
+//! it is confirmed or a later reload has applied the files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{Diagnostics, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, SourceSpan, SourceText, listed};
 use pointsman_config::Config;
 use pointsman_decide::{Conditions, Setup, Sources};
-use pointsman_diff::{Routing, dial_changes};
+use pointsman_diff::{Diff, compare_configs, dial_changes};
 use pointsman_io::Clock;
-use pointsman_region::Audience;
+use pointsman_table::Image;
+use pointsman_zone::vacant;
 
-use super::files::Files;
+use super::files::{Files, Replaced};
 use super::geo::read_world;
-use super::guard::Guard;
+use super::guard::{Finding, Guard, Verdict};
+use super::handover::Predecessor;
 use super::kept::{Kept, Trial};
-use super::load::{Loaded, Purpose, parse_config, serve_with};
+use super::load::{Loaded, Purpose, load_workflows, parse_config, serve_with};
 use super::older::Older;
 use super::saved::{LostSecret, Saved};
+
+/// How a daemon starts.
+#[derive(Debug)]
+pub struct Start {
+    /// Where its configuration comes from.
+    pub origin: Origin,
+    /// What it serves differently from the last daemon, on one line.
+    pub change: Option<String>,
+}
 
 /// Where the configuration of a starting daemon comes from.
 #[derive(Debug)]
 pub enum Origin {
     /// Its files.
     Files,
-    /// The kept configuration, because the guard has refused the files with these errors.
+    /// The kept configuration or parts of it, because of these errors in the files or objections of the guard.
     Refused(Diagnostics),
     /// The kept configuration, because of this trial, which is pending or was rolled back.
     Trial(Trial),
@@ -34,93 +46,250 @@ pub enum Origin {
     Previous(Trial),
 }
 
-/// Loads the configuration to start with, and changes nothing. `accepted`: hashes that the reload guard has printed.
+/// Loads the configuration to start with, and changes nothing. `config`: from
+/// [`config_at_start`](super::config_at_start). `accepted`: hashes that the reload guard has printed.
 /// [`make_keys`](super::make_keys) has to follow.
 ///
 /// # Errors
-/// As for [`load_to_serve`](super::load_to_serve); also if the kept configuration is needed and cannot be loaded.
+/// As for [`load_to_serve`](super::load_to_serve), if the kept configuration cannot be loaded either.
 pub fn load_at_start(
     path: &Path,
     config: &Config,
     accepted: &[String],
-) -> Result<(Loaded, Origin), Diagnostics> {
+) -> Result<(Loaded, Start), Diagnostics> {
     let kept = Kept::of(config);
     let mut notes = Diagnostics::default();
     let mut note = |why: String| {
-        let place = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
-        notes.warn(&place, format!("the files are not compared with the last configuration: {why}"));
+        notes.warn(&whole(path), format!("the files are not compared with the last configuration: {why}"));
     };
     let served = kept.served().map_err(&mut note).ok().flatten();
     let is_ours = kept.is_current() && served.as_ref().is_none_or(|served| served.site == config.site.name);
-    let (served, trial) = (served.filter(|_| is_ours), kept.trial().map_err(&mut note).ok().flatten());
+    let trial = kept.trial().map_err(&mut note).ok().flatten().filter(|_| is_ours);
     let conditions = kept.conditions().ok().flatten().unwrap_or_default();
-    let earlier = served.as_ref().map(|served| served.guard);
-    let new_guard = || Guard::new(Older::Kept, earlier, accepted);
-    let files = Files::on_disk(path);
-    let load_kept = |served: &Saved| {
-        let copy = Files::of_copy(served, &files.sources(), LostSecret::Fail)?;
-        serve_with(&copy, &mut new_guard())
+    let loader =
+        Loader { disk: Files::on_disk(path), served: served.filter(|_| is_ours), conditions, accepted };
+    let (mut loaded, start) = match (trial, &loader.served) {
+        (Some(trial), None) => return Err(explained(notes, path, &trial)),
+        (Some(trial), Some(served)) => loader.resume(trial, served, &kept)?,
+        (None, _) => loader.choose()?,
     };
+    loaded.1.extend(notes);
+    Ok((loaded, start))
+}
 
-    if let Some(trial) = trial.filter(|_| is_ours) {
-        parse_config(&files, Purpose::Use)?;
+struct Loader<'a> {
+    disk: Files<'a>,
+    served: Option<Saved>,
+    conditions: Conditions,
+    accepted: &'a [String],
+}
+
+/// Why files are not served.
+enum Failure {
+    Invalid(Diagnostics),
+    Refused(Diagnostics),
+}
+
+/// A setup, and its [`Start::change`].
+type Changed = (Loaded, Option<String>);
+
+impl Loader<'_> {
+    fn choose(&self) -> Result<(Loaded, Start), Diagnostics> {
+        let ((loaded, change), origin) = match (self.load(&self.disk), &self.served) {
+            (Ok(changed), _) => (changed, Origin::Files),
+            (Err(Failure::Refused(refusal)), Some(served)) => {
+                let changed =
+                    self.load_copy(served, true).map_err(|errors| unserved(refusal.clone(), errors))?;
+                (changed, Origin::Refused(refusal))
+            }
+            // An upgrade fails instead, and the old process continues with all its credentials.
+            (Err(Failure::Invalid(errors)), Some(served)) if !Predecessor::is_there() => {
+                self.stand_in(served, errors)?
+            }
+            (Err(Failure::Invalid(errors) | Failure::Refused(errors)), _) => return Err(errors),
+        };
+        Ok((loaded, Start { origin, change }))
+    }
+
+    fn resume(&self, trial: Trial, served: &Saved, kept: &Kept) -> Result<(Loaded, Start), Diagnostics> {
+        let is_valid = parse_config(&self.disk, Purpose::Use).is_ok();
         let now = Clock.now().wall;
         // Otherwise the running daemon rolls back, or says why it cannot.
         if trial.rolled_back.is_none()
             && now >= trial.until
-            && let (Ok(previous), Some(served)) = (kept.previous(), &served)
-            && let Ok(loaded) = load_kept(&previous)
-            && let Ok((tried, _)) = config_of(served, &files.sources())
-            && dial_changes(&tried, &loaded.0.config, &conditions).is_empty()
+            && let Ok(previous) = kept.previous()
+            && let Ok((loaded, _)) = self.load_copy(&previous, is_valid)
+            && let Ok(tried) = outline(served, &loaded.0)
+            && dial_changes(&tried.config, &loaded.0.config, &self.conditions).is_empty()
         {
-            return Ok((loaded, Origin::Previous(Trial { rolled_back: Some(now), ..trial })));
+            let Setup { config, image, .. } = &*loaded.0;
+            let zones = config.zones.iter().map(|zone| &zone.name);
+            let zones = zones.filter(|zone| !Older::Kept.is_known_to_equal(config, &image.restored(zone)));
+            let diff = compare_configs(&tried, &loaded.0, &self.conditions).with_changed_zones(zones);
+            let change = Some(format!("rolled back: {}", diff.headline()));
+            return Ok((
+                loaded,
+                Start { origin: Origin::Previous(Trial { rolled_back: Some(now), ..trial }), change },
+            ));
         }
-        let loaded = served.as_ref().map_or(Err(notes), load_kept);
-        return Ok((loaded.map_err(|errors| explained(errors, path, &trial))?, Origin::Trial(trial)));
+        let (loaded, change) =
+            self.load_copy(served, is_valid).map_err(|errors| explained(errors, self.disk.path(), &trial))?;
+        Ok((loaded, Start { origin: Origin::Trial(trial), change }))
     }
 
-    let mut guard = new_guard();
-    let (setup, mut warnings) = serve_with(&files, &mut guard)?;
-    if let Some(served) = served.filter(|served| !served.has_files_of(&Saved::without_zones(&setup))) {
-        let verdict = compare(&served, &setup, &conditions, &mut guard);
-        match verdict.unwrap_or_else(|errors| guard.admit_unknown(&setup, &errors.brief())) {
-            Ok(more) => warnings.extend(more),
-            Err(refusal) => {
-                let loaded = load_kept(&served).map_err(|errors| unserved(refusal.clone(), errors))?;
-                return Ok((loaded, Origin::Refused(refusal)));
+    /// Loads what takes the place of invalid files.
+    fn stand_in(&self, served: &Saved, mut errors: Diagnostics) -> Result<(Changed, Origin), Diagnostics> {
+        let place = whole(self.disk.path());
+        let (changed, outcome) = match self.replace_invalid(served, errors.clone()) {
+            Some((changed, replaced)) => {
+                let files: Vec<_> = replaced.keys().map(|path| path.display().to_string()).collect();
+                (changed, format!("everything is applied except the changes in {}", listed(&files)))
+            }
+            None => match self.load_copy(served, false) {
+                Ok(changed) => {
+                    (changed, "the saved configuration is served, because the files are invalid".to_owned())
+                }
+                Err(more) => {
+                    if more.brief() != errors.brief() {
+                        errors.warn(
+                            &place,
+                            format!("the saved configuration cannot be served either: {}", more.brief()),
+                        );
+                    }
+                    return Err(errors);
+                }
+            },
+        };
+        let ((setup, _), _) = &changed;
+        let mut report = Diagnostics::default();
+        match setup.config.suspended.as_slice() {
+            [] => report.error(&place, outcome),
+            access => report
+                .error(&place, format!("{outcome}; suspended until a reload succeeds: {}", listed(access))),
+        };
+        report.extend(errors);
+        Ok((changed, Origin::Refused(report)))
+    }
+
+    /// Loads the files with the saved versions of the invalid ones; `None` if that does not help.
+    fn replace_invalid(&self, served: &Saved, mut errors: Diagnostics) -> Option<(Changed, Replaced)> {
+        let mut on_disk = self.disk.sources();
+        let saved = served.each_text(&on_disk, LostSecret::Fail);
+        let mut replaced = Replaced::new();
+        // Each round replaces at least one more file, so the loop ends.
+        loop {
+            let culprits =
+                Some(culprits(&errors, &on_disk, served, &replaced)).filter(|all| !all.is_empty())?;
+            for key in culprits {
+                let text = saved.get(&key).cloned().transpose().ok()?;
+                replaced.insert(key, text);
+            }
+            let files = Files::on_disk(self.disk.path()).replacing(replaced.clone());
+            match self.load(&files) {
+                Ok(changed) => {
+                    let invalid: Vec<_> = replaced.keys().map(|key| on_disk.texts[key].text()).collect();
+                    return (!loses_moved_service(served, &changed.0.0, &invalid))
+                        .then_some((changed, replaced));
+                }
+                Err(Failure::Invalid(more)) => errors = more,
+                Err(Failure::Refused(_)) => return None,
+            }
+            // Workflows are read only once the configuration is valid.
+            for (key, text) in files.sources().texts {
+                on_disk.texts.entry(key).or_insert(text);
             }
         }
     }
-    warnings.extend(notes);
-    Ok(((guard.mark(setup), warnings), Origin::Files))
+
+    /// Loads a saved configuration. `are_files_valid`: otherwise the files on disk must confirm its credentials.
+    fn load_copy(&self, saved: &Saved, are_files_valid: bool) -> Result<Changed, Diagnostics> {
+        let copy = Files::of_copy(saved, &self.disk.sources(), LostSecret::Fail)?;
+        let copy = if are_files_valid { copy } else { copy.replacing(Replaced::new()) };
+        self.load(&copy).map_err(|(Failure::Invalid(errors) | Failure::Refused(errors))| errors)
+    }
+
+    /// Loads files under the guard.
+    fn load(&self, files: &Files<'_>) -> Result<Changed, Failure> {
+        let mut guard = Guard::new(Older::Kept, self.served.as_ref().map(|it| it.guard), self.accepted);
+        let (setup, mut warnings) = serve_with(files, &mut guard).map_err(Failure::Invalid)?;
+        let mut diff = Some(Diff::default());
+        let is_new =
+            |served: &&Saved| files.copy().is_none() && !served.has_files_of(&Saved::without_zones(&setup));
+        if let Some(served) = self.served.as_ref().filter(is_new) {
+            let verdict = match outline(served, &setup) {
+                Ok(old) => {
+                    let diff = diff.insert(compare_configs(&old, &setup, &self.conditions));
+                    guard.admit_config([&old, &setup], diff, &self.conditions)
+                }
+                Err(errors) => {
+                    diff = None;
+                    guard.admit_incomparable(&setup, &errors.brief())
+                }
+            };
+            warnings.extend(verdict.map_err(Failure::Refused)?);
+        }
+        let zones = guard.compared_zones().iter().filter(|zone| !setup.refused.contains_key(zone));
+        let diff = diff.map(|diff| diff.with_changed_zones(zones));
+        let setup = guard.mark(setup);
+        let findings = guard.into_findings();
+        let headline = diff.as_ref().map_or_else(|| "the files have changed".to_owned(), Diff::headline);
+        let is_change =
+            diff.is_none_or(|it| !it.is_empty()) || findings.iter().any(|it| it.verdict == Verdict::Accepted);
+        let change = is_change.then(|| Finding::with_accepted(headline, &findings));
+        Ok(((setup, warnings), change))
+    }
 }
 
-/// The configuration of a copy, for a comparison.
-fn config_of<'a>(saved: &'a Saved, known: &Sources) -> Result<(Config, Files<'a>), Diagnostics> {
-    let files = Files::of_copy(saved, known, LostSecret::UsePlaceholder)?;
-    Ok((parse_config(&files, Purpose::Use)?.0, files))
+/// The changed files to replace, apart from the main file: those with errors, or else all. A file can cause an error in
+/// another one, for example by defining the same service.
+fn culprits(errors: &Diagnostics, on_disk: &Sources, served: &Saved, replaced: &Replaced) -> Vec<PathBuf> {
+    let changed = on_disk.texts.iter().filter(|(key, text)| {
+        !key.as_os_str().is_empty() && !replaced.contains_key(*key) && !served.has(key, text)
+    });
+    let (invalid, others): (Vec<_>, Vec<_>) = changed.partition(|(_, text)| {
+        errors.iter().any(|it| it.is_error() && it.place.source().name() == text.name())
+    });
+    let culprits = if invalid.is_empty() { others } else { invalid };
+    culprits.into_iter().map(|(key, _)| key.clone()).collect()
 }
 
-/// The guard's verdict on a setup. The outer error means that the saved configuration cannot be read.
-fn compare(
-    saved: &Saved,
-    new: &Arc<Setup>,
-    conditions: &Conditions,
-    guard: &mut Guard<'_>,
-) -> Result<Result<Diagnostics, Diagnostics>, Diagnostics> {
-    let (mut config, files) = config_of(saved, &new.sources)?;
+/// Whether a setup lacks a name because its service was moved into one of the invalid files.
+fn loses_moved_service(served: &Saved, setup: &Setup, invalid: &[&str]) -> bool {
+    let Ok(old) = outline(served, setup) else { return true };
+    let services = old.file_config().services.names().zip(old.file_config().services.values());
+    let mut lost =
+        services.filter(|(_, it)| it.names.iter().any(|(name, _)| setup.service_named(name).is_none()));
+    lost.any(|(name, service)| {
+        let mut mentions =
+            service.names.iter().map(|(_, place)| place.text().to_owned()).chain([format!("{name}:")]);
+        mentions.any(|mention| invalid.iter().any(|text| text.contains(&mention)))
+    })
+}
+
+/// A saved configuration for a comparison with `new`. Its zones are vacant, because reading them would delay the start.
+fn outline(saved: &Saved, new: &Setup) -> Result<Arc<Setup>, Diagnostics> {
+    let files = Files::of_copy(saved, &new.sources, LostSecret::UsePlaceholder)?;
+    let (mut config, _) = parse_config(&files, Purpose::Use)?;
     // A database that was replaced may be gone. Then only the lists tell clients apart.
     config.geo.databases.retain(|database| database.path.is_file());
     let (world, _) = read_world(&config.geo, &files, Some(&new.world))?;
-    let of_files = config.services.len();
+    let mut errors = Diagnostics::default();
+    let workflows = load_workflows(&config, &files, &mut errors);
+    let (workflows, _) = errors.unless_fatal(Some(workflows))?;
+    let (image, _) =
+        Image::build(&config.zones.iter().map(|zone| vacant(&zone.name)).collect::<Vec<_>>(), &config)?;
     // The new files may no longer allow the names of Kubernetes objects.
-    for (key, service) in pointsman_declared::services(&config, &new.image, &new.declared.ledger) {
-        let _ = config.services.push(key.service(), service);
-    }
-    let audiences = Audience::of_all(&config.services, &world)
-        .unwrap_or_else(|_| config.services.values().map(Audience::unlocated).collect());
-    let old = Routing { config: &config, audiences: &audiences, of_files };
-    Ok(guard.admit_config((old, &world), new, conditions))
+    let objects = pointsman_declared::services(&config, &new.image, &new.declared.ledger);
+    let objects: Vec<_> =
+        objects.into_iter().map(|(key, service)| (key.service().to_owned(), service)).collect();
+    let mut setup = Setup::new(Arc::new(config), image, workflows, Vec::new(), pointsman_rfc2136::evaluate)
+        .with_uncompiled(objects);
+    setup.sources = Arc::new(files.sources());
+    setup.with_world(world)
+}
+
+fn whole(path: &Path) -> SourceSpan {
+    SourceSpan::whole(&SourceText::new(path.display().to_string(), ""))
 }
 
 fn unserved(mut refusal: Diagnostics, errors: Diagnostics) -> Diagnostics {
@@ -134,10 +303,9 @@ fn unserved(mut refusal: Diagnostics, errors: Diagnostics) -> Diagnostics {
 }
 
 fn explained(mut errors: Diagnostics, path: &Path, trial: &Trial) -> Diagnostics {
-    let place = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
     errors
         .error(
-            &place,
+            &whole(path),
             format!("the reload by {} was not confirmed, so the saved configuration is needed", trial.owner),
         )
         .help("to start from the files, delete `configuration/trial.json` in the state directory");

@@ -4,6 +4,7 @@
 //! no allocation of its own.
 
 use std::fmt;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use pointsman_base::{SourceSpan, SourceText};
@@ -134,13 +135,26 @@ impl Zone {
     /// All records, as lines of a master file.
     pub fn text(&self) -> String {
         let mut text = String::new();
+        self.each_line(|line| text.extend([line, "\n"]));
+        text
+    }
+
+    /// Visits the lines of [`Self::text`].
+    pub fn each_line(&self, mut visit: impl FnMut(&str)) {
+        let mut line = String::new();
         for (owner, set) in self.owners().flat_map(|owner| owner.sets().map(move |set| (owner, set))) {
             let (name, ttl, rtype) = (ShowName(owner.name()), set.ttl(), set.rtype());
             for rdata in set.rdatas() {
-                text.push_str(&format!("{name} {ttl} {rtype} {}\n", ShowRdata { rtype, rdata }));
+                line.clear();
+                let _ = write!(line, "{name} {ttl} {rtype} {}", ShowRdata { rtype, rdata });
+                visit(&line);
             }
         }
-        text
+    }
+
+    /// The name of a file that the zone includes and that is empty.
+    pub fn empty_file(&self) -> Option<&str> {
+        self.files.iter().skip(1).find(|file| file.text().trim().is_empty()).map(|file| file.name())
     }
 
     /// Memory that the zone takes, in octets, without the texts of its files.

@@ -1,4 +1,4 @@
-//! `reload` and `diff`.
+//! `check`, `diff` and `reload`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -63,6 +63,33 @@ pub struct DiffArguments {
 pub enum FailOn {
     /// Anything changes.
     Change,
-    /// The reload guard finds something, whether or not it is enforced.
+    /// The reload guard finds something, whether or not it is enforced, or a reload would be refused.
     Hazard,
+}
+
+#[derive(Args, Debug)]
+pub struct CheckArguments {
+    /// The configuration file; by default that of `--config`.
+    pub file: Option<PathBuf>,
+    /// Also reads the secrets and private keys, with the permissions of the current user.
+    #[arg(long)]
+    pub secrets: bool,
+    /// Also resolves the alias targets.
+    #[arg(long)]
+    pub resolve: bool,
+    /// Lists every service separately; by default services with the same guarantees are listed together.
+    #[arg(long)]
+    pub all_services: bool,
+    /// Exits with 1 in this case.
+    #[arg(long, value_name = "CASE", default_value = "error")]
+    pub fail_on: CheckFailOn,
+}
+
+/// What makes `check` fail.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum CheckFailOn {
+    /// The files have an error.
+    Error,
+    /// The files have an error or a warning.
+    Warning,
 }

@@ -20,7 +20,7 @@ mod workflow;
 
 pub use agent::AgentCommand;
 pub use api::{ApiCommand, TokenArguments};
-pub use change::{DiffArguments, FailOn, ReloadArguments};
+pub use change::{CheckArguments, CheckFailOn, DiffArguments, FailOn, ReloadArguments};
 pub use drain::DrainWait;
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
@@ -128,24 +128,12 @@ pub enum Command {
         #[arg(long, default_value = "auto")]
         log: Format,
         /// Allows the change for which the reload guard has printed this hash. Can be repeated.
-        #[arg(long, value_name = "HASH")]
+        #[arg(long, value_name = "HASH", value_delimiter = ',')]
         accept: Vec<String>,
     },
     /// Validates the configuration, its zones and its workflows. Prints all errors, or else the guaranteed failover
     /// times.
-    Check {
-        /// The configuration file; by default that of `--config`.
-        file: Option<PathBuf>,
-        /// Also reads the secrets, with the permissions of the current user.
-        #[arg(long)]
-        secrets: bool,
-        /// Also resolves the alias targets.
-        #[arg(long)]
-        resolve: bool,
-        /// Lists every service separately; by default services with the same guarantees are listed together.
-        #[arg(long)]
-        all_services: bool,
-    },
+    Check(CheckArguments),
     /// Prints a JSON Schema, with which editors complete and validate files. Needs no configuration.
     Schema(SchemaArguments),
     /// Creates tokens for the API, shows the permissions of a credential, and prints the OpenAPI document.

@@ -189,6 +189,11 @@ impl Layout {
         all
     }
 
+    /// The failover list of `db`.
+    pub fn db_order(&self, version: usize) -> Vec<Region> {
+        [&self.regions[version..], &self.regions[..version]].concat()
+    }
+
     fn services(&self, version: usize) -> String {
         let each = |value: &dyn Fn(Region) -> String| {
             self.regions.iter().map(|it| format!("{it}: {}", value(*it))).collect::<Vec<_>>().join(", ")
@@ -202,7 +207,7 @@ impl Layout {
             "services:\n  web: {{names: [web.x.test], answers: {{{answers}}}, {layers}{}}}\n  \
              db: {{names: [db.x.test], answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
             self.web[version].text(),
-            self.regions,
+            self.db_order(version),
         )
     }
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_config::SwitchedBy;
 use pointsman_decide::Setup;
 use pointsman_diff::Preview;
 use pointsman_region::OverrideKind;
@@ -53,6 +52,8 @@ struct Run<'a> {
     /// The orders in force.
     overrides: BTreeMap<Region, OverrideKind>,
     dials: BTreeMap<Service, Vec<(Region, u32)>>,
+    /// Where `db` is without a dial; `None` once the sites may have judged a change of its policy differently.
+    db_home: Option<Region>,
     verdict: Verdict,
 }
 
@@ -84,6 +85,7 @@ impl<'a> Run<'a> {
             oracles: oracles.collect(),
             overrides: BTreeMap::new(),
             dials: BTreeMap::new(),
+            db_home: Some('a'),
             verdict: Verdict::default(),
         };
         run.check();
@@ -96,7 +98,27 @@ impl<'a> Run<'a> {
     }
 
     fn services(&self) -> impl Iterator<Item = Service> + use<> {
-        [Service::Web, Service::Db].into_iter().chain(self.layout.app.as_ref().map(|_| Service::App))
+        [Service::Web]
+            .into_iter()
+            .chain(self.db_shares().map(|_| Service::Db))
+            .chain(self.layout.app.as_ref().map(|_| Service::App))
+    }
+
+    fn db_shares(&self) -> Option<Shares> {
+        let dial = self.dials.get(&Service::Db).filter(|dial| !dial.is_empty());
+        dial.map(|dial| dialled(dial, &self.layout.regions)).or(self.db_home.map(|home| [(home, 1.0)].into()))
+    }
+
+    /// A new first choice moves `db` only if a dial could.
+    fn reorder_db(&mut self, first: Region) {
+        let state = self.sites.all[0].states[&first];
+        let agree = self.sites.all.iter().all(|site| site.is_connected && site.states[&first] == state);
+        let is_fit = match self.overrides.get(&first) {
+            Some(kind) => *kind == OverrideKind::Force,
+            None => matches!(state, State::Healthy | State::Degraded | State::WebDead),
+        };
+        let home = self.db_home.filter(|_| agree && state != State::Unknown);
+        self.db_home = home.map(|home| if is_fit { first } else { home });
     }
 
     fn spills(&self) -> bool {
@@ -275,6 +297,9 @@ impl<'a> Run<'a> {
         let listing = Listing::of(&setup, &self.without_services, &self.sites.all[0]);
         self.sites.reload(&setup);
         let is_new = std::mem::replace(&mut self.version, version) != version;
+        if is_new {
+            self.reorder_db(self.layout.db_order(version)[0]);
+        }
         for (_, oracle) in self.oracles.iter_mut().filter(|(key, _)| key.1 == Service::Web && is_new) {
             oracle.keys = self.layout.web[version].clone();
             oracle
@@ -346,6 +371,9 @@ impl<'a> Run<'a> {
             }
         }
         let mut fresh = Sites::start(self.layout, &self.setup(self.version), LOW_LOAD);
+        if let Some(home) = self.db_home.filter(|_| !self.dials.contains_key(&Service::Db)) {
+            fresh.order(fresh.request(&Order::Dial(Service::Db, vec![(home, 100)])).unwrap());
+        }
         let dials = self.dials.iter().map(|(service, shares)| Order::Dial(*service, shares.clone()));
         for order in dials.chain(self.overrides.iter().map(|(region, kind)| Order::Override(*region, *kind)))
         {
@@ -386,10 +414,9 @@ impl<'a> Run<'a> {
             let answers = CLIENTS.map(|clients| (clients, site.shares(service, clients))).into();
             oracle.check(answers, &site.keeps(), self.sites.seconds(), &mut self.verdict);
         }
-        let dial = self.dials.get(&Service::Db).filter(|dial| !dial.is_empty());
-        let switched = dial.map_or_else(|| [('a', 1.0)].into(), |dial| dialled(dial, &self.layout.regions));
         for got in self.sites.all.iter().map(|site| site.shares(Service::Db, Clients::Other)) {
-            self.verdict.check(Rule::Switched, are_equal(&got, &switched), || format!("db answers {got:?}"));
+            let is_right = self.db_shares().is_none_or(|expected| are_equal(&got, &expected));
+            self.verdict.check(Rule::Switched, is_right, || format!("db answers {got:?}"));
         }
         let calm = (0..self.layout.sites).filter(|site| self.spills() && self.is_calm(*site));
         let calm: Vec<_> =
@@ -417,19 +444,15 @@ impl<'a> Run<'a> {
     }
 
     fn empty_a_site(&mut self) {
-        let shares = |site: &Site| site.shares(Service::Web, Clients::Near);
-        let site = &self.sites.all[0];
-        let service = &site.daemon.setup().config.services[site.id(Service::Web).unwrap()];
-        let is_switched = service.switched_by == SwitchedBy::Workflow;
-        let before = shares(site);
         self.oracles.clear();
         self.sites.empty(0);
         self.check_agreement(0);
-        let alone = shares(&self.sites.all[0]);
+        let [web, db] = [Service::Web, Service::Db].map(|it| self.sites.all[0].shares(it, Clients::Near));
         self.sites.connect(0);
-        let after = shares(&self.sites.all[0]);
-        let holds = alone.is_empty() == is_switched && (!is_switched || are_equal(&before, &after));
-        self.verdict.check(Rule::Emptied, holds, || format!("{before:?}, then {alone:?}, then {after:?}"));
+        let after = self.sites.all[0].shares(Service::Db, Clients::Near);
+        let holds =
+            !web.is_empty() && db.is_empty() && self.db_shares().is_none_or(|it| are_equal(&it, &after));
+        self.verdict.check(Rule::Emptied, holds, || format!("{web:?} and {db:?}, then {after:?}"));
     }
 
     fn check_agreement(&mut self, at: usize) {

@@ -196,7 +196,7 @@ impl Site {
             return;
         }
         if let Some(daemon) = &mut self.daemon {
-            if daemon.stranded(&setup.config).is_some() {
+            if daemon.stranded(&setup).is_some() {
                 return;
             }
             daemon.reconfigure(Arc::clone(&setup), "another variant".to_owned());

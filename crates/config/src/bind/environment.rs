@@ -22,6 +22,11 @@ impl Environment {
         normal(&self.directory.join(path))
     }
 
+    /// The state directory of a file that names none.
+    pub fn default_state(&self) -> PathBuf {
+        self.state.clone().unwrap_or_else(|| self.path(Path::new("state")))
+    }
+
     /// Where the control socket is, given what the file says.
     pub(super) fn control(&self, named: Option<&Path>) -> PathBuf {
         match (named, &self.runtime) {

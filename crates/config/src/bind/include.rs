@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, nearest, stable_hash};
 
 use super::environment::Environment;
+use crate::BlankKey;
 use crate::read::{Placed, keys_of, read};
 use crate::spec;
 use crate::yaml::{self, Key, Node, Value};
@@ -30,6 +31,7 @@ pub(super) struct Included {
     directories: HashMap<String, PathBuf>,
     /// What the files add to the digest. It holds no path, because sites may keep the files in different places.
     fingerprint: Vec<u8>,
+    pub blank_keys: Vec<BlankKey>,
 }
 
 impl Included {
@@ -94,7 +96,10 @@ pub(super) fn merge(
         for file in &files {
             included.add(nth, directory, file);
             match yaml::parse(file) {
-                Ok(part) => add_file(tree, part, &mut defined, diagnostics),
+                Ok(part) => {
+                    included.blank_keys.extend(BlankKey::all(&part));
+                    add_file(tree, part, &mut defined, diagnostics);
+                }
                 Err(more) => {
                     diagnostics.extend(more);
                     is_complete = false;

@@ -20,6 +20,8 @@ mod listen;
 mod load;
 mod policies;
 mod records;
+mod confirm;
+mod salvage;
 mod reload_guard;
 mod returns;
 mod schedule;
@@ -33,6 +35,7 @@ mod workflows;
 mod zones;
 
 pub use agents::parse_bus;
+pub use confirm::{CurrentFiles, parse_confirmed};
 pub use database_host::{
     CopyMethod, DatabaseHost, HostProduct, MysqlHost, PostgresHost, parse_database_host,
 };
@@ -40,6 +43,8 @@ pub use environment::Environment;
 pub use global_services::declared_service;
 pub(crate) use include::INCLUDED_KEYS;
 pub use include::ReadDirectory;
+pub use salvage::{StateLocation, control_socket, readable_part, state_location};
+pub use sites::SiteList;
 pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
@@ -56,6 +61,7 @@ use pointsman_base::{
 use pointsman_wire::Name;
 
 use self::include::Included;
+use super::BlankKey;
 use super::model::{
     Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Location, Mode,
     Region, Schedule, Service, is_workload,
@@ -84,13 +90,26 @@ pub fn parse_with(
     environment: &Environment,
     read_directory: &mut ReadDirectory<'_>,
 ) -> Result<(Config, Diagnostics), Diagnostics> {
+    parse_edited(source, environment, read_directory, |_| {})
+}
+
+/// [`parse_with`], where `edit` may change this site's complete tree before it is read.
+fn parse_edited(
+    source: &Arc<SourceText>,
+    environment: &Environment,
+    read_directory: &mut ReadDirectory<'_>,
+    edit: impl FnOnce(&mut Node),
+) -> Result<(Config, Diagnostics), Diagnostics> {
     let mut tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
-    let Some(included) = include::merge(&mut tree, environment, read_directory, &mut diagnostics) else {
+    let mut blank_keys = BlankKey::all(&tree);
+    let Some(mut included) = include::merge(&mut tree, environment, read_directory, &mut diagnostics) else {
         return Err(diagnostics.sorted());
     };
+    blank_keys.append(&mut included.blank_keys);
     let observers = sites::observers(&tree);
     sites::choose(&mut tree, environment.site.as_deref(), &mut diagnostics);
+    edit(&mut tree);
     let file: Option<spec::File> = read(&tree, &mut diagnostics);
     let config = file.map(|file| {
         for (required, example) in REQUIRED {
@@ -101,46 +120,11 @@ pub fn parse_with(
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = included.digest(source);
         binder.included = included;
-        Config { observers, ..binder.file(file) }
+        Config { observers, blank_keys, ..binder.file(file) }
     });
-    diagnostics.unless_fatal(config)
-}
-
-/// Finds the control socket of the daemon that uses this configuration file. The file may have errors: a running daemon
-/// has loaded an earlier version, and must stay reachable. The file may also be large, so only its `listen:` section is
-/// parsed if possible.
-///
-/// # Errors
-/// Neither the `listen:` section nor the whole file is YAML.
-pub fn control_socket(source: &Arc<SourceText>, environment: &Environment) -> Result<PathBuf, Diagnostics> {
-    let alone = |key: &str| yaml::parse(&SourceText::new(source.name(), section(source.text(), key)?)).ok();
-    let tree = alone("listen").map_or_else(|| yaml::parse(source), Ok)?;
-    // This site's entry in `sites` takes precedence.
-    let named = alone("site").and_then(|site| sites::text(site.get("site")?.get("name")?));
-    let own = environment.site.clone().or(named).zip(alone("sites"));
-    let own =
-        own.and_then(|(site, sites)| sites.get("sites")?.get(&site)?.get("listen")?.get("control").cloned());
-    let named = own.as_ref().or_else(|| tree.get("listen").and_then(|listen| listen.get("control")));
-    let named = named.and_then(|node| match &node.value {
-        Value::Text(text) => Some(Path::new(text)),
-        _ => None,
-    });
-    Ok(environment.control(named))
-}
-
-/// The lines from a key at the beginning of a line up to the next such key.
-fn section<'t>(text: &'t str, key: &str) -> Option<&'t str> {
-    let is_key = |line: &str| line.starts_with(|c: char| c.is_alphanumeric() || "\"'_".contains(c));
-    let mut at = 0;
-    let mut starts = text.split_inclusive('\n').filter_map(|line| {
-        let from = at;
-        at += line.len();
-        is_key(line).then_some((from, line))
-    });
-    let (from, _) =
-        starts.find(|(_, line)| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')))?;
-    let to = starts.next().map_or(text.len(), |(to, _)| to);
-    Some(&text[from..to])
+    let (config, mut warnings) = diagnostics.unless_fatal(config)?;
+    config.blank_keys.iter().for_each(|key| key.warn(&mut warnings));
+    Ok((config, warnings))
 }
 
 /// Required keys, each with an example. None of them has a safe default.
@@ -269,7 +253,7 @@ impl<'a> Binder<'a> {
         let traces = file.traces.as_ref().and_then(|traces| self.hook(traces));
         let console_url = file.console_url.as_ref().and_then(|url| self.console_url(url));
         Config {
-            // A file without a mode does not load; see `new`.
+            // The key is required, but may be blank.
             mode: file.mode.unwrap_or(Mode::Observe),
             site,
             sites,
@@ -303,6 +287,8 @@ impl<'a> Binder<'a> {
             traces,
             console_url,
             secrets: self.secrets.take(),
+            blank_keys: Vec::new(),
+            suspended: Vec::new(),
             store,
             digest: self.digest,
         }

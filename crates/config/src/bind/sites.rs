@@ -1,16 +1,16 @@
 //! Sites that share a configuration: this site's identity, its overrides, and the shared store.
 
 use std::collections::{BTreeMap, HashSet};
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, RegionId};
+use pointsman_base::{Diagnostics, RegionId, SourceText};
 
 use super::Binder;
 use crate::model::{EtcdStore, Site, Store};
 use crate::read::Placed;
 use crate::spec;
-use crate::yaml::{Key, Node, Value};
+use crate::yaml::{self, Key, Node, Value};
 
 /// The default of the site's `probes_max`. Each probe holds a socket open.
 const PROBES_MAX: usize = 8192;
@@ -31,6 +31,46 @@ pub(super) struct ListedSite {
     pub name: Placed<String>,
     /// The region that it lies in.
     region: Option<Placed<String>>,
+}
+
+/// The sites of a file, before any of them is chosen.
+#[derive(Debug, Default)]
+pub struct SiteList {
+    /// The site that the file names as its own.
+    pub own: Option<String>,
+    /// The sites that `sites` lists.
+    pub listed: Vec<String>,
+    overriding: HashSet<String>,
+}
+
+impl SiteList {
+    /// Empty if the file is not YAML.
+    pub fn of(source: &Arc<SourceText>) -> Self {
+        let Ok(tree) = yaml::parse(source) else { return Self::default() };
+        let mut sites = Self { own: tree.at(&["site", "name"]).map(name), ..Self::default() };
+        match tree.get("sites").map(|sites| &sites.value) {
+            Some(Value::List(names)) => sites.listed.extend(names.iter().map(name)),
+            Some(Value::Map(entries)) => {
+                for (site, about) in entries {
+                    sites.listed.push(site.text.clone());
+                    sites
+                        .overriding
+                        .extend(about.keys().any(|key| key.text != "region").then(|| site.text.clone()));
+                }
+            }
+            _ => {}
+        }
+        sites
+    }
+
+    /// Whether a site has settings of its own.
+    pub fn overrides(&self, site: &str) -> bool {
+        self.overriding.contains(site)
+    }
+}
+
+fn name(node: &Node) -> String {
+    text(node).unwrap_or_else(|| node.place.text().to_owned())
 }
 
 /// The text of a node, if it is one.
@@ -236,11 +276,7 @@ impl Binder<'_> {
 
     pub(super) fn store(&mut self, store: Option<spec::Store>) -> Store {
         let spec::Store { embedded, etcd } = store.unwrap_or_default();
-        let path = match (embedded, &self.environment.state) {
-            (Some(embedded), _) => self.path(&embedded.path),
-            (None, Some(state)) => state.clone(),
-            (None, None) => self.path(Path::new("state")),
-        };
+        let path = embedded.map_or_else(|| self.environment.default_state(), |it| self.path(&it.path));
         Store { path, etcd: etcd.map(|etcd| self.etcd_store(etcd)) }
     }
 

@@ -11,7 +11,7 @@ use super::{
     GlobalServices, Group, Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service,
     Site, Store, TsigKey, WorkflowUse, ZoneFile,
 };
-use crate::DnsOptions;
+use crate::{BlankKey, DnsOptions};
 
 /// The whole configuration.
 #[derive(Clone, Debug)]
@@ -84,6 +84,10 @@ pub struct Config {
     pub console_url: Option<String>,
     /// All references to secrets in the configuration.
     pub secrets: Vec<SecretRef>,
+    /// The keys without a value, in the file and in the included files.
+    pub blank_keys: Vec<BlankKey>,
+    /// The access that this saved configuration had granted, and that the files on disk do not confirm.
+    pub suspended: Vec<String>,
     /// Where state is kept.
     pub store: Store,
     /// Digest of the text of the file and of the included files, which is the same at all sites.

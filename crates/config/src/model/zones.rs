@@ -35,11 +35,14 @@ pub struct ZoneFile {
     pub place: SourceSpan,
 }
 
-/// How many names one change may remove, from a zone or from all services.
+/// Which changes are hazards, and whether they are refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ReloadGuard {
     /// Hazards are refused. Otherwise they are only reported.
     pub enforce: bool,
+    /// All kinds of hazards count. Otherwise only the basic ones do, and the others are warnings.
+    #[serde(default)]
+    pub strict: bool,
     /// The largest share of the names.
     pub max_removed_percent: usize,
     /// Any share may be removed from fewer names.
@@ -47,12 +50,24 @@ pub struct ReloadGuard {
 }
 
 impl ReloadGuard {
+    /// Whether a change affects too large a share of `before` names.
+    pub fn is_exceeded(self, affected: usize, before: usize) -> bool {
+        before >= self.min_names && affected * 100 > before * self.max_removed_percent
+    }
+
+    /// The limits for an owner of names that is left with nothing, however few it had.
+    #[must_use]
+    pub fn for_emptied(self, is_emptied: bool) -> Self {
+        Self { min_names: if is_emptied { 1 } else { self.min_names }, ..self }
+    }
+
     /// The stricter of each setting. A change is judged by the earlier settings too, because a file that was cut off
     /// may have lost them.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
             enforce: self.enforce || other.enforce,
+            strict: self.strict || other.strict,
             max_removed_percent: self.max_removed_percent.min(other.max_removed_percent),
             min_names: self.min_names.min(other.min_names),
         }

@@ -126,6 +126,7 @@ pub struct TsigKey {
 #[serde(deny_unknown_fields, default)]
 pub struct ReloadGuard {
     pub enforce: bool,
+    pub strict: bool,
     pub max_removed_percent: Option<Placed<usize>>,
     pub min_names: Option<Placed<usize>>,
 }

@@ -145,6 +145,12 @@ impl State {
                 "objects have disappeared in {region}, and are still served; `pointsman status` shows how to accept that"
             );
         }
+        for namespace in &outcome.shrunk {
+            warn!(
+                event = "kubernetes.namespace_shrunk", %namespace,
+                "the namespace {namespace} has lost many objects; `reload_guard: {{enforce: true, strict: true}}` holds such deletions"
+            );
+        }
         let is_final = !outcome.is_waiting && Arc::ptr_eq(&outcome.ledger, &self.outcome.ledger);
         (self.outcome, self.basis) = (Arc::new(outcome), is_final.then(|| basis.clone()));
         self.regions.values_mut().for_each(|region| region.compare_at = Mono::default());

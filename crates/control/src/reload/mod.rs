@@ -17,7 +17,7 @@ use pointsman_declared::Ledger;
 use pointsman_diff::Diff;
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
-use pointsman_sys::{self as sys, Saved};
+use pointsman_sys::{self as sys, Finding, Review, Saved, Verdict};
 use pointsman_wire::Name;
 use pointsman_workflow::By;
 use serde::{Deserialize, Serialize};
@@ -79,21 +79,24 @@ impl ReloadRequest {
 }
 
 /// The result of a reload.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Reloaded {
     /// For the operator: one line, then the changes and what needs attention.
     pub said: String,
-    /// `None` from an earlier release, and for a confirmation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub changes: Option<Diff>,
+    /// Empty for a confirmation.
+    #[serde(flatten)]
+    pub review: Review,
 }
 
 impl Reloaded {
-    fn new(headline: String, changes: Diff, notes: Vec<String>) -> Self {
+    fn new(headline: String, changes: Diff, hazards: Vec<Finding>, notes: Vec<String>) -> Self {
+        let warned = hazards.iter().filter(|finding| finding.verdict == Verdict::Warned);
+        let notes: Vec<_> =
+            warned.map(|it| format!("warning: {}", it.hazard.description)).chain(notes).collect();
         let parts = [headline, changes.details(Diff::SUMMARY_ENTRIES), notes.join("\n")];
         let parts: Vec<_> =
             parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
-        Self { said: parts.join("\n\n"), changes: Some(changes) }
+        Self { said: parts.join("\n\n"), review: Review::new(Some(changes), hazards) }
     }
 }
 
@@ -114,6 +117,7 @@ struct Prepared {
     before: Arc<Setup>,
     setup: Arc<Setup>,
     changes: Diff,
+    hazards: Vec<Finding>,
     /// `None`: the reload does not concern the trial.
     trial: Option<TrialState>,
 }
@@ -220,12 +224,11 @@ impl Reloader {
     /// Why the reload would be refused.
     pub async fn preview(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
         let state = self.turn.lock().await;
-        let Prepared { before, setup, changes, .. } = self.prepare(&state, &request).await?;
+        let Prepared { before, setup, changes, hazards, .. } = self.prepare(&state, &request).await?;
         let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
         let deletions = self.held_deletions(&request.accepted).await?;
         let headline = format!("dry run: {}", deletions.headline(changes.headline()));
-        let notes = [warnings(&before, &setup), deletions.warnings].concat();
-        unless_refused(&setup, zone, "", Reloaded::new(headline, changes, notes))
+        unless_refused(&setup, zone, "", Reloaded::new(headline, changes, hazards, deletions.warnings))
     }
 
     /// A copy of what is served.
@@ -287,25 +290,24 @@ impl Reloader {
     async fn prepare(&self, state: &TrialState, request: &ReloadRequest) -> Result<Prepared, ReloadRefused> {
         let (before, conditions) = self.served().await?;
         let zone = request.zone_in(&before.config)?.map(|zone| zone.name.clone());
-        let read = {
-            let (path, accepted) = (self.path.clone(), request.accepted.clone());
-            let (before, conditions) = (Arc::clone(&before), conditions.clone());
-            move || match zone {
-                Some(zone) => sys::reload_zone(&before, &zone, &accepted),
-                None => sys::load_to_reload(&path, &before, &conditions, &accepted),
-            }
-        };
-        let setup = load_blocking(read, request.on_error()).await?;
-        self.ensure_applicable(&setup).await?;
-        let changes = compare([&before, &setup], conditions).await?;
+        let path = self.path.clone();
+        let accepted = request.accepted.clone();
+        let served = Arc::clone(&before);
+        let (loaded, review) =
+            blocking(move || sys::load_to_reload(&path, zone.as_ref(), &served, &conditions, &accepted))
+                .await?;
+        let refused = |why: ReloadRefused| why.with_review(review.clone());
+        let setup = reported(loaded, request.on_error()).map_err(refused)?;
+        self.ensure_applicable(&setup).await.map_err(refused)?;
+        let changes = review.changes.unwrap_or_default();
         let trial = state.after(request, [&before, &setup], &changes, Clock.now())?;
-        Ok(Prepared { before, setup, changes, trial })
+        Ok(Prepared { before, setup, changes, hazards: review.hazards, trial })
     }
 
-    async fn ensure_applicable(&self, setup: &Setup) -> Result<(), ReloadRefused> {
-        let config = Arc::clone(&setup.config);
+    async fn ensure_applicable(&self, setup: &Arc<Setup>) -> Result<(), ReloadRefused> {
+        let setup = Arc::clone(setup);
         self.handle
-            .query(move |daemon, _| refusal(daemon, &config))
+            .query(move |daemon, _| refusal(daemon, &setup))
             .await?
             .map_or(Ok(()), |why| Err(why.into()))
     }
@@ -316,10 +318,11 @@ impl Reloader {
         state: &mut TrialState,
         request: &ReloadRequest,
         zone: Option<Name>,
-        Prepared { before, setup, changes, trial }: Prepared,
+        Prepared { before, setup, changes, hazards, trial }: Prepared,
     ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
         let deletions = self.held_deletions(&request.accepted).await?;
-        let (headline, mut notes) = (deletions.headline(changes.headline()), warnings(&before, &setup));
+        let headline = Finding::with_accepted(deletions.headline(changes.headline()), &hazards);
+        let mut notes = Vec::new();
         let tried = trial.as_ref().filter(|trial| trial.is_pending());
         if let Some(next) = tried {
             self.begin_trial(state, next).await?;
@@ -344,7 +347,7 @@ impl Reloader {
             self.enter(state, next).await?;
             notes.extend(state.instructions(&served));
         }
-        Ok((served, Reloaded::new(headline, changes, notes)))
+        Ok((served, Reloaded::new(headline, changes, hazards, notes)))
     }
 
     /// Serves another setup. Returns what the operator must know. `on_error` ends the error message.
@@ -436,15 +439,6 @@ impl Reloader {
     }
 }
 
-/// What the reload guard has newly let pass.
-fn warnings(before: &Setup, setup: &Setup) -> Vec<String> {
-    setup
-        .unguarded
-        .since(&before.unguarded)
-        .map(|warned| format!("warning: {}", warned.description))
-        .collect()
-}
-
 fn log_refused(setup: &Setup) {
     for (zone, diagnostics) in &setup.refused {
         let why = diagnostics.brief();
@@ -470,7 +464,7 @@ fn unless_refused(
     }
     let rest =
         if only.is_none() { format!("; everything else: {outcome}{}", reloaded.said) } else { String::new() };
-    Err(ReloadRefused { message: messages.join("\n") + &rest, brief: diagnostics.brief(), diagnostics })
+    Err(ReloadRefused::in_files(messages.join("\n") + &rest, diagnostics).with_review(reloaded.review))
 }
 
 async fn compare(setups: [&Arc<Setup>; 2], conditions: Conditions) -> Result<Diff, String> {
@@ -483,12 +477,20 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     spawn_blocking(work).await.map_err(|why| why.to_string())
 }
 
-/// Runs blocking work on another thread, logs its warnings, and renders its errors for a person.
+/// [`reported`] for blocking work.
 async fn load_blocking(
     work: impl FnOnce() -> Result<(Arc<Setup>, Diagnostics), Diagnostics> + Send + 'static,
     on_error: &str,
 ) -> Result<Arc<Setup>, ReloadRefused> {
-    match blocking(work).await? {
+    reported(blocking(work).await?, on_error)
+}
+
+/// Logs the warnings of a load, and renders its errors for a person.
+fn reported(
+    loaded: Result<(Arc<Setup>, Diagnostics), Diagnostics>,
+    on_error: &str,
+) -> Result<Arc<Setup>, ReloadRefused> {
+    match loaded {
         Ok((setup, warnings)) => {
             for warning in warnings.iter() {
                 pointsman_log::warn!("{warning}");
@@ -499,7 +501,7 @@ async fn load_blocking(
             let errors = diagnostics.errors();
             let plural = if errors == 1 { "" } else { "s" };
             let message = format!("{}{errors} error{plural}; {on_error}", diagnostics.render(false));
-            Err(ReloadRefused { message, brief: diagnostics.brief(), diagnostics })
+            Err(ReloadRefused::in_files(message, diagnostics))
         }
     }
 }

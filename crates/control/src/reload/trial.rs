@@ -12,7 +12,7 @@ use pointsman_decide::view::Unconfirmed;
 use pointsman_diff::{Diff, dial_changes, irreversible};
 use pointsman_io::Clock;
 use pointsman_log::{info, warn};
-use pointsman_sys::{self as sys, Kept, Origin, Saved, Trial};
+use pointsman_sys::{self as sys, Kept, Origin, Saved, Start, Trial};
 use pointsman_workflow::By;
 use tokio::time::sleep;
 
@@ -159,14 +159,21 @@ impl Reloader {
     ///
     /// # Errors
     /// The daemon has ended.
-    pub async fn started(&self, origin: Origin) -> Result<(), DaemonStopped> {
+    pub async fn started(&self, Start { origin, change }: Start) -> Result<(), DaemonStopped> {
         let mut state = self.turn.lock().await;
+        if let Some(change) = change {
+            let reason = match &origin {
+                Origin::Previous(trial) => format!("start; not confirmed by {}", trial.owner),
+                _ => "start".to_owned(),
+            };
+            info!(event = "config.changed_at_start", "{change}");
+            self.handle.changed_at_start(change, By::daemon(&reason)).await?;
+        }
         let (record, is_new_rollback) = match origin {
             Origin::Files => return self.enter(&mut state, TrialState::default()).await,
             Origin::Refused(diagnostics) => {
-                let message =
-                    format!("{}the configuration that was served last stays", diagnostics.render(false));
-                let refusal = ReloadRefused { message, brief: diagnostics.brief(), diagnostics };
+                let message = format!("{}what was served last stays", diagnostics.render(false));
+                let refusal = ReloadRefused::in_files(message, diagnostics);
                 return self.handle.reloaded(None, Err(refusal), Some(By::daemon("start"))).await;
             }
             Origin::Trial(trial) => {
@@ -268,7 +275,7 @@ impl Reloader {
         let headline = format!("rolled back: {}", changes.headline());
         let notes = self.replace(&before, setup, (headline.clone(), by), UNCHANGED).await?;
         warn!(event = "config.rolled_back", "{headline}");
-        Ok(Reloaded::new(headline, changes, notes))
+        Ok(Reloaded::new(headline, changes, Vec::new(), notes))
     }
 
     /// Rolls back at the deadline. The future is dropped with the runtime.

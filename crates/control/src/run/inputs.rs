@@ -109,6 +109,9 @@ impl Control {
                     upgrade.note_reload();
                 }
             }
+            ControlMessage::ChangedAtStart(change, by) => {
+                self.daemon.changed_at_start(change, by, Clock.now())
+            }
             ControlMessage::Confirmed(by) => self.daemon.reload_confirmed(by, Clock.now()),
             ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
             ControlMessage::Reconfigure(setup, compiled, change, reply) => {
@@ -199,7 +202,7 @@ impl Control {
             );
         }
         // This was checked before the keys were made; orders given since then count too.
-        if let Some(why) = refusal(&self.daemon, &setup.config) {
+        if let Some(why) = refusal(&self.daemon, &setup) {
             return Err(why);
         }
         self.systemd.reloading();

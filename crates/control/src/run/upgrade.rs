@@ -247,6 +247,7 @@ impl Control {
             | ControlMessage::Declared(_)
             | ControlMessage::Unconfirmed(_)
             | ControlMessage::Confirmed(_)
+            | ControlMessage::ChangedAtStart(..)
             | ControlMessage::Saved
             | ControlMessage::GeoTrouble(_)
             | ControlMessage::Keys(..)

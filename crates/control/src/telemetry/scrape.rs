@@ -283,11 +283,11 @@ fn readiness(daemon: &Daemon) {
 
 fn zones(daemon: &Daemon) {
     let unguarded = &daemon.setup().unguarded;
-    let hazard = unguarded.config.as_ref().map_or(0, |warned| warned.at.as_second());
+    let hazard = unguarded.config.map_or(0, |at| at.as_second());
     gauge!("pointsman_config_hazard_timestamp_seconds").set(hazard as f64);
     for (zone, shrinkage) in &unguarded.zones {
         gauge!("pointsman_zone_shrunk_timestamp_seconds", "zone" => zone.to_string())
-            .set(shrinkage.at.as_second() as f64);
+            .set(shrinkage.as_second() as f64);
     }
     for zone in daemon.zones() {
         let name = zone.name;

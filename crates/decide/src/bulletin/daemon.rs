@@ -5,6 +5,7 @@ use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::{By, Readiness};
 
+use crate::Event;
 use crate::history::Remark;
 use crate::text::owner_and_reason;
 use crate::{Daemon, view};
@@ -54,6 +55,15 @@ impl Daemon {
     /// Records the reload that is rolled back unless it is confirmed.
     pub fn set_unconfirmed(&mut self, unconfirmed: Option<view::Unconfirmed>) {
         self.bulletin.unconfirmed = unconfirmed;
+    }
+
+    /// Journals what this process serves differently from the last one.
+    pub fn changed_at_start(&mut self, words: String, by: By, now: Now) {
+        if self.storeless.is_none() {
+            let (owner, reason) = owner_and_reason(Some(by));
+            let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
+            self.outbox.fact(now.wall, Event::Reloaded { words, owner, reason, refused_zones });
+        }
     }
 
     /// Journals that an operator has confirmed that reload.

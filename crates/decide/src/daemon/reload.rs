@@ -18,8 +18,9 @@ use crate::{Event, ServiceMemory, Setup};
 impl Daemon {
     /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
     /// first region of a policy, whose database may no longer be the writer.
-    pub fn stranded(&self, new: &Config) -> Option<String> {
-        displaced(&self.setup.config, new, |service| self.traffic.dial(service))
+    pub fn stranded(&self, new: &Setup) -> Option<String> {
+        displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
+            .or_else(|| self.homes.displaced(self.view(), new))
     }
 
     /// Gives services the dials that were stored for their DNS names, and stores each dial with its current names.
@@ -72,6 +73,8 @@ impl Daemon {
             |service| value(parked, StateKey::Service(service)),
         );
         self.balancer.reconfigured();
+        self.homes.reconfigured();
+        self.outside.staying.clear();
         self.traffic.set_allowances(self.balancer.allowances(&new));
         self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.triggers.reconfigure(&self.setup, &setup);
@@ -150,6 +153,7 @@ impl Daemon {
         debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
         self.setup = setup;
         self.traffic.relocated(&self.setup.config);
+        self.homes.reconfigured();
         self.geo_in_trouble(None);
         self.publisher.forget_answers();
         self.events.push(Event::Relocated { words });

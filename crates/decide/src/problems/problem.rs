@@ -48,6 +48,8 @@ pub enum ProblemKind {
     Shortfall,
     /// Services have a [`Condition`] that is a problem.
     Services,
+    /// A changed policy has not moved a service.
+    ServiceStays,
     /// This site does not serve DNS, or is blind.
     ThisSite,
     /// A site is drained, or this site is stopping or fails its own query.

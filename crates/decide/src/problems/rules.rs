@@ -36,6 +36,7 @@ pub fn problems(
         found.extend(status.regions.iter().filter_map(rule));
     }
     found.extend(service_rules::services(services));
+    found.extend(status.staying_services.iter().map(service_rules::staying));
     found.extend(this_site(status));
     found.extend(anycast_rules::anycast(status));
     found.extend(store(status));

@@ -7,7 +7,7 @@ use pointsman_base::{Health, listed};
 use super::entry::{Entry, Severity};
 use super::problem::{Problem, ProblemKind, Subject};
 use super::routing::{Condition, Routing};
-use crate::view::Status;
+use crate::view::{Status, StayingService};
 
 /// One problem for each condition and each region that causes it.
 pub(super) fn services(services: &[Routing]) -> Vec<Problem> {
@@ -44,6 +44,19 @@ fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<P
     let severity = condition.severity()?;
     let problem = Problem::new(ProblemKind::Services, severity, about, summary).because(detail);
     Some(problem.affecting_clients(severity == Severity::Critical))
+}
+
+pub(super) fn staying(
+    StayingService { service, regions, preferred, why, command }: &StayingService,
+) -> Problem {
+    let summary = format!(
+        "{service} stays in {}, although its policy now prefers {}",
+        listed(regions),
+        listed(preferred)
+    );
+    Problem::new(ProblemKind::ServiceStays, Severity::Warning, Subject::Service(service.clone()), summary)
+        .because(format!("when the policy changed, {why}"))
+        .waiting_for([command.clone()])
 }
 
 /// The checks that do not pass. Those of an unhealthy region are left out, because its problem names the cause.

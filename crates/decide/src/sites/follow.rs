@@ -17,6 +17,7 @@ use crate::Event;
 use crate::daemon::Daemon;
 use crate::dial_book::{StoredDial, is_unusable, missing_regions};
 use crate::history::Remark;
+use crate::homes::StoredHome;
 use crate::keys::StateKey;
 use crate::order::Off;
 
@@ -369,6 +370,11 @@ impl Sites {
     /// The shared state as this site should apply it. The leader is ahead of its own copy.
     pub(super) fn current(&self) -> &Content {
         if self.leads() { &self.sent } else { &self.copy }
+    }
+
+    /// The home that the leader has shared for a DNS name.
+    pub(crate) fn home(&self, name: &str) -> Option<StoredHome> {
+        self.current().get(StateKey::Home(name))
     }
 
     /// Whether a stored value must not replace the one that is in force here.

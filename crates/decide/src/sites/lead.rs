@@ -29,6 +29,9 @@ const RECORDS_MAX: Limit = Limit { values: 24, octets: 256 << 10 };
 /// Dynamic updates fill a write up to this.
 const TRANSACTION_MAX: Limit = Limit { values: 120, octets: 1300 << 10 };
 
+/// Homes are shared a few at a time, so that no order waits behind thousands of them.
+const HOMES_PER_WRITE: usize = 32;
+
 impl Daemon {
     /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the leader before was
     /// an earlier process of this site.
@@ -206,6 +209,11 @@ impl Daemon {
         let counted = |key: &str| sites.sent.get(StateKey::parse(key));
         for (key, version) in self.publisher.zones.uncounted(counted, self.updates.newest(), now) {
             sites.share(StateKey::parse(&key), Some(&version));
+        }
+        while sites.outbox.state().len() < HOMES_PER_WRITE
+            && let Some((name, home)) = self.homes.next_to_share(self.epoch)
+        {
+            sites.share(StateKey::Home(&name), home);
         }
         if !self.traffic.take_ordered() {
             return;

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, SwitchedBy};
-use pointsman_region::{Allowance, Eligibility, Fault, Membership, Portion, Readiness};
+use pointsman_region::{Allowance, Dial, Eligibility, Fault, Home, Membership, Portion, Readiness};
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceState;
 use super::{ServiceMemory, Traffic};
+use crate::dial_book::displaced;
 
 fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -23,6 +24,9 @@ pub struct Conditions {
     pub regions: BTreeMap<String, RegionCondition>,
     /// By the service's name.
     pub services: BTreeMap<String, ServiceCondition>,
+    /// By DNS name: the services that a changed policy cannot move freely.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub homes: BTreeMap<String, HomeCondition>,
     /// The keep of each region that spills.
     #[serde(skip_serializing_if = "is_usual")]
     pub keeps: BTreeMap<String, Portion>,
@@ -83,6 +87,16 @@ pub struct ServiceCondition {
     pub history: ServiceMemory,
 }
 
+/// Where a service that a workflow switches is before its first dial, and where it may go.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct HomeCondition {
+    pub(crate) home: Home,
+    /// The regions to which a dial would be accepted.
+    pub(crate) allowed: Vec<String>,
+    /// The move that was refused.
+    pub(crate) refused: Option<Home>,
+}
+
 /// A region, as one service sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -108,6 +122,15 @@ impl PlaceCondition {
 }
 
 impl Conditions {
+    /// Why a daemon would refuse a configuration because of its dials.
+    pub fn displaced(&self, old: &Config, new: &Config) -> Option<String> {
+        let dialled = self.services.iter().filter(|(_, service)| !service.dial.is_empty());
+        let dials: BTreeMap<&str, Dial> = dialled
+            .map(|(name, it)| (name.as_str(), Dial { shares: it.dial.clone(), ..Dial::default() }))
+            .collect();
+        displaced(old, new, |id| dials.get(&**old.services.name(id)))
+    }
+
     /// The state of a service under these conditions, without its dial.
     pub(super) fn state_of(&self, config: &Config, id: ServiceId, now: Mono) -> ServiceState {
         let Some(service) = self.services.get(&**config.services.name(id)) else {

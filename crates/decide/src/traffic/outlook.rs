@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
-use pointsman_config::Config;
-use pointsman_region::{Allowance, Choice, Dial, Eligibility, Fault, Tree, has_records};
+use pointsman_config::{Config, SwitchedBy};
+use pointsman_region::{Allowance, Choice, Dial, Eligibility, Fault, Home, Tree, has_records};
 
 use super::service::Inputs;
-use super::{Conditions, RegionCondition};
+use super::{Conditions, HomeCondition, RegionCondition};
 
 /// The present on a clock that is older than any wait.
 const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
@@ -73,6 +73,18 @@ impl<'a> Outlook<'a> {
         all
     }
 
+    /// Where a service would stay, because a dial to its policy's first choice would be refused.
+    pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Home> {
+        let regions = &self.config.regions;
+        let service = Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
+        let HomeCondition { home, allowed, refused } =
+            service.names.iter().find_map(|(name, _)| self.conditions.homes.get(&name.to_string()))?;
+        let to = Home::of(trees, regions);
+        let is_refused = refused.as_ref() == Some(&to)
+            || to.gains(home).any(|region| allowed.iter().all(|it| it != region));
+        (is_refused && home.is_usable(service, regions)).then_some(home)
+    }
+
     /// What a service answers. `trees`: its policy for each class of clients.
     pub fn choice(&self, id: ServiceId, trees: &[Tree], dial: Option<Dial>) -> Choice {
         let Self { config, conditions, allowances, .. } = self;
@@ -80,6 +92,7 @@ impl<'a> Outlook<'a> {
         let service = &config.services[id];
         let mut state = conditions.state_of(config, id, NOW);
         state.dial = dial;
+        state.stays_in = self.stays_in(id, trees).cloned();
         state.roster.advance(service, now.wall);
         state
             .decide(&Inputs { config, service, trees, eligibility: &self.eligibility(id), allowances, now })

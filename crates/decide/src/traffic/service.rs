@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_region::{
-    Allowance, Choice, Dial, Eligibility, Evidence, Grade, Membership, Note, Outage, Placement, Return,
+    Allowance, Choice, Dial, Eligibility, Evidence, Grade, Home, Membership, Note, Outage, Placement, Return,
     Roster, Scene, Serving, Steer, Tree, choose,
 };
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct ServiceState {
     pub roster: Roster,
     pub dial: Option<Dial>,
+    /// See [`Scene::stays_in`].
+    pub stays_in: Option<Home>,
     pub chosen: Option<Choice>,
     /// Where its clients are. Once there is a choice, this is empty unless the next choice depends on it.
     pub placement: Placement,
@@ -199,6 +201,7 @@ impl ServiceState {
             eligibility,
             members: self.roster.members(),
             dial: self.dial(),
+            stays_in: self.stays_in.as_ref(),
             serving: self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice),
             change_ahead: self.change_ahead,
             lacks_orders: self.lacks_orders,

@@ -148,6 +148,7 @@ impl<'a> Inventory<'a> {
             channels,
             traces,
             console_url,
+            suspended,
             store,
             // These have sections of their own, or follow from other settings.
             zones: _,
@@ -160,6 +161,7 @@ impl<'a> Inventory<'a> {
             exposed: _,
             secrets: _,
             digest: _,
+            blank_keys: _,
         } = self.config;
         let config = self.config;
         let located: Vec<_> = site_regions.iter().map(|(site, region)| (site, self.name(*region))).collect();
@@ -200,12 +202,14 @@ impl<'a> Inventory<'a> {
                 "reload_guard",
                 vec![
                     shown("enforce", reload_guard.enforce),
+                    shown("strict", reload_guard.strict),
                     shown("max_removed_percent", reload_guard.max_removed_percent),
                     shown("min_names", reload_guard.min_names),
                 ],
             ),
             ("aliases", vec![hidden("targets", aliases.collect::<Vec<_>>())]),
             ("console_url", vec![hidden("url", console_url)]),
+            ("suspended access", vec![shown("grants", suspended.len())]),
             ("traces", vec![hidden("endpoint", traces)]),
             ("store", vec![hidden("options", store)]),
         ];

@@ -110,7 +110,7 @@ fn details(
 }
 
 /// Whether two values are equal, apart from quoted paths that lead to the same place from each configuration file.
-fn is_same([old, new]: [&str; 2], files: [&Path; 2]) -> bool {
+pub(crate) fn is_same([old, new]: [&str; 2], files: [&Path; 2]) -> bool {
     let same = |(old, new): (&str, &str)| {
         old == new || (old.starts_with('/') && relative(old, files[0]) == relative(new, files[1]))
     };

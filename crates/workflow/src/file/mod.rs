@@ -22,6 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
+use pointsman_config::BlankKey;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{self, Key, Node, Value};
 use pointsman_config::{ClusterKind, Config, WorkflowUse};
@@ -77,7 +78,9 @@ fn parse_with(
     let mut diagnostics = Diagnostics::default();
     let parameters = parameters::read(&tree, use_, given, &mut diagnostics);
     let workflow = Parser { source, use_, config, parameters, diagnostics: &mut diagnostics }.file(&tree);
-    diagnostics.unless_fatal(workflow).map(|(workflow, warnings)| (workflow, warnings.sorted()))
+    let (workflow, mut warnings) = diagnostics.unless_fatal(workflow)?;
+    BlankKey::all(&tree).iter().for_each(|key| key.warn(&mut warnings));
+    Ok((workflow, warnings.sorted()))
 }
 
 impl Workflow {

@@ -19,8 +19,10 @@ impl Acceptance {
             let Some(held) = held else { continue };
             if given.contains(&held.hash) {
                 let (count, examples) = (held.objects, held.examples.join(", "));
-                let summary =
-                    format!("removes GlobalService objects in {region} ({count}, such as {examples})");
+                let summary = format!(
+                    "removes GlobalService objects in {region} ({count}, such as {examples}), by --accept {}",
+                    held.hash
+                );
                 acceptance.summaries.push(summary);
                 acceptance.hashes.push(held.hash);
             } else if !given.is_empty() {
