@@ -249,7 +249,7 @@ async fn serve(
         return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
     }
     // During a trial the daemon starts from its saved configuration, without loading the files.
-    if matches!(start.origin, Origin::Files | Origin::Refused(_)) {
+    if matches!(start.origin, Origin::Files) {
         reloader.started_with(stamps);
     }
     // If the daemon has ended, the loop below reports that.

@@ -10,6 +10,7 @@ use crate::transfer::world::{SECRET, fetch};
 use crate::updates::nsupdate;
 
 const PATIENCE: Duration = Duration::from_secs(20);
+const STRICT: &str = "reload_guard: {enforce: true, strict: true}\n";
 const ZONE: &str = "gtm.example.com";
 
 fn team(name: &str, host: u8) -> String {
@@ -98,7 +99,7 @@ fn updates_and_transfers_need_the_consent_of_the_current_files() {
     let more = format!(
         "keys: {{transfer-key: {{algorithm: hmac-sha256, secret: {{file: key}}}}}}\n\
          zones: [{{name: {ZONE}, file: {ZONE}.zone, updates: {{allow: [{{key: transfer-key}}]}}, \
-         transfer: {{allow: [{{prefix: 127.0.0.0/8}}]}}}}]\n"
+         transfer: {{allow: [{{prefix: 127.0.0.0/8}}], dynamic_names: leave_out}}}}]\n"
     );
     let mut daemon = start("invalid-grants", &more);
     let config = std::fs::read_to_string(daemon.config()).unwrap();
@@ -125,6 +126,66 @@ fn updates_and_transfers_need_the_consent_of_the_current_files() {
     }
     daemon.write("pointsman.yaml", &config);
     assert!(daemon.cli(&["reload"]).succeeded() && fetch(daemon.dns(), ZONE, &[]).is_some());
+
+    let takes_updates = |daemon: &Daemon| {
+        nsupdate(daemon.dns(), ZONE, true, &format!("update add late.{ZONE} 60 A 192.0.2.7"));
+        assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
+        !daemon.addresses(&format!("late.{ZONE}")).is_empty()
+    };
+    daemon.write("key", "");
+    crash(&mut daemon);
+    assert!(!takes_updates(&daemon), "without the secret");
+    daemon.write("key", SECRET);
+    assert!(daemon.cli(&["reload"]).succeeded());
+    let revoked = config.replace("updates: {allow: [{key: transfer-key}]}, ", "");
+    daemon.write("pointsman.yaml", &revoked.replace("include: [conf.d]", STRICT));
+    crash(&mut daemon);
+    assert!(!takes_updates(&daemon), "refused by the guard");
+
+    daemon.write("pointsman.yaml", &config);
+    assert!(
+        daemon.cli(&["reload"]).succeeded() && daemon.cli(&["reload", "--confirm-within", "5m"]).succeeded()
+    );
+    daemon.write("pointsman.yaml", &revoked.replace("include", "inclde"));
+    crash(&mut daemon);
+    assert!(!takes_updates(&daemon), "during a trial");
+    assert!(daemon.cli(&["reload", "--roll-back"]).succeeded() && !takes_updates(&daemon));
+}
+
+#[test]
+fn a_restart_does_not_undo_a_dial() {
+    let mut daemon = start("invalid-dial", STRICT);
+    let config = std::fs::read_to_string(daemon.config()).unwrap();
+    let config = config.replace("path: state", "path: moved").replace("{eu: {}}", "{eu: {}, us: {}}");
+    let switched = team("a", 1).replace("policy", "switched_by: workflow, policy");
+    daemon.write("pointsman.yaml", &config);
+    daemon.write(
+        "conf.d/a.yaml",
+        &switched.replace("eu, answers: {", "{failover: [eu, us]}, answers: {us: 192.0.2.9, "),
+    );
+    crash(&mut daemon);
+    assert!(daemon.cli(&["dial", "a", "us=100", "--even-if-unfit", "--reason", "test"]).succeeded());
+    let conditions = daemon.directory().join("moved/configuration/conditions.json");
+    until("the saved dial", PATIENCE, || {
+        std::fs::read_to_string(&conditions).is_ok_and(|it| it.contains(r#""us":100"#))
+    });
+    daemon.write("pointsman.yaml", &config.replace("path: moved", "path: "));
+    crash(&mut daemon);
+    assert_eq!(answers(&daemon)[0], "192.0.2.9");
+    daemon.write("pointsman.yaml", &config);
+    daemon.write("conf.d/a.yaml", &switched);
+    crash(&mut daemon);
+    assert_eq!(answers(&daemon)[0], "192.0.2.9");
+    assert_eq!(daemon.status().refused_reloads.len(), 1);
+}
+
+#[test]
+fn a_damaged_saved_configuration_raises_an_alert() {
+    let mut daemon = start("invalid-saved", "");
+    daemon.kill();
+    daemon.write("state/configuration/served.json", "");
+    daemon.start();
+    assert!(daemon.metric("pointsman_config_hazard_timestamp_seconds") > Some(0.0));
 }
 
 #[test]

@@ -591,6 +591,7 @@ fn reloading_one_zone_validates_as_much_as_a_full_reload() {
 fn with_several_sites_keys_come_from_an_operator() {
     let mut daemon =
         daemon("key-sites", &format!("{{{QUICK}, parent: {{servers: []}}}}"), "sites: [fra1, iad1]\n");
+    std::fs::create_dir_all(daemon.directory().join("state")).unwrap();
     let said = daemon.cli(&["check"]);
     assert!(said.err.contains(ZONE) && !said.err.contains("keys generate"), "{said}");
     assert_eq!(said.code, Some(1));

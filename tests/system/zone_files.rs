@@ -211,6 +211,7 @@ fn a_start_distinguishes_zone_conflicts_from_configuration_errors() {
     }
     let config = CONFIG.replace("[www.b.test]", "[b.test]").replace("a: [192.0.2.10]", "cname: x.example");
     daemon.write("pointsman.yaml", &config);
+    std::fs::remove_dir_all(daemon.directory().join("state/configuration")).unwrap();
     daemon.launch(binary());
     assert!(!daemon.ends_well());
     assert!(daemon.log().contains("b.test. is the apex of a zone"), "{}", daemon.log());

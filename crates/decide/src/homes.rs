@@ -4,8 +4,8 @@
 //! policy with another first choice asks for a move. The service stays until the guards can judge that move, and they
 //! judge it once: otherwise a later change of health would move the service.
 //!
-//! Sites reload at different times, so each one judges its own files. The leader shares its homes, for sites that have
-//! none.
+//! Sites must not send clients to different writers, and they reload at different times. So the leader shares its homes,
+//! and a site with the same home waits for the leader's verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,16 +118,15 @@ impl Homes {
     /// The new entries of the services whose moves can be judged now.
     pub(crate) fn verdicts(&self, view: StateView<'_>, now: Now) -> Vec<(ServiceId, StoredHome)> {
         let config = &*view.setup.config;
-        let follower = view.sites.filter(|sites| !sites.leads());
         let verdicts = self.open_moves(view).filter_map(|(id, Move { from, to, refusal })| {
             let moved = || Some((id, StoredHome { home: to.clone(), refused: None }));
-            // Sites must not send clients to different writers, so the leader's verdict on the same move comes first.
-            match follower.and_then(|sites| sites.home(names_of(config, id).first()?)) {
+            match shared_entry(view, id) {
                 Some(of_leader) if of_leader.home == *to => return moved(),
                 _ if refusal.is_some() => return None,
                 Some(StoredHome { refused: Some(refused), .. }) if refused.to == *to => {
                     return Some((id, StoredHome { home: from.clone(), refused: Some(refused) }));
                 }
+                _ if awaits_leader(view, id, from) => return None,
                 _ => {}
             }
             let gaining: Vec<_> = to.gains(from).filter_map(|name| config.regions.id(name)).collect();
@@ -187,4 +186,14 @@ impl Homes {
             self.unshared.insert(name);
         }
     }
+}
+
+fn shared_entry(view: StateView<'_>, id: ServiceId) -> Option<StoredHome> {
+    view.sites?.home(names_of(&view.setup.config, id).first()?)
+}
+
+/// Whether another site decides when a service leaves this home.
+fn awaits_leader(view: StateView<'_>, id: ServiceId, home: &Home) -> bool {
+    view.sites.is_some_and(|sites| !sites.leads())
+        && shared_entry(view, id).is_some_and(|it| it.home == *home)
 }

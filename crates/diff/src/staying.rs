@@ -40,7 +40,7 @@ impl fmt::Display for Staying {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} stays in {}, because a dial to {} would be refused; after the reload, `pointsman status` shows how to move it",
+            "{} stays in {}, because a dial to {} would be refused or the leader has not moved it; after the reload, `pointsman status` shows how to move it",
             self.service,
             listed(&self.regions),
             listed(&self.preferred)

@@ -112,7 +112,7 @@ impl ConfigFile {
         let changes = compare(old, &setup, conditions);
         guard.admit_config([old, &setup], &changes, conditions)?;
         let hazards = guard.into_findings().into_iter().map(|finding| finding.hazard).collect();
-        let refusal = needs_restart(old, &setup).or_else(|| conditions.displaced(&old.config, &setup.config));
+        let refusal = needs_restart(old, &setup).or_else(|| conditions.displaced(&old.config, &setup));
         Ok(Comparison { setup, changes, hazards, refusal })
     }
 

@@ -25,7 +25,7 @@ use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
 use super::older::Older;
 use super::read::{ZONE_BYTES_MAX, read};
 use super::secrets::cookie_secrets;
-use super::tsig::load_transfer_keys;
+use super::tsig::{load_transfer_keys, suspend_unusable_keys};
 use super::zone_files::{parse_zone, read_zone};
 use super::zones::{Refused, all_of, load_image};
 
@@ -255,7 +255,9 @@ pub(super) fn parse_config(
         }
         let disk = Files::on_disk(files.path());
         let current = CurrentFiles::read(&disk.config_or_empty(), environment, &mut |it| disk.directory(it));
-        config::parse_confirmed(&source, environment, read_directory, &current)
+        let (mut config, warnings) = config::parse_confirmed(&source, environment, read_directory, &current)?;
+        suspend_unusable_keys(&mut config);
+        Ok((config, warnings))
     };
     let mut environment = environment(files.path());
     environment.site = files.site().map(str::to_owned).or(environment.site);

@@ -17,12 +17,25 @@ use super::saved::LostSecret;
 /// The errors in the files, if no saved configuration is found or another daemon still serves.
 pub fn config_at_start(path: &Path) -> Result<Config, Diagnostics> {
     let files = Files::on_disk(path);
-    parse_config(&files, Purpose::Use).map(|(config, _)| config).or_else(|errors| {
-        let main = files.config_or_empty();
-        let is_main_valid =
-            errors.iter().filter(|it| it.is_error()).all(|it| it.place.source().name() != main.name());
-        saved_config(&files, is_main_valid).filter(|_| !Predecessor::is_there()).ok_or(errors)
-    })
+    parse_config(&files, Purpose::Use)
+        .map(|(config, _)| abandoned(&files, &config).unwrap_or(config))
+        .or_else(|errors| {
+            let main = files.config_or_empty();
+            let is_main_valid =
+                errors.iter().filter(|it| it.is_error()).all(|it| it.place.source().name() != main.name());
+            saved_config(&files, is_main_valid).filter(|_| !Predecessor::is_there()).ok_or(errors)
+        })
+}
+
+/// The saved configuration with a strict guard, if the files have lost the path of its state directory.
+fn abandoned(files: &Files<'_>, config: &Config) -> Option<Config> {
+    let noted = Kept::of(config).location()?;
+    let names_directory =
+        || state_location(&files.config_or_empty(), &environment(files.path())).directory.is_some();
+    if noted.state == absolute(config.state_directory()) || names_directory() {
+        return None;
+    }
+    saved_config(files, false).filter(|saved| saved.reload_guard.enforce && saved.reload_guard.strict)
 }
 
 /// Path of the control socket that a configuration names, even if the file has errors elsewhere.

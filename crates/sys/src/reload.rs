@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::aliases::check_aliases;
 use super::cuts::check_cuts;
 use super::declared::with_objects;
-use super::files::Files;
+use super::files::{Files, Replaced};
 use super::geo::read_world;
 use super::guard::{Finding, Guard};
 use super::load::{Loaded, serve_with};
@@ -78,8 +78,11 @@ pub fn load_to_reload(
 /// As for [`load_to_serve`](super::load_to_serve).
 pub fn load_to_roll_back(previous: &Saved, served: &Setup) -> Result<Loaded, Diagnostics> {
     let mut guard = Guard::after(served, &[]);
-    let (setup, warnings) =
-        serve_with(&Files::of_copy(previous, &served.sources, LostSecret::Fail)?, &mut guard)?;
+    let mut copy = Files::of_copy(previous, &served.sources, LostSecret::Fail)?;
+    if !served.config.suspended.is_empty() {
+        copy = copy.replacing(Replaced::new());
+    }
+    let (setup, warnings) = serve_with(&copy, &mut guard)?;
     Ok((guard.mark(setup), warnings))
 }
 

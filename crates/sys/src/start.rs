@@ -15,7 +15,7 @@ use pointsman_io::Clock;
 use pointsman_table::Image;
 use pointsman_zone::vacant;
 
-use super::files::{Files, Replaced};
+use super::files::{Files, Replaced, absolute};
 use super::geo::read_world;
 use super::guard::{Finding, Guard, Verdict};
 use super::handover::Predecessor;
@@ -23,6 +23,7 @@ use super::kept::{Kept, Trial};
 use super::load::{Loaded, Purpose, load_workflows, parse_config, serve_with};
 use super::older::Older;
 use super::saved::{LostSecret, Saved};
+use super::tsig::load_transfer_keys;
 
 /// How a daemon starts.
 #[derive(Debug)]
@@ -31,15 +32,15 @@ pub struct Start {
     pub origin: Origin,
     /// What it serves differently from the last daemon, on one line.
     pub change: Option<String>,
+    /// Why the kept configuration, or parts of it, stand in for the files.
+    pub refusal: Option<Diagnostics>,
 }
 
 /// Where the configuration of a starting daemon comes from.
 #[derive(Debug)]
 pub enum Origin {
-    /// Its files.
+    /// Its files, apart from [`Start::refusal`].
     Files,
-    /// The kept configuration or parts of it, because of these errors in the files or objections of the guard.
-    Refused(Diagnostics),
     /// The kept configuration, because of this trial, which is pending or was rolled back.
     Trial(Trial),
     /// The configuration before this trial, whose deadline has passed while no daemon ran.
@@ -66,13 +67,31 @@ pub fn load_at_start(
     let is_ours = kept.is_current() && served.as_ref().is_none_or(|served| served.site == config.site.name);
     let trial = kept.trial().map_err(&mut note).ok().flatten().filter(|_| is_ours);
     let conditions = kept.conditions().ok().flatten().unwrap_or_default();
-    let loader =
-        Loader { disk: Files::on_disk(path), served: served.filter(|_| is_ours), conditions, accepted };
-    let (mut loaded, start) = match (trial, &loader.served) {
+    let loader = Loader {
+        disk: Files::on_disk(path),
+        served: served.filter(|_| is_ours),
+        conditions,
+        accepted,
+        state: absolute(config.state_directory()),
+    };
+    let (mut loaded, mut start) = match (trial, &loader.served) {
         (Some(trial), None) => return Err(explained(notes, path, &trial)),
         (Some(trial), Some(served)) => loader.resume(trial, served, &kept)?,
         (None, _) => loader.choose()?,
     };
+    if notes.iter().next().is_some() {
+        Arc::make_mut(&mut loaded.0).unguarded.config = Some(Clock.now().wall);
+    }
+    if let Some(refusal) = &mut start.refusal
+        && !loaded.0.config.suspended.is_empty()
+    {
+        let errors = std::mem::take(refusal);
+        refusal.error(
+            &whole(path),
+            format!("suspended until a reload succeeds: {}", listed(&loaded.0.config.suspended)),
+        );
+        refusal.extend(errors);
+    }
     loaded.1.extend(notes);
     Ok((loaded, start))
 }
@@ -82,6 +101,8 @@ struct Loader<'a> {
     served: Option<Saved>,
     conditions: Conditions,
     accepted: &'a [String],
+    /// The directory that `served` comes from.
+    state: PathBuf,
 }
 
 /// Why files are not served.
@@ -95,12 +116,12 @@ type Changed = (Loaded, Option<String>);
 
 impl Loader<'_> {
     fn choose(&self) -> Result<(Loaded, Start), Diagnostics> {
-        let ((loaded, change), origin) = match (self.load(&self.disk), &self.served) {
-            (Ok(changed), _) => (changed, Origin::Files),
+        let ((loaded, change), refusal) = match (self.load(&self.disk), &self.served) {
+            (Ok(changed), _) => (changed, None),
             (Err(Failure::Refused(refusal)), Some(served)) => {
                 let changed =
-                    self.load_copy(served, true).map_err(|errors| unserved(refusal.clone(), errors))?;
-                (changed, Origin::Refused(refusal))
+                    self.load_copy(served, false).map_err(|errors| unserved(refusal.clone(), errors))?;
+                (changed, Some(refusal))
             }
             // An upgrade fails instead, and the old process continues with all its credentials.
             (Err(Failure::Invalid(errors)), Some(served)) if !Predecessor::is_there() => {
@@ -108,11 +129,13 @@ impl Loader<'_> {
             }
             (Err(Failure::Invalid(errors) | Failure::Refused(errors)), _) => return Err(errors),
         };
-        Ok((loaded, Start { origin, change }))
+        Ok((loaded, Start { origin: Origin::Files, change, refusal }))
     }
 
     fn resume(&self, trial: Trial, served: &Saved, kept: &Kept) -> Result<(Loaded, Start), Diagnostics> {
-        let is_valid = parse_config(&self.disk, Purpose::Use).is_ok();
+        let refusal =
+            parse_config(&self.disk, Purpose::Use).and_then(|(config, _)| load_transfer_keys(&config)).err();
+        let is_valid = refusal.is_none();
         let now = Clock.now().wall;
         // Otherwise the running daemon rolls back, or says why it cannot.
         if trial.rolled_back.is_none()
@@ -129,16 +152,24 @@ impl Loader<'_> {
             let change = Some(format!("rolled back: {}", diff.headline()));
             return Ok((
                 loaded,
-                Start { origin: Origin::Previous(Trial { rolled_back: Some(now), ..trial }), change },
+                Start {
+                    origin: Origin::Previous(Trial { rolled_back: Some(now), ..trial }),
+                    change,
+                    refusal,
+                },
             ));
         }
         let (loaded, change) =
             self.load_copy(served, is_valid).map_err(|errors| explained(errors, self.disk.path(), &trial))?;
-        Ok((loaded, Start { origin: Origin::Trial(trial), change }))
+        Ok((loaded, Start { origin: Origin::Trial(trial), change, refusal }))
     }
 
     /// Loads what takes the place of invalid files.
-    fn stand_in(&self, served: &Saved, mut errors: Diagnostics) -> Result<(Changed, Origin), Diagnostics> {
+    fn stand_in(
+        &self,
+        served: &Saved,
+        mut errors: Diagnostics,
+    ) -> Result<(Changed, Option<Diagnostics>), Diagnostics> {
         let place = whole(self.disk.path());
         let (changed, outcome) = match self.replace_invalid(served, errors.clone()) {
             Some((changed, replaced)) => {
@@ -160,15 +191,10 @@ impl Loader<'_> {
                 }
             },
         };
-        let ((setup, _), _) = &changed;
         let mut report = Diagnostics::default();
-        match setup.config.suspended.as_slice() {
-            [] => report.error(&place, outcome),
-            access => report
-                .error(&place, format!("{outcome}; suspended until a reload succeeds: {}", listed(access))),
-        };
+        report.error(&place, outcome);
         report.extend(errors);
-        Ok((changed, Origin::Refused(report)))
+        Ok((changed, Some(report)))
     }
 
     /// Loads the files with the saved versions of the invalid ones; `None` if that does not help.
@@ -179,7 +205,8 @@ impl Loader<'_> {
         // Each round replaces at least one more file, so the loop ends.
         loop {
             let culprits =
-                Some(culprits(&errors, &on_disk, served, &replaced)).filter(|all| !all.is_empty())?;
+                Some(culprits(&errors, &on_disk, served, &replaced, |key| !saved.contains_key(key)))
+                    .filter(|all| !all.is_empty())?;
             for key in culprits {
                 let text = saved.get(&key).cloned().transpose().ok()?;
                 replaced.insert(key, text);
@@ -208,16 +235,31 @@ impl Loader<'_> {
         self.load(&copy).map_err(|(Failure::Invalid(errors) | Failure::Refused(errors))| errors)
     }
 
+    fn refuse(&self, why: String) -> Failure {
+        let mut refusal = Diagnostics::default();
+        refusal.error(&whole(self.disk.path()), why);
+        Failure::Refused(refusal)
+    }
+
     /// Loads files under the guard.
     fn load(&self, files: &Files<'_>) -> Result<Changed, Failure> {
         let mut guard = Guard::new(Older::Kept, self.served.as_ref().map(|it| it.guard), self.accepted);
         let (setup, mut warnings) = serve_with(files, &mut guard).map_err(Failure::Invalid)?;
+        if self.served.is_some() && absolute(setup.config.state_directory()) != self.state {
+            return Err(self.refuse(format!(
+                "the files no longer name the state directory {}; set `store.embedded.path`, also to move it",
+                self.state.display()
+            )));
+        }
         let mut diff = Some(Diff::default());
         let is_new =
             |served: &&Saved| files.copy().is_none() && !served.has_files_of(&Saved::without_zones(&setup));
         if let Some(served) = self.served.as_ref().filter(is_new) {
             let verdict = match outline(served, &setup) {
                 Ok(old) => {
+                    if let Some(why) = self.conditions.displaced(&old.config, &setup) {
+                        return Err(self.refuse(why));
+                    }
                     let diff = diff.insert(compare_configs(&old, &setup, &self.conditions));
                     guard.admit_config([&old, &setup], diff, &self.conditions)
                 }
@@ -240,16 +282,23 @@ impl Loader<'_> {
     }
 }
 
-/// The changed files to replace, apart from the main file: those with errors, or else all. A file can cause an error in
-/// another one, for example by defining the same service.
-fn culprits(errors: &Diagnostics, on_disk: &Sources, served: &Saved, replaced: &Replaced) -> Vec<PathBuf> {
+/// The changed files to replace, apart from the main file: those with errors, or else the new ones, or else all. A file
+/// can cause an error in another one, for example by defining the same service.
+fn culprits(
+    errors: &Diagnostics,
+    on_disk: &Sources,
+    served: &Saved,
+    replaced: &Replaced,
+    is_new: impl Fn(&Path) -> bool,
+) -> Vec<PathBuf> {
     let changed = on_disk.texts.iter().filter(|(key, text)| {
         !key.as_os_str().is_empty() && !replaced.contains_key(*key) && !served.has(key, text)
     });
     let (invalid, others): (Vec<_>, Vec<_>) = changed.partition(|(_, text)| {
         errors.iter().any(|it| it.is_error() && it.place.source().name() == text.name())
     });
-    let culprits = if invalid.is_empty() { others } else { invalid };
+    let (new, others) = others.into_iter().partition(|(key, _)| is_new(key));
+    let culprits = [invalid, new, others].into_iter().find(|all| !all.is_empty()).unwrap_or_default();
     culprits.into_iter().map(|(key, _)| key.clone()).collect()
 }
 

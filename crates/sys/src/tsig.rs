@@ -42,3 +42,10 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
     }
     diagnostics.unless_fatal(Some(Arc::new(TsigKeys::new(keys)))).map(|(ring, _)| ring)
 }
+
+/// Suspends the keys whose secrets are missing or invalid, so that they do not keep DNS down.
+pub(super) fn suspend_unusable_keys(config: &mut Config) {
+    let Err(errors) = load_transfer_keys(config) else { return };
+    let usable = config.keys.iter().filter(|key| errors.iter().all(|error| error.place != key.place));
+    config.suspend_keys_except(&usable.map(|key| key.name.clone()).collect::<Vec<_>>());
+}

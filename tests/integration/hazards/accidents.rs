@@ -13,7 +13,7 @@ fn lenient() -> Checkout {
 fn the_newer_kinds_refuse_only_under_a_strict_guard() {
     let team = numbered(3, &service("team#"));
     let accidents = [
-        (TEAM, team.as_str(), "", OwnerLosesNames),
+        (TEAM, team.as_str(), "  {}", OwnerLosesNames),
         ("part.zone", "part A 192.0.2.8", "", OwnerLosesNames),
         ("office.zone", "wiki A 10.1.0.1\nprinter A 10.1.0.2\n", "", OwnerLosesNames),
         (MAIN, "  - {name: y.test", "# ", OwnerLosesNames),

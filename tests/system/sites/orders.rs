@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::link::LinkState;
-use super::trio::{NAMES, REACTION, TRIGGER, Trio, US, answer, leader_at, throughout, try_add};
+use super::trio::{EU, NAMES, REACTION, TRIGGER, Trio, US, answer, leader_at, throughout, try_add};
 use super::world::{LEASE, PATIENCE};
 use crate::common::daemon::{Said, at_time, tested};
 use crate::common::until;
@@ -164,4 +164,20 @@ async fn every_site_has_the_history_of_orders_and_executions() {
         let executions = history(site, "--kind execution --service shop");
         assert_eq!((executions.entries.len(), owners(&executions)), (2, vec!["dan moving".to_owned()]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_leader_lets_a_changed_policy_move_a_service() {
+    let Some(mut trio) = Trio::running() else { return };
+    trio.until_in_step();
+    let leader = trio.leader().unwrap();
+    let [reloaded, restarted] = [1, 2].map(|nth| (leader + nth) % 3);
+    trio.edit_all("[eu, us]", "[us, eu]");
+    assert!(trio.sites[reloaded].cli(&["reload"]).succeeded());
+    trio.sites[restarted].stop();
+    trio.sites[restarted].start();
+    trio.until_health("us", "healthy");
+    trio.assert_answers(&[("shop", EU)]);
+    assert!(trio.sites[leader].cli(&["reload"]).succeeded());
+    trio.until_answer("shop", US);
 }

@@ -89,11 +89,18 @@ fn suspend_keys(config: &mut Config, trees: [&Node; 2]) {
     let written = trees[0].get("keys").into_iter().flat_map(Node::keys);
     let confirmed = written.filter(|key| agree(trees, &["keys", &key.text]));
     let confirmed: Vec<Name> = confirmed.filter_map(|key| Name::parse(&key.text).ok()).collect();
-    let others = config.keys.extract_if(.., |key| !confirmed.contains(&key.name));
-    config.suspended.extend(others.map(|key| format!("the TSIG key {}", key.name)));
-    for zone in &mut config.zones {
-        let notified = &mut Arc::make_mut(&mut zone.transfer).notify;
-        notified.retain(|target| target.key.as_ref().is_none_or(|key| confirmed.contains(key)));
+    config.suspend_keys_except(&confirmed);
+}
+
+impl Config {
+    /// Removes all other TSIG keys, and the notifications that need them.
+    pub fn suspend_keys_except(&mut self, kept: &[Name]) {
+        let others = self.keys.extract_if(.., |key| !kept.contains(&key.name));
+        self.suspended.extend(others.map(|key| format!("the TSIG key {}", key.name)));
+        for zone in &mut self.zones {
+            let notified = &mut Arc::make_mut(&mut zone.transfer).notify;
+            notified.retain(|target| target.key.as_ref().is_none_or(|key| kept.contains(key)));
+        }
     }
 }
 

@@ -117,7 +117,7 @@ impl Binder<'_> {
                 .error(&at_least.place, format!("`at_least: {wanted}` is out of range for {count} anchors"))
                 .help(format!("write a number from 1 to {count}"));
         }
-        (count > 0).then_some(SelfCheck { anchors, at_least: wanted.clamp(1, count) })
+        (count > 0).then(|| SelfCheck { anchors, at_least: wanted.clamp(1, count) })
     }
 
     fn layer(&mut self, scope: CheckScope<'_>, node: &Node) -> LayerChecks {

@@ -159,7 +159,7 @@ impl Reloader {
     ///
     /// # Errors
     /// The daemon has ended.
-    pub async fn started(&self, Start { origin, change }: Start) -> Result<(), DaemonStopped> {
+    pub async fn started(&self, Start { origin, change, refusal }: Start) -> Result<(), DaemonStopped> {
         let mut state = self.turn.lock().await;
         if let Some(change) = change {
             let reason = match &origin {
@@ -169,13 +169,16 @@ impl Reloader {
             info!(event = "config.changed_at_start", "{change}");
             self.handle.changed_at_start(change, By::daemon(&reason)).await?;
         }
+        self.resume(&mut state, origin).await?;
+        let Some(diagnostics) = refusal else { return Ok(()) };
+        let message = format!("{}what was served last stays", diagnostics.render(false));
+        let refusal = ReloadRefused::in_files(message, diagnostics);
+        self.handle.reloaded(None, Err(refusal), Some(By::daemon("start"))).await
+    }
+
+    async fn resume(&self, state: &mut TrialState, origin: Origin) -> Result<(), DaemonStopped> {
         let (record, is_new_rollback) = match origin {
-            Origin::Files => return self.enter(&mut state, TrialState::default()).await,
-            Origin::Refused(diagnostics) => {
-                let message = format!("{}what was served last stays", diagnostics.render(false));
-                let refusal = ReloadRefused::in_files(message, diagnostics);
-                return self.handle.reloaded(None, Err(refusal), Some(By::daemon("start"))).await;
-            }
+            Origin::Files => return self.enter(state, TrialState::default()).await,
             Origin::Trial(trial) => {
                 // Read again, because a predecessor may have taken a confirmation since.
                 let kept = self.kept().await?;
@@ -190,7 +193,7 @@ impl Reloader {
             }
         };
         *state = TrialState { is_unsaved: is_new_rollback, ..TrialState::new(record, None, Clock.now()) };
-        self.show_trial(&state).await?;
+        self.show_trial(state).await?;
         match state.record.as_ref().filter(|_| !state.is_pending()) {
             Some(trial) => self.handle.reloaded(None, Err(describe_rollback(trial).into()), None).await,
             None => Ok(()),

@@ -20,7 +20,7 @@ impl Daemon {
     /// first region of a policy, whose database may no longer be the writer.
     pub fn stranded(&self, new: &Setup) -> Option<String> {
         displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
-            .or_else(|| self.homes.displaced(self.view(), new))
+            .or_else(|| self.conditions().homeless(new))
     }
 
     /// Gives services the dials that were stored for their DNS names, and stores each dial with its current names.

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Index as _, Now, ServiceId, listed};
+use pointsman_base::{Now, ServiceId};
 use pointsman_config::SwitchedBy;
-use pointsman_region::Home;
 
-use super::{Homes, Move};
+use super::{Homes, Move, awaits_leader, shared_entry};
 use crate::command::suggested;
 use crate::dial_book::names_of;
 use crate::state_view::StateView;
 use crate::traffic::HomeCondition;
 use crate::view::StayingService;
-use crate::{EvenIf, OrderKind, Setup};
+use crate::{EvenIf, OrderKind};
 
 /// The most services that the status lists. Each needs the plan of a workflow.
 const LISTED_MAX: usize = 20;
@@ -25,7 +24,10 @@ impl Homes {
             service: config.services.name(id).to_string(),
             regions: asked.from.regions(),
             preferred: asked.to.regions(),
-            why: asked.refusal.clone().unwrap_or_else(|| "the new regions were not measured yet".to_owned()),
+            why: asked.refusal.clone().unwrap_or_else(|| match awaits_leader(view, id, &asked.from) {
+                true => "the leader has not applied this policy yet".to_owned(),
+                false => "the new regions were not measured yet".to_owned(),
+            }),
             command: suggested(&order_for(view, id, asked, now), now.wall),
         });
         views.collect()
@@ -41,37 +43,31 @@ impl Homes {
             let is_free = service.switched_by == SwitchedBy::Workflow && view.traffic.dial(id).is_none();
             let Some(stored) = is_free.then(|| self.of(config, id)).flatten() else { continue };
             let own = (!service.layers.is_empty() || !service.aliases.is_empty()).then_some(id);
-            let allowed: &Vec<String> = known.entry((own, view.clusters_of(id))).or_insert_with(|| {
-                let allowed = config.regions.ids().filter(|it| view.against_gain(id, *it, now).is_empty());
-                allowed.map(|region| config.regions.name(region).to_string()).collect()
-            });
-            let refused = stored.refused.as_ref().map(|refused| refused.to.clone());
-            if allowed.len() < config.regions.len() || refused.is_some() {
-                let condition =
-                    HomeCondition { home: stored.home.clone(), allowed: allowed.clone(), refused };
+            let (allowed, standbys) =
+                known.entry((own, view.clusters_of(id))).or_insert_with_key(|(_, clusters)| {
+                    let name = |region| config.regions.name(region).to_string();
+                    let allowed =
+                        config.regions.ids().filter(|it| view.against_gain(id, *it, now).is_empty());
+                    let standbys = config.regions.ids().filter_map(|region| {
+                        Some((
+                            name(region),
+                            clusters.iter().find_map(|it| view.takes_no_writes(*it, region))?,
+                        ))
+                    });
+                    (allowed.map(name).collect::<Vec<_>>(), standbys.collect::<BTreeMap<_, _>>())
+                });
+            let condition = HomeCondition {
+                home: stored.home.clone(),
+                allowed: if awaits_leader(view, id, &stored.home) { Vec::new() } else { allowed.clone() },
+                standbys: standbys.clone(),
+                refused: stored.refused.as_ref().map(|refused| refused.to.clone()),
+                shared: shared_entry(view, id).map(|entry| entry.home),
+            };
+            if condition.allowed.len() < config.regions.len() || condition.refused.is_some() {
                 conditions.extend(names_of(config, id).into_iter().map(|name| (name, condition.clone())));
             }
         }
         conditions
-    }
-
-    /// Why a setup must be refused: a service could not stay, and its new region takes no writes.
-    pub(crate) fn displaced(&self, view: StateView<'_>, new: &Setup) -> Option<String> {
-        let config = &*new.config;
-        let mut switched = config.services.iter().filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
-        switched.find_map(|(id, service)| {
-            let home = &self.of(config, id).filter(|it| !it.home.is_usable(service, &config.regions))?.home;
-            let served = service.names.iter().find_map(|(name, _)| view.setup.service_named(name));
-            let clusters = view.clusters_of(served.filter(|id| view.traffic.dial(*id).is_none())?);
-            let to = Home::of(new.audiences[id.position()].trees(), &config.regions);
-            let mut gaining = to.gains(home).filter_map(|name| view.setup.config.regions.id(name));
-            let why = gaining.find_map(|region| clusters.iter().find_map(|it| view.takes_no_writes(*it, region)))?;
-            Some(format!(
-                "{} is in {}, which its new policy does not name, and {why}: move the service first, or keep the region",
-                config.services.name(id),
-                listed(&home.regions())
-            ))
-        })
     }
 }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{Allowance, Dial, Eligibility, Fault, Home, Membership, Portion, Readiness};
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceState;
 use super::{ServiceMemory, Traffic};
+use crate::Setup;
 use crate::dial_book::displaced;
 
 fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
@@ -95,6 +96,10 @@ pub struct HomeCondition {
     pub(crate) allowed: Vec<String>,
     /// The move that was refused.
     pub(crate) refused: Option<Home>,
+    /// The regions that take no writes, each with the reason.
+    pub(crate) standbys: BTreeMap<String, String>,
+    /// Where the leader has the service.
+    pub(crate) shared: Option<Home>,
 }
 
 /// A region, as one service sees it.
@@ -122,13 +127,32 @@ impl PlaceCondition {
 }
 
 impl Conditions {
-    /// Why a daemon would refuse a configuration because of its dials.
-    pub fn displaced(&self, old: &Config, new: &Config) -> Option<String> {
+    /// Why a daemon would refuse a configuration because it would move a service that a workflow switches.
+    pub fn displaced(&self, old: &Config, new: &Setup) -> Option<String> {
         let dialled = self.services.iter().filter(|(_, service)| !service.dial.is_empty());
         let dials: BTreeMap<&str, Dial> = dialled
             .map(|(name, it)| (name.as_str(), Dial { shares: it.dial.clone(), ..Dial::default() }))
             .collect();
-        displaced(old, new, |id| dials.get(&**old.services.name(id)))
+        displaced(old, &new.config, |id| dials.get(&**old.services.name(id))).or_else(|| self.homeless(new))
+    }
+
+    /// Describes a service that could neither stay nor move.
+    pub(crate) fn homeless(&self, new: &Setup) -> Option<String> {
+        let config = &*new.config;
+        let mut switched = config.services.iter().filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
+        switched.find_map(|(id, service)| {
+            let condition = service.names.iter().find_map(|(name, _)| self.homes.get(&name.to_string()));
+            let HomeCondition { home, standbys, refused, .. } =
+                condition.filter(|it| !it.home.is_usable(service, &config.regions))?;
+            let to = Home::of(new.audiences[id.position()].trees(), &config.regions);
+            let standby = to.gains(home).find_map(|region| standbys.get(region)).map(String::as_str);
+            let why = standby.or((refused.as_ref() == Some(&to)).then_some("its move was refused"))?;
+            Some(format!(
+                "{} is in {}, which its new policy does not name, and {why}: move the service first, or keep the region",
+                config.services.name(id),
+                listed(&home.regions())
+            ))
+        })
     }
 
     /// The state of a service under these conditions, without its dial.

@@ -77,12 +77,12 @@ impl<'a> Outlook<'a> {
     pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Home> {
         let regions = &self.config.regions;
         let service = Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
-        let HomeCondition { home, allowed, refused } =
+        let HomeCondition { home, allowed, refused, shared, .. } =
             service.names.iter().find_map(|(name, _)| self.conditions.homes.get(&name.to_string()))?;
         let to = Home::of(trees, regions);
         let is_refused = refused.as_ref() == Some(&to)
             || to.gains(home).any(|region| allowed.iter().all(|it| it != region));
-        (is_refused && home.is_usable(service, regions)).then_some(home)
+        (is_refused && shared.as_ref() != Some(&to) && home.is_usable(service, regions)).then_some(home)
     }
 
     /// What a service answers. `trees`: its policy for each class of clients.
