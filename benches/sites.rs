@@ -25,14 +25,14 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pointsman_decide::SharedEvent;
+use common::median;
 use pointsman_store::{Identity, SharedStore};
+use pointsman_stored::SharedEvent;
 use serde_json::Value;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
 mod common;
-use common::median;
 
 /// Rounds of each measurement.
 const ROUNDS: usize = 10;

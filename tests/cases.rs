@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use pointsman_base::SourceText;
-use pointsman_sim as sim;
 use pointsman_sys as sys;
+use pointsman_testbed as testbed;
 
 fn main() {
     let arguments = Arguments::from_args();
@@ -33,13 +33,13 @@ fn main() {
 fn case(file: &Path) -> Result<(), Failed> {
     let text = std::fs::read_to_string(file).map_err(|why| why.to_string())?;
     let source = SourceText::new(file.display().to_string(), text.clone());
-    let scenario = sim::parse(&source).map_err(|diagnostics| diagnostics.render(false))?;
+    let scenario = testbed::parse(&source).map_err(|diagnostics| diagnostics.render(false))?;
     let load = |path: &Path| match sys::load(&file.parent().unwrap().join(path)) {
         Ok((setup, _)) => Ok(setup),
         Err(diagnostics) => Err(diagnostics.render(false)),
     };
     let setup = load(&scenario.config)?;
-    let trace = sim::run(&scenario, &setup, &load)?;
+    let trace = testbed::run(&scenario, &setup, &load)?;
     if let Some(violation) = trace.lines().find(|line| line.starts_with("VIOLATION")) {
         return Err(format!("{violation}\n\n{trace}").into());
     }

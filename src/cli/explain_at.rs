@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 
 use pointsman_base::{Health, Prefix};
-use pointsman_decide::history::{When, precise};
-use pointsman_decide::recording::{
-    Clients, Condition, PastAnswer, PastOutcome, PastRegion, PastView, Response, ResponseKind,
+use pointsman_report::history::{When, precise};
+use pointsman_report::past::{
+    Clients, PastAnswer, PastOutcome, PastRegion, PastView, Response, ResponseKind,
 };
+use pointsman_stored::frame::Condition;
 
 use super::args::{Common, Output};
 use super::exit::{Done, Exit};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use pointsman_decide::history::{Entry, History, Topic, precise};
+use pointsman_report::history::{Entry, History, Topic, precise};
 use serde::de::DeserializeOwned;
 
 use super::args::{Common, HistoryArguments, Output};

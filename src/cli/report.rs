@@ -5,8 +5,8 @@ use std::path::Path;
 
 use pointsman_admin::report::{figures, page, title};
 use pointsman_control as control;
-use pointsman_decide::Report;
 use pointsman_io::Clock;
+use pointsman_report::Report;
 use pointsman_sys as sys;
 use pointsman_workflow::ExecutionView;
 

@@ -1,7 +1,7 @@
 //! Selects and orders the entries that `status` lists.
 
-use pointsman_decide::problems::{Entry, Regions, Routing};
 use pointsman_decide::view::{CheckView, Status};
+use pointsman_report::problems::{Entry, Regions, Routing};
 
 /// The entries with a problem, then the others, each in their original order.
 pub(super) fn problems_first<'a, T: Entry>(entries: impl IntoIterator<Item = &'a T>) -> Vec<&'a T> {

@@ -1,8 +1,8 @@
 //! The summary of problems at the top of `status`.
 
 use pointsman_base::listed;
-use pointsman_decide::problems::{Problem, ProblemKind, Regions, Routing, problems};
 use pointsman_decide::view::Status;
+use pointsman_report::problems::{Problem, ProblemKind, Regions, Routing, problems};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::status_tables::severity_paint;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_decide::oversight::AlertKind;
-use pointsman_decide::{Daemon, EvenIf, LeaderWrite, Order, OrderKind, Restored, Setup, SharedEvent};
+use pointsman_decide::{Daemon, EvenIf, Order, OrderKind, Restored, Setup};
 use pointsman_sim::World;
+use pointsman_stored::{LeaderWrite, SharedEvent};
 use pointsman_sys as sys;
 use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, Subject};
 

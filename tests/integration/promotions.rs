@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_sim::database::run;
+use pointsman_testbed::database::run;
 
 use pointsman_test_support::seeds;
 

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::history::Topic;
-use pointsman_decide::recording::GapKind;
+use pointsman_report::history::Topic;
+use pointsman_report::past::GapKind;
 use pointsman_store::Reader;
 use pointsman_workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};

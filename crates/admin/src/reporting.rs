@@ -1,7 +1,7 @@
 //! Reads the report on an execution from the journal.
 
 use pointsman_control::{self as control, Handle};
-use pointsman_decide::Report;
+use pointsman_report::Report;
 use tokio::task::spawn_blocking;
 
 use super::problem::{Problem, within};

@@ -33,8 +33,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use pointsman_config::DatabaseHost;
-use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Net};
+use pointsman_promotion::ObservedServer;
 use pointsman_workflow::{Call, DatabaseOp, Memory, Op, Outcome, Provider, Retry};
 
 /// All agents of this process.

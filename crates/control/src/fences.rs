@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use pointsman_agent::Agents;
 use pointsman_base::Mono;
-use pointsman_decide::oversight::WriterHistory;
 use pointsman_decide::{Daemon, Order, RefusedKind};
 use pointsman_io::Clock;
 use pointsman_log::{error, warn};
+use pointsman_promotion::WriterHistory;
 use pointsman_workflow::{DatabaseOp, Memory, databases};
 use tokio::task::JoinSet;
 

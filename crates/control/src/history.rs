@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::history::{Entries, Entry, Filter, History, Listing};
-use pointsman_decide::recording::{Causes, Caveat, GapKind, PastView, Question, locate, replay};
 use pointsman_decide::{Daemon, Setup};
+use pointsman_report::history::{Entries, Entry, Filter, History, Listing};
+use pointsman_report::past::{Causes, Caveat, GapKind, PastView, Question, locate, replay};
 use pointsman_store::{Reach, Reader};
 
 use super::handle::Running;

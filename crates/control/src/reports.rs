@@ -4,7 +4,7 @@ use std::path::Path;
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_decide::load::stored_drain;
-use pointsman_decide::{Report, report, report_begins};
+use pointsman_report::{Report, report, report_begins};
 use pointsman_store::{self as store, Reader};
 use pointsman_workflow::ExecutionView;
 

@@ -15,12 +15,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use pointsman_base::Mono;
+use pointsman_config::Mode;
+use pointsman_decide::anycast::ProcessState;
+use pointsman_decide::{Amended, Daemon, Gap, OrderId, Setup};
+use pointsman_dns::Counts;
+use pointsman_io::Clock;
 use pointsman_log::{error, info};
+use pointsman_notify::Notifier;
+use pointsman_probe::{Inbox, Probes, Report};
+use pointsman_serve::{Server, Sockets, UpdateQueue, UpdateSender};
+use pointsman_store::{self as store, SharedStore, Store};
+use pointsman_stored::SharedEvent;
+use pointsman_sys::{Succession, Successor, Systemd};
+use pointsman_table::{Signed, Table};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
-
-pub(super) use self::upgrade::no_upgrade;
 
 use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
@@ -34,18 +45,8 @@ use super::stale_load::StaleLoad;
 use super::telemetry::Durations;
 use super::unmeasured::Unmeasured;
 use super::{aliases, keys, ready, schedules, updates};
-use pointsman_base::Mono;
-use pointsman_config::Mode;
-use pointsman_decide::anycast::ProcessState;
-use pointsman_decide::{Amended, Daemon, Gap, OrderId, Setup, SharedEvent};
-use pointsman_dns::Counts;
-use pointsman_io::Clock;
-use pointsman_notify::Notifier;
-use pointsman_probe::{Inbox, Probes, Report};
-use pointsman_serve::{Server, Sockets, UpdateQueue, UpdateSender};
-use pointsman_store::{self as store, SharedStore, Store};
-use pointsman_sys::{Succession, Successor, Systemd};
-use pointsman_table::{Signed, Table};
+
+pub(super) use self::upgrade::no_upgrade;
 
 /// What the daemon is started with.
 #[derive(Debug)]

@@ -15,10 +15,9 @@ mod daemon;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{RegionId, Timestamp};
+use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::keys::StateKey;
 
 /// Whether the state directory allows role changes.
 #[derive(Debug, Default)]

@@ -82,7 +82,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
 }
 
 /// The command for an order that Pointsman suggests, with a placeholder for the reason.
-pub(crate) fn suggested(what: &OrderKind, now: Timestamp) -> String {
+pub fn suggested(what: &OrderKind, now: Timestamp) -> String {
     format!("{} --reason \"…\"", without_reason(what, now))
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use pointsman_base::{IdSet, Index, Mono, Now, RegionId, ServiceId};
 use pointsman_region::{Known, UNKNOWN};
+use pointsman_stored::StateKey;
 use pointsman_workflow::{EngineAction, Op};
 
 use super::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
 use super::event::Answer;
-use super::keys::StateKey;
 use super::publisher::Decided;
 use super::sense::place_name;
 use super::sites::Sites;

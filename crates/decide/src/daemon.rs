@@ -45,6 +45,7 @@ use pointsman_config::Config;
 use pointsman_health::{EarlyProbe, Hint, LoadSample, Sample};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_sign::{SharedKeys, ZoneKeys};
+use pointsman_stored::{SharedWork, StateKey};
 use pointsman_table::{Signed, Table};
 use pointsman_wire::Name;
 use pointsman_workflow::{
@@ -62,7 +63,6 @@ use super::dial_book::{DialBook, StoredDial};
 use super::homes::Homes;
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
-use super::keys::StateKey;
 use super::load::{Drains, Readings};
 use super::notices::Notices;
 use super::order::Off;
@@ -74,8 +74,9 @@ use super::refusals::Refusals;
 use super::reply::{OrderId, Replies, Reply};
 use super::seen::Nodes;
 use super::sense::Change;
-use super::sites::{SharedWork, Sites};
+use super::sites::Sites;
 use super::steering::Balancer;
+use super::stored_values::check_value;
 use super::traffic::Moved;
 use super::updates::Ledger;
 use super::watch::Triggers;
@@ -553,7 +554,7 @@ fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: S
 /// Why a stored state must not be continued or overwritten; `None` if all of its values can be read.
 fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
     state.iter().find_map(|(key, value)| {
-        let why = StateKey::parse(key).check(&value.to_string(), false).err()?;
+        let why = check_value(StateKey::parse(key), &value.to_string(), false).err()?;
         Some(format!("the stored value `{key}` cannot be read ({why})"))
     })
 }

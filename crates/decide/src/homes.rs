@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Index as _, Now, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Home;
+use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Setup;
 use super::dial_book::names_of;
 use super::journal::Outbox;
-use super::keys::StateKey;
 use super::state_view::StateView;
 
 mod report;

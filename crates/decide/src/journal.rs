@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
+use pointsman_stored::frame::Frame;
+use pointsman_stored::{CEILING, ZONES};
 use pointsman_workflow::{Entry, ExecutionView, Record};
 use serde_json::Value;
 
 use super::Event;
-use super::history::Remark;
-use super::keys::{CEILING, ZONES};
-use super::recording::Frame;
+use super::remark::Remark;
 
 /// Maximum number of facts that wait; the workflow engine's records are not counted.
 const WAITING_MAX: usize = 20_000;
@@ -444,7 +444,7 @@ mod tests {
 
     #[test]
     fn frames_survive_a_failed_write_until_there_are_too_many() {
-        let kind = crate::recording::FrameKind::Change;
+        let kind = pointsman_stored::frame::FrameKind::Change;
         let frame = Frame { at: Timestamp::UNIX_EPOCH, kind, body: "x".repeat(1 << 20) };
         let mut outbox = Outbox::default();
         outbox.frame(frame.clone());

@@ -11,8 +11,7 @@
 //! `sense` turns samples into flips, `traffic` turns flips and operators' orders into choices, `trigger` starts
 //! workflows, `daemon` combines them with the workflow engine and the table, and `view` shows the state. The module
 //! documentation of `daemon` gives the order in which its methods are called. A submodule named `daemon` holds the
-//! methods of [`Daemon`] that use its parent's state. `problems` decides what operators should know about a view, and
-//! `snapshot` prepares the state for the status page.
+//! methods of [`Daemon`] that use its parent's state.
 
 mod access;
 mod admit;
@@ -34,11 +33,9 @@ mod event;
 mod follow;
 mod forecast;
 mod guard;
-pub mod history;
 mod homes;
 mod idempotency;
 mod journal;
-mod keys;
 mod leave;
 pub mod load;
 mod notices;
@@ -47,13 +44,12 @@ mod order;
 pub mod oversight;
 mod positions;
 mod present;
-pub mod problems;
 mod publisher;
 mod ready;
 pub mod recording;
 mod refusals;
 mod reply;
-mod report;
+mod remark;
 mod request;
 mod schedule;
 mod seen;
@@ -61,7 +57,6 @@ mod sense;
 mod setup;
 mod sites;
 mod show;
-pub mod snapshot;
 mod stall;
 mod state_view;
 pub mod steering;
@@ -82,7 +77,7 @@ pub use access::Reach;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
-pub use command::command;
+pub use command::{command, suggested};
 pub use daemon::{Aftermath, Daemon, Effects, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
@@ -93,16 +88,16 @@ pub use order::{EvenIf, Guard, Order, OrderKind};
 pub use pointsman_health::{LoadSample, Reading};
 pub use present::{MemberState, Present};
 pub use ready::{Prospect, ReadinessBasis};
+pub use remark::Remark;
 pub use reply::{Accepted, AcceptedKind, OrderId, Refused, RefusedKind, Reply};
-pub use report::{Report, TimelineEntry, Written, report, report_begins};
 pub use request::{IdempotencyKey, OrderRequest};
 pub use sense::{Change, GroupState, HealthTracker};
 pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};
 pub use sites::{
-    Attempt, Campaign, Changes, Conversion, ConversionKind, Feed, Gap, Head, Interruption, KeyChange,
-    Knowledge, Leader, LeaderWrite, ServedKeys, SharedEvent, SharedJournal, SharedWork, StoreMode,
-    StoreUsage, convert, spare_sites,
+    Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
 };
+pub use state_view::StateView;
+pub use text::{describe_shares, moment};
 pub use traffic::{
     Absence, Conditions, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition,
     ServiceCondition, ServiceMemory, Traffic,

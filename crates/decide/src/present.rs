@@ -7,10 +7,10 @@ use pointsman_base::{Health, Now, Timestamp, Token, stable_hash};
 use pointsman_cluster::{Facts, NodeView};
 use pointsman_health::{LoadSample, Reading, Verdict};
 use pointsman_region::{Fault, Known};
+use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::keys::StateKey;
 use super::sense::place_name;
 use super::steering::Balancer;
 use super::{Conditions, Daemon, ServiceMemory, Setup};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pointsman_base::{Generation, Index, Now, ServiceId};
 use pointsman_region::{Choice, Pick};
 use pointsman_sign::ZoneKeys;
+use pointsman_stored::CEILING;
 use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use serde_json::Value;
 
 use super::aliases::{Aliases, Given};
 use super::journal::Outbox;
-use super::keys::CEILING;
 use super::traffic::Moved;
 use super::updates::{Compiled, conflicts};
 use super::zones::ZoneKeeper;

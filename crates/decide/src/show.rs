@@ -12,7 +12,7 @@ use pointsman_region::Duty;
 use pointsman_table::{Answers, Found, Image, Node, Table};
 use pointsman_update::Format;
 use pointsman_wire::{Name, ShowName};
-use pointsman_workflow::{Call, ExecutionView, ObligationView};
+use pointsman_workflow::{Call, Engine, ExecutionView, ObligationView};
 use serde_json::Value;
 
 use super::daemon::Daemon;
@@ -41,6 +41,11 @@ impl Daemon {
     /// The load of a region; `None` if it has no `load`.
     pub fn load_view(&self, region: RegionId, now: Mono) -> Option<LoadView> {
         LoadView::of(&self.setup.config, region, &self.readings, &self.drains, now)
+    }
+
+    /// The workflow engine.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
     }
 
     /// What services answer, and why.

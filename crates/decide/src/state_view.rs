@@ -16,15 +16,16 @@ use super::sites::Sites;
 use super::writer::Writers;
 use super::{HealthTracker, Setup, Traffic};
 
-#[derive(Clone, Copy)]
-pub(super) struct StateView<'a> {
-    pub setup: &'a Setup,
-    pub senses: &'a HealthTracker,
-    pub traffic: &'a Traffic,
-    pub readings: &'a Readings,
-    pub engine: &'a Engine,
-    pub writers: &'a Writers,
-    pub sites: Option<&'a Sites>,
+/// Read access to health, traffic, executions and sites.
+#[derive(Clone, Copy, Debug)]
+pub struct StateView<'a> {
+    pub(crate) setup: &'a Setup,
+    pub(crate) senses: &'a HealthTracker,
+    pub(crate) traffic: &'a Traffic,
+    pub(crate) readings: &'a Readings,
+    pub(crate) engine: &'a Engine,
+    pub(crate) writers: &'a Writers,
+    pub(crate) sites: Option<&'a Sites>,
     off: Option<&'a Off>,
     /// Why the store that workflows use cannot be written to.
     store_failure: Option<&'a str>,
@@ -32,7 +33,8 @@ pub(super) struct StateView<'a> {
 }
 
 impl Daemon {
-    pub(super) fn view(&self) -> StateView<'_> {
+    /// The state that orders and workflows are judged by.
+    pub fn view(&self) -> StateView<'_> {
         StateView {
             setup: &self.setup,
             senses: &self.senses,

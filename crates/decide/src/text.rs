@@ -6,11 +6,12 @@ use pointsman_base::{Timestamp, legible_lines};
 use pointsman_workflow::By;
 
 /// A time as shown to operators.
-pub(super) fn moment(at: Timestamp) -> String {
+pub fn moment(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-pub(super) fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
+/// The shares of a dial, such as `eu 90, us 10`.
+pub fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
     let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
     parts.join(", ")
 }

@@ -5,11 +5,11 @@ mod daemon;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Mono, ServiceId, Timestamp};
+use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Setup;
-use super::keys::StateKey;
 
 /// Where the writer of a cluster was last seen. Kept in the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Now, ServiceId};
 use pointsman_config::{Config, SerialPolicy, ZoneFile};
+use pointsman_stored::ZONES;
 use pointsman_table::{Answers, Change, Image};
 use pointsman_transfer::{
     Delta, History, Records, Serial, TsigKeys, ZoneState, Zones, digest as sum, soa_with_serial,
@@ -29,13 +30,13 @@ use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(super) use self::together::SharedVersion;
 use self::together::{Basis, Together};
 use super::Setup;
 use super::event::Event;
 use super::journal::Outbox;
-use super::keys::ZONES;
 use super::setup::digest;
+
+pub(super) use self::together::SharedVersion;
 
 /// How many serials are reserved with one write.
 const SERIALS_RESERVED: u32 = 64;

@@ -14,6 +14,7 @@
 //! with the steps that it has performed. Only the second plan promotes, so every rule is checked twice: before the
 //! fence, and immediately before the promotion.
 
+mod bars;
 mod confirm;
 mod demote;
 mod durability;
@@ -44,6 +45,7 @@ mod timelines;
 mod unseen;
 mod verdict;
 
+pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
 pub use durability::{awaited_standby, hang};
 pub use fit::{Limit, Memory, Profile, cannot_follow};
 pub use give_back::{give_back, may_resume, shut_out};

@@ -7,8 +7,9 @@ use std::time::Duration;
 use pointsman_base::{CheckId, GroupId, Mono, Now, Timestamp};
 use pointsman_cluster::Round;
 use pointsman_config::{CheckKind, Config};
-use pointsman_decide::{Daemon, Event, KeyChange, Setup, Write, command};
+use pointsman_decide::{Daemon, Event, Setup, Write, command};
 use pointsman_health::{EarlyProbe, Sample, Target};
+use pointsman_stored::KeyChange;
 use pointsman_workflow::{Call, Entry, Op, Outcome};
 
 use super::etcd::{Answer, Ask, Session, Store};
@@ -24,26 +25,39 @@ const TICK: Duration = Duration::from_secs(1);
 pub(crate) const INSTANT: Duration = Duration::from_millis(1);
 
 /// Targets, agents and channels. Each result comes with the time that it takes; `None`: it never comes.
-pub(crate) trait Surroundings {
+pub trait Surroundings {
+    /// Probes a check.
     fn sample(&mut self, config: &Config, check: CheckId, at: Mono) -> (Duration, Sample);
+    /// Probes the members of a group.
     fn round(&mut self, config: &Config, group: GroupId, at: Mono) -> (Duration, Round);
+    /// Calls an agent.
     fn call(&mut self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)>;
+    /// Sends a message to a channel.
     fn channel(&mut self, name: &str) -> Option<(Duration, Outcome)>;
 }
 
 /// Something that a site has done or received.
-pub(crate) enum Happening {
+pub enum Happening {
+    /// An agent is called.
     Call(Box<Call>),
+    /// A call has ended.
     Outcome {
+        /// The name of its stage.
         stage: String,
+        /// Its result.
         outcome: Box<Outcome>,
     },
+    /// The daemon reports an event.
     Event(Box<Event>),
+    /// An order gets its reply.
     Reply(pointsman_decide::Reply),
     /// A schedule has given an order, shown as a command.
     Scheduled(String),
+    /// A channel is notified.
     Notice {
+        /// Its name.
         channel: String,
+        /// The text.
         message: String,
     },
     /// The embedded store has these new records.
@@ -80,7 +94,8 @@ enum Probed {
 }
 
 /// One site's daemon and stores.
-pub(crate) struct Site {
+pub struct Site {
+    /// Its state.
     pub daemon: Daemon,
     /// Why the embedded store takes no writes; `None` if it does.
     pub store_fails: Option<String>,
@@ -95,8 +110,10 @@ pub(crate) struct Site {
 }
 
 /// Sites on one virtual clock.
-pub(crate) struct Simulation {
+pub struct Simulation {
+    /// The virtual time.
     pub now: Now,
+    /// In the order in which they were added.
     pub sites: Vec<Site>,
     /// Whether schedules start workflows.
     pub runs_schedules: bool,
@@ -109,6 +126,7 @@ pub(crate) struct Simulation {
 }
 
 impl Simulation {
+    /// Starts the clock at this time, without sites.
     pub fn new(wall: Timestamp) -> Self {
         Self {
             now: Now { mono: Mono::default(), wall },

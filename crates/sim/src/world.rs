@@ -98,7 +98,7 @@ impl World {
     }
 
     /// How a call ends, and after how long, if the script leaves that to the rules for databases.
-    pub(crate) fn ruled(&self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
+    pub fn ruled(&self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
         let stage = call.stage.split("/owed").next()?;
         self.agents.get(stage)?.front().filter(|end| *end == "rules")?;
         let op = call.op.database()?;

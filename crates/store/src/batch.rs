@@ -1,7 +1,7 @@
 //! Types for writing to the store and reading from it.
 
 use pointsman_base::Timestamp;
-use pointsman_decide::recording::Frame;
+use pointsman_stored::frame::Frame;
 use pointsman_workflow as workflow;
 use pointsman_workflow::{Mark, Stamp, Thread, Token};
 

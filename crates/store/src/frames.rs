@@ -1,4 +1,4 @@
-//! The table of recorded answers ([`pointsman_decide::recording`]). Earlier releases never open it.
+//! The table of recorded answers ([`pointsman_stored::frame`]). Earlier releases never open it.
 //!
 //! ```text
 //!  frames   position → epoch, time, kind, JSON, hash
@@ -9,7 +9,7 @@
 use std::ops::RangeInclusive;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::recording::{Frame, FrameHead, FrameKind};
+use pointsman_stored::frame::{Frame, FrameHead, FrameKind};
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
 use super::chain::{Hash, Link, ROOT};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use pointsman_base::Timestamp;
-use pointsman_decide::recording::{Frame, FrameHead};
+use pointsman_stored::frame::{Frame, FrameHead};
 use redb::{Database, ReadableDatabase};
 
 use super::batch::{Record, Replayed};

@@ -1,7 +1,7 @@
 //! The arguments of `history`.
 
 use clap::Args;
-use pointsman_decide::history::{Kind, LIMIT_DEFAULT, When};
+use pointsman_report::history::{Kind, LIMIT_DEFAULT, When};
 
 #[derive(Args, Debug)]
 pub struct HistoryArguments {

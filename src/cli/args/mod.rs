@@ -40,7 +40,7 @@ use std::time::Duration;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use pointsman_base::{Prefix, parse_span, show_span};
 use pointsman_control::UPGRADE_WAIT_MAX;
-use pointsman_decide::history::When;
+use pointsman_report::history::When;
 use pointsman_sys::Format;
 
 /// A health-sensing global traffic manager.

@@ -1,7 +1,7 @@
 //! The problems that `top` lists. No other file of `top` knows where their rules are.
 
-use pointsman_decide::problems::{Regions, Routing, Severity, problems};
 use pointsman_decide::view::Status;
+use pointsman_report::problems::{Regions, Routing, Severity, problems};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::fit::one_line;

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 
 use pointsman_base::{Now, Prefix};
 use pointsman_decide::Setup;
-use pointsman_decide::recording::{Question, replay};
 use pointsman_diff::{AnswerChange, compare_answers};
 use pointsman_dns::{Asker, Transport, WorkerState};
+use pointsman_report::past::{Question, replay};
 use pointsman_sim::predict::{Loss, Prediction, ServiceOutcome, Start, predict};
 use pointsman_wire::{Message, Name, RecordType, ask};
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use pointsman_base::{Index as _, Mono, Now, Prefix, ServiceId, Timestamp};
 use pointsman_config::{CheckKind, Layer};
-use pointsman_decide::recording::Frame;
-use pointsman_decide::{Changes, Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup, SharedEvent};
+use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
 use pointsman_sim::SimulatedStore;
+use pointsman_stored::frame::Frame;
+use pointsman_stored::{Changes, SharedEvent};
 use pointsman_wire::Name;
 use serde_json::json;
 

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_decide::{
-    Changes, Daemon, OrderId, OrderRequest, Refused, Reply, Restored, Setup, SharedEvent, Write,
-};
+use pointsman_decide::{Daemon, OrderId, OrderRequest, Refused, Reply, Restored, Setup, Write};
 use pointsman_sim::World;
+use pointsman_stored::{Changes, SharedEvent};
 use pointsman_workflow::{Call, Decision, Engine, Op, Record, Replayed, Stamp, Token};
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_decide::{Changes, Head};
 use pointsman_sim::etcd::Store;
+use pointsman_stored::{Changes, Head};
 
 use super::rules::Broken;
 use super::site::Site;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::Mono;
-use pointsman_decide::{Event, KeyChange, Leader, Order, OrderKind};
+use pointsman_decide::{Event, Order, OrderKind};
 use pointsman_sim::etcd::{Ask, LEASE, Store};
+use pointsman_stored::{KeyChange, Leader};
 use pointsman_workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};

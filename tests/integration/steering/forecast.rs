@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use pointsman_decide::problems::{ProblemKind, problems};
 use pointsman_decide::{EvenIf, Guard, OrderKind};
 use pointsman_region::OverrideKind;
+use pointsman_report::problems::{ProblemKind, problems};
 use pointsman_workflow::Op;
 
 use super::site::{IN_A_ROW, Site, State, assert_has, setup};

@@ -5,10 +5,11 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::history::Topic;
-use pointsman_decide::recording::{Caveat, FrameKind, GapKind, PastAnswer, PastView};
 use pointsman_io::Clock;
+use pointsman_report::history::Topic;
+use pointsman_report::past::{Caveat, GapKind, PastAnswer, PastView};
 use pointsman_store::Reader;
+use pointsman_stored::frame::FrameKind;
 use pointsman_wire::{Message, Name, RecordType, ask};
 
 use super::{BLOG, PATIENCE, WWW, World, explain, moment, run};

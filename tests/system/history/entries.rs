@@ -1,10 +1,10 @@
 //! What `history` lists, and its filters.
 
-use pointsman_decide::history::Topic::{
+use pointsman_report::history::Topic::{
     Dial, DialRelease, ExecutionEnd, ExecutionStart, Override, RegionFlip, Release, Reload, ReloadRefused,
     Start, Steer,
 };
-use pointsman_decide::history::precise;
+use pointsman_report::history::precise;
 
 use super::{World, history, owners, run, run_and_approve, topics};
 

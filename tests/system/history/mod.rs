@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_decide::history::{History, Topic};
-use pointsman_decide::recording::PastView;
 use pointsman_io::Clock;
+use pointsman_report::history::{History, Topic};
+use pointsman_report::past::PastView;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::shop::Shop;

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman_decide::recording::GapKind;
+use pointsman_report::past::GapKind;
 
 use crate::common::daemon::{Daemon, command_of, complete, tested};
 use crate::common::postgres::Postgres;

@@ -10,7 +10,7 @@ pub mod report;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::base64;
-use pointsman_decide::Report;
+use pointsman_report::Report;
 use ring::digest::{SHA256, digest};
 
 use super::access::Permission;

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, legible_lines, rounded_span};
-use pointsman_decide::Report;
 use pointsman_decide::load::Drain;
+use pointsman_report::Report;
 use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS, State};
 
 /// The key figures of an execution, as labels and values.

@@ -26,16 +26,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-
-pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
-pub(super) use postgres::rejoin::retire::{serve as serve_host, tend as tend_retired};
-pub(super) use pulse::Pulses;
-pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
-
 use pointsman_config::{DatabaseHost, HostProduct};
-use pointsman_decide::oversight::ObservedServer;
 use pointsman_io::{Clock, Deadline};
-use pointsman_promotion::{self as promotion, Role};
+use pointsman_promotion::{self as promotion, ObservedServer, Role};
 use pointsman_workflow::{Call, DatabaseOp, Fence, Finding, Memory, Outcome, RejoinOp};
 
 use self::host::directory::{Directory, Layout};
@@ -45,6 +38,11 @@ use self::server::{Depth, Server};
 use self::survey::Survey;
 use self::task::Task;
 use super::Agents;
+
+pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
+pub(super) use postgres::rejoin::retire::{serve as serve_host, tend as tend_retired};
+pub(super) use pulse::Pulses;
+pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
 
 pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadline: Deadline) -> Outcome {
     let task = Task { agents, call, op, deadline };

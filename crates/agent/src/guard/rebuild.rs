@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_decide::Leader;
-use pointsman_decide::oversight::BarPlan;
 use pointsman_io::etcd::messages::{Compare, Expected, Transaction};
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_log::info;
+use pointsman_promotion::BarPlan;
+use pointsman_stored::Leader;
 
 use super::passage::{Guards, Shared};
 use super::{BARRED, Bar, all, below, delete, key, of_cluster, put};

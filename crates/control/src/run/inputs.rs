@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use pointsman_base::Now;
 use pointsman_cluster::NodeView;
-use pointsman_decide::{Compiled, OrderId, OrderKind, OrderRequest, Refused, Setup, SharedEvent};
+use pointsman_decide::{Compiled, OrderId, OrderKind, OrderRequest, Refused, Setup};
 use pointsman_io::{Clock, PemFiles};
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
 use pointsman_serve::{Server, renew};
 use pointsman_sign::{ZoneKeys, ZoneView};
 use pointsman_store as store;
+use pointsman_stored::SharedEvent;
 use pointsman_workflow::{By, Call, Memory, Outcome};
 
 use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};

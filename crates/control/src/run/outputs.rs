@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use pointsman_decide::recording::FrameKind;
-use pointsman_decide::{SharedWork, Write};
+use pointsman_decide::Write;
 use pointsman_io::Clock;
 use pointsman_log::info;
 use pointsman_store::{Batch, SharedStore};
+use pointsman_stored::SharedWork;
+use pointsman_stored::frame::FrameKind;
 use pointsman_workflow::Call;
 
 use super::{Control, LOG_TARGET, publish};

@@ -7,12 +7,12 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_config::Mode;
 use pointsman_decide::Knowledge;
-use pointsman_decide::recording::FrameKind;
 use pointsman_io::{Certificate, Clock};
 use pointsman_log::{error, info, warn};
 use pointsman_notify::Notifier;
 use pointsman_serve::{Server, Sockets};
 use pointsman_store::Store;
+use pointsman_stored::frame::FrameKind;
 
 use super::{Control, LOG_TARGET, STOP_WAIT};
 use crate::handle::Running;

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use pointsman_base::rounded_span;
 use pointsman_decide::RefusedKind;
-use pointsman_decide::recording::FrameKind;
 use pointsman_io::Clock;
 use pointsman_log::{error, info};
 use pointsman_probe::Report;
+use pointsman_stored::frame::FrameKind;
 use pointsman_sys::Successor;
 use tokio::sync::mpsc;
 use tokio::task::JoinError;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Now, Timestamp, no_such};
+use pointsman_stored::StateKey;
 
 use super::advice::{Advice, Announcement, Cause, Facts, ProcessState, unobstructed};
 use super::drain::{SiteDrain, SiteOrder, describe_order};
 use super::state::{ANNOUNCED, Calm};
-use crate::history::Remark;
-use crate::keys::StateKey;
 use crate::objection::{Objection, Obstacle};
+use crate::remark::Remark;
 use crate::sites::Sites;
 use crate::text::moment;
 use crate::vet::expiry;

@@ -12,5 +12,5 @@ mod state;
 
 pub use advice::{Advice, Announcement, Cause, ProcessState};
 pub use drain::SiteDrain;
-pub(crate) use drain::{SiteOrder, describe_order};
+pub(crate) use drain::SiteOrder;
 pub(crate) use state::Anycast;

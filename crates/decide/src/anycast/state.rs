@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Mono};
+use pointsman_stored::StateKey;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::advice::{Announcement, ProcessState};
 use super::drain::SiteOrder;
-use crate::keys::StateKey;
 
 /// Local state key: whether the previous process was announced normally when it closed the store.
 pub(super) const ANNOUNCED: &str = "anycast/announced";

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 
 use pointsman_base::{Now, Timestamp, Token};
+use pointsman_stored::StateKey;
 use pointsman_workflow::{By, Fence, Mark, Memory, OrderVerb, Subject};
 
 use super::{Ahead, Arming, Disarmed, Unverified};
-use crate::keys::StateKey;
 use crate::reply::{Accepted, OrderId, Pending, Refused, RefusedKind};
 use crate::trigger::TriggerState;
 use crate::{Daemon, Event, Order};

@@ -5,10 +5,9 @@ use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::{By, Readiness};
 
-use crate::Event;
-use crate::history::Remark;
+use crate::remark::Remark;
 use crate::text::owner_and_reason;
-use crate::{Daemon, view};
+use crate::{Daemon, Event, view};
 
 impl Daemon {
     /// Keeps the results of testing some workflows, in place of their earlier ones.

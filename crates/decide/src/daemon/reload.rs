@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use pointsman_config::Config;
 use pointsman_region::Duty;
+use pointsman_stored::StateKey;
 use pointsman_table::Image;
 use pointsman_workflow::By;
 use serde_json::Value;
 
 use super::{Daemon, is_unknown_to, kept_places, local_dials, value};
 use crate::dial_book::{DialBook, StoredDial, displaced, is_unusable};
-use crate::keys::StateKey;
 use crate::sense::place_name;
 use crate::text::owner_and_reason;
 use crate::{Event, ServiceMemory, Setup};

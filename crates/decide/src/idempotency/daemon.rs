@@ -1,11 +1,11 @@
 //! Answers repeated orders, and stores the answers to new ones.
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_stored::StateKey;
 use pointsman_workflow::{Receipt, Record, Subject};
 
 use super::{Answered, Claim, FirstAnswer, displaced};
 use crate::journal::Values;
-use crate::keys::StateKey;
 use crate::reply::{Accepted, AcceptedKind, Pending, Refused, RefusedKind, Reply};
 use crate::{Daemon, Order, OrderKind, OrderRequest};
 

@@ -28,7 +28,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use alerts::{AlertKind, AlertView};
-pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
 pub(super) use history::KEY as PROMOTION_KEY;
 pub(super) use losses::KEY as LOSS_KEY;
 pub use losses::add_stored_losses;

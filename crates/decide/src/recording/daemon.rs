@@ -1,8 +1,8 @@
 //! The daemon's access to its recorder. Only a caller that serves DNS uses it, so the simulators record nothing.
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_stored::frame::{Frame, FrameKind};
 
-use super::frame::{Frame, FrameKind};
 use super::recorder::{Recorder, Sources, marker};
 use crate::{Daemon, Event};
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index as _, Now, ServiceId, Timestamp, stable_hash};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Audience, Known};
-use pointsman_wire::ShowRdata;
-
-use super::frame::{
+use pointsman_stored::frame::{
     Body, Condition, Decision, Definition, Frame, FrameKind, Numbers, Pick, RecordedDial, Region, Site,
 };
+use pointsman_wire::ShowRdata;
+
 use crate::aliases::Aliases;
 use crate::traffic::Moved;
 use crate::{HealthTracker, Outside, Setup, Traffic};
@@ -278,7 +278,7 @@ fn decision(from: Sources<'_>, id: ServiceId) -> Decision {
 
 /// Digests of how services sort clients into classes. Many services share an audience, so each is hashed once.
 #[derive(Default)]
-pub(super) struct Maps(HashMap<*const Audience, u64>);
+pub struct Maps(HashMap<*const Audience, u64>);
 
 impl Maps {
     /// Equal digests mean that every client has the same class; `None` if the client's location does not matter. A

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::Now;
+use pointsman_stored::{STATE, StateKey};
 
 use super::Sites;
 use super::content::read;
 use super::late::subject;
-use super::protocol::STATE;
 use crate::idempotency::{Answered, Claim};
-use crate::keys::StateKey;
 use crate::{Daemon, OrderKind, Refused, RefusedKind};
 
 /// The most values that must be written together. Etcd takes 128 operations in one request.

@@ -1,9 +1,10 @@
 //! What the sites share about anycast: each site's state in its report, and the orders that drain sites.
 
+use pointsman_stored::StateKey;
+
 use super::site_report::SiteReport;
 use super::{NOT_YET, Sites};
 use crate::anycast::{Cause, SiteOrder};
-use crate::keys::StateKey;
 
 impl Sites {
     /// Whether the first attempt to reach the store has not ended.

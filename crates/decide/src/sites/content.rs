@@ -3,72 +3,16 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_stored::{Changes, Head, Key, STATE, StateKey};
 use pointsman_workflow::{Engine, Implausible, Mark, Replayed};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Changes;
-use super::journal::{Journal, is_journal, replay};
+use super::journal::{Journal, replay};
 use super::lineage::Version;
-use super::protocol::{Head, STATE};
 use crate::arming::Ahead;
-use crate::keys::StateKey;
 use crate::oversight::{LOSS_KEY, PROMOTION_KEY};
-
-/// A key of the shared store. The table in [`super`] describes them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Key<'a> {
-    Head,
-    State(StateKey<'a>),
-    Journal,
-    Leader,
-    Report(&'a str),
-    Applied(&'a str),
-    Clock(&'a str),
-    Offers(&'a str),
-    Signing(&'a str),
-    Outcome,
-    /// An order of the named site.
-    Order(&'a str),
-    /// An answer to the named site.
-    Answer(&'a str),
-    /// A key of the connection itself, of guards, or of a later release.
-    Other,
-}
-
-impl<'a> Key<'a> {
-    pub(super) const HEAD: &'static str = "head";
-
-    pub(super) fn parse(key: &'a str) -> Self {
-        let site = |rest: &'a str| rest.split_once('/').map_or(rest, |(site, _)| site);
-        match key.split_once('/') {
-            Some(("state", key)) => Self::State(StateKey::parse(key)),
-            Some(("sites", site)) => Self::Report(site),
-            Some(("applied", site)) => Self::Applied(site),
-            Some(("clocks", site)) => Self::Clock(site),
-            Some(("offers", site)) => Self::Offers(site),
-            Some(("signing", site)) => Self::Signing(site),
-            Some(("outcomes", _)) => Self::Outcome,
-            Some(("orders", rest)) => Self::Order(site(rest)),
-            Some(("answers", rest)) => Self::Answer(site(rest)),
-            Some(_) if is_journal(key) => Self::Journal,
-            None if key == Self::HEAD => Self::Head,
-            None if key == "leader" => Self::Leader,
-            _ => Self::Other,
-        }
-    }
-
-    /// The key that reserves a site's name for one process.
-    pub(super) fn name_of(site: &str) -> String {
-        format!("names/{site}")
-    }
-
-    /// Whether the key belongs to [`Content`].
-    pub(super) fn is_durable(self) -> bool {
-        matches!(self, Self::Head | Self::State(_) | Self::Journal)
-    }
-}
 
 /// The value of the key `head`.
 #[derive(Serialize, Deserialize)]

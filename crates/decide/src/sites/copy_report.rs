@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use pointsman_stored::StateKey;
 use pointsman_transfer::Serial;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::content::{Content, read};
 use super::lineage::Version;
-use crate::keys::StateKey;
 use crate::updates::ZoneHead;
 
 /// What a recovering site says about its copy.

@@ -11,22 +11,20 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
 use pointsman_region::Known;
+use pointsman_stored::{Head, Key, STATE, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_workflow::{Mark, Replayed};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::content::Key;
 use super::journal::replay;
 use super::knowledge::START;
 use super::outcomes::UNRECORDED;
-use super::protocol::{Head, STATE};
 use super::{CLOCKS, COPY, OWED};
 use crate::ServiceMemory;
 use crate::dial_book::StoredDial;
 use crate::idempotency::GENERATED_PREFIX;
-use crate::keys::StateKey;
 use crate::updates::ZoneHead;
 
 /// Local state key of the site's [`last_single_write`] at the time when it began to share a store.

@@ -9,16 +9,14 @@ use std::collections::VecDeque;
 
 use pointsman_base::Now;
 use pointsman_region::Override;
+use pointsman_stored::{Changes, Head, Key, StateKey};
 
-use super::Changes;
-use super::content::{Content, Key, head_change, read, text};
+use super::content::{Content, head_change, read, text};
 use super::copy_report::{Choice, CopyReport, Counters};
 use super::lineage::Version;
-use super::protocol::Head;
 use crate::arming::{Ahead, Unverified};
 use crate::dial_book::StoredDial;
 use crate::journal::Limit;
-use crate::keys::StateKey;
 use crate::text::{describe_shares, moment};
 use crate::updates::ZoneHead;
 

@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use pointsman_base::{Now, ServiceId, Timestamp, Token};
 use pointsman_region::Override;
+use pointsman_stored::{Changes, Key, Leader, SharedEvent, StateKey};
 use pointsman_wire::Name;
 
-use super::content::{Content, Key, read};
+use super::content::{Content, read};
 use super::journal::order_in;
 use super::late::Stamp;
-use super::protocol::{Leader, SharedEvent};
 use super::site_report::SiteReport;
-use super::{COPY, Changes, Link, Sites, region_in};
+use super::{COPY, Link, Sites, region_in};
 use crate::Event;
 use crate::daemon::Daemon;
 use crate::dial_book::{StoredDial, is_unusable, missing_regions};
-use crate::history::Remark;
 use crate::homes::StoredHome;
-use crate::keys::StateKey;
 use crate::order::Off;
+use crate::remark::Remark;
+use crate::stored_values::check_value;
 
 impl Daemon {
     /// Handles an event of the shared store.
@@ -354,7 +354,7 @@ impl Sites {
         self.copy.apply(changes);
         for (full, text) in changes {
             let Key::State(key) = Key::parse(full) else { continue };
-            if let Some(Err(why)) = text.as_deref().map(|text| key.check(text, true)) {
+            if let Some(Err(why)) = text.as_deref().map(|text| check_value(key, text, true)) {
                 let fix = "upgrade this site, or correct or delete that key in etcd";
                 self.unreadable
                     .insert(full.clone(), format!("the value of `{full}` cannot be read ({why}): {fix}"));

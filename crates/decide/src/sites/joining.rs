@@ -3,7 +3,7 @@
 use pointsman_base::Now;
 
 use super::knowledge::{Facts, Knowledge, START};
-use crate::history::Remark;
+use crate::remark::Remark;
 use crate::{Daemon, Event, Order, Refused, RefusedKind, SitesEvent};
 
 impl Daemon {

@@ -10,18 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Timestamp;
+use pointsman_stored::{Changes, ENDED, OPEN, STATE};
 use pointsman_workflow::{Entry, Order, Record, Replayed, Stamp, Thread, Token};
 use serde::{Deserialize, Serialize};
 
-use super::protocol::STATE;
-
 /// Maximum number of ended executions that are kept.
 const ENDED_MAX: usize = 1000;
-const OPEN: &str = "journal/";
-const ENDED: &str = "ended/";
-
-/// Keys and their new texts; `None` removes a key, or everything below it if it ends with a slash.
-pub type Changes = Vec<(String, Option<String>)>;
 
 /// A record as the store has it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -158,11 +152,6 @@ fn place(key: &str) -> Option<(Option<u64>, u64)> {
     }
     let (thread, index) = key.strip_prefix(OPEN)?.split_once('/')?;
     Some((Some(thread.parse().ok()?), index.parse().ok()?))
-}
-
-/// Whether a key belongs to the journal.
-pub(super) fn is_journal(key: &str) -> bool {
-    key.starts_with(OPEN) || key.starts_with(ENDED)
 }
 
 /// The order to an execution that a key holds, and its time; `None` for any other key.

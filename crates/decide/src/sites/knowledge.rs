@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use pointsman_stored::{Head, StateKey};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::content::Content;
-use super::protocol::Head;
 use crate::arming::{Disarmed, Unverified};
-use crate::keys::StateKey;
 use crate::{OrderKind, Refused, RefusedKind};
 
 /// Local state key of [`Start`]. It tells an emptied site from one that has run without etcd, also after a restart.

@@ -8,13 +8,13 @@ use std::fmt;
 use jiff::SignedDuration;
 use pointsman_base::{Timestamp, Token};
 use pointsman_region::Override;
+use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{UNCERTAINTY, shifted};
 use super::content::Content;
 use crate::OrderKind;
 use crate::dial_book::StoredDial;
-use crate::keys::StateKey;
 
 /// The state key that an order on traffic changes; `None` for other orders.
 pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Now;
 use pointsman_region::Known;
+use pointsman_stored::{Head, LeaderWrite, STATE, SharedWork, StateKey};
 use pointsman_workflow::Refusal;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,13 +13,11 @@ use super::content::{Content, head_change, text};
 use super::evidence::assess;
 use super::journal::Journal;
 use super::outcomes::UNRECORDED;
-use super::protocol::{Head, LeaderWrite, STATE, SharedWork};
 use super::{Link, Sites};
 use crate::arming::{Ahead, Arming};
 use crate::daemon::Daemon;
 use crate::dial_book::{StoredDial, names_of};
 use crate::journal::{Limit, Outbox};
-use crate::keys::StateKey;
 use crate::updates::Ledger;
 use crate::{Event, Refused, Write};
 

@@ -3,9 +3,8 @@
 //! A [`Head`] orders the writes of one history. After a restore there can be two histories, in which the same heads
 //! stand for different content. So each leader records which head it has continued from.
 
+use pointsman_stored::Head;
 use serde::{Deserialize, Serialize};
-
-use super::protocol::Head;
 
 /// Maximum number of terms that are recorded. A copy that is older than all of them counts as included.
 const TERMS_MAX: usize = 32;

@@ -13,16 +13,15 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Timestamp};
+use pointsman_stored::{Changes, StateKey};
 use pointsman_workflow::{Identity, OrderVerb};
 use serde::{Deserialize, Serialize};
 
-use super::Changes;
 use super::clocks::shifted;
 use super::content::{Content, read, text};
 use super::late::{Revision, subject};
 use crate::idempotency::Claim;
 use crate::journal::Outbox;
-use crate::keys::StateKey;
 use crate::{Accepted, Order, OrderKind, Refused, Reply};
 
 /// Identifies the write that will hold an order.

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pointsman_stored::Changes;
 use pointsman_workflow::{Engine, LateOutcome};
 
-use super::Changes;
 use super::content::{read, text};
 
 /// Local state key of the outcomes that this site could not write as the leader.

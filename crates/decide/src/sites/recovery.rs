@@ -82,9 +82,9 @@ fn verdict<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::Head;
     use super::*;
     use crate::sites::copy_report::{Choice, Counters};
+    use pointsman_stored::Head;
 
     fn after(before: &Version, epoch: u64) -> Version {
         Version { head: Head { epoch, write: 1, next: 1 }, lineage: Some(before.continued(epoch, epoch)) }

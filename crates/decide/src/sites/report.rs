@@ -6,14 +6,14 @@ use std::time::Duration;
 use pointsman_base::{Generation, Mono, Now};
 use pointsman_config::Mode;
 use pointsman_region::UNKNOWN;
+use pointsman_stored::{Changes, Head};
 use pointsman_workflow::State;
 
 use super::content::{read, text};
 use super::election::Candidate;
 use super::evidence::assess;
-use super::protocol::Head;
 use super::site_report::{Sighting, SiteReport};
-use super::{CLOCKS, Changes, Sites};
+use super::{CLOCKS, Sites};
 use crate::event::SitesEvent;
 use crate::steering::PoolReport;
 use crate::trigger::TriggerState;

@@ -2,12 +2,12 @@
 
 use pointsman_base::{Now, RegionId, listed, rounded_span};
 use pointsman_config::{Config, Mode};
+use pointsman_stored::{Head, StoreUsage};
 
 use super::Sites;
 use super::election::trigger_name;
 use super::evidence::{assess, spare_sites};
 use super::fill::summary;
-use super::protocol::{Head, StoreUsage};
 use super::site_report::{Sighting, SiteReport};
 use crate::view::SiteView;
 use crate::watch::Watch;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Now;
 use pointsman_config::Mode;
+use pointsman_stored::StateKey;
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
 use super::Sites;
 use super::content::text;
-use crate::keys::StateKey;
 use crate::{Daemon, Order, Refused, RefusedKind};
 
 /// For each signed zone, a digest of the keys that a site serves.

@@ -4,14 +4,12 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use pointsman_base::{Mono, listed};
+use pointsman_stored::{Changes, Head, Key, STATE, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_wire::Name;
 
-use super::content::Key;
-use super::protocol::{Head, STATE};
-use super::{Changes, Sites, Spreading, Ticket};
+use super::{Sites, Spreading, Ticket};
 use crate::Daemon;
-use crate::keys::StateKey;
 use crate::reply::{Accepted, Pending};
 use crate::updates::Ledger;
 use crate::zones::SharedVersion;

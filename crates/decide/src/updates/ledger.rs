@@ -10,14 +10,13 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use pointsman_stored::{Head, SETS, StateKey};
 use pointsman_update::{Format, UpdatedSet, Updates, ZoneUpdates};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
 use super::stored::{SetKey, ZoneHead, read_set, set_entry, set_key};
 use crate::journal::Limit;
-use crate::keys::{SETS, StateKey};
-use crate::sites::Head;
 
 /// With a limit on transactions, a commit that exceeds this is listed in its zone's head. It leaves room in every
 /// transaction for what else the leader writes.

@@ -12,14 +12,13 @@
 use std::sync::Arc;
 
 use pointsman_base::Timestamp;
+use pointsman_stored::{SETS, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_update::{Format, Rrset, UpdatedSet, ZoneUpdates};
 use pointsman_wire::{Name, RecordType, ShowName, ShowRdata};
 use pointsman_zone::parse_rdata;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::keys::{SETS, StateKey};
 
 /// Identifies a set within its zone: the name in wire form, and the type.
 pub(super) type SetKey = (Vec<u8>, RecordType);

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use pointsman_base::{ClusterId, GroupId, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
+use pointsman_stored::StateKey;
 use pointsman_workflow::Workflow;
 
 use super::Writer;
 use crate::daemon::Daemon;
-use crate::keys::StateKey;
 use crate::state_view::StateView;
 
 /// The role of a region's server in its cluster. Of several servers the highest role counts, in this order.

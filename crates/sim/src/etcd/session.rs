@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_decide::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
+use pointsman_stored::{Attempt, Changes, Feed, Interruption, KeyChange, Leader, SharedEvent, SharedWork};
 
 use super::store::{Answer, Ask, NO_SPACE};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_decide::{Attempt, Campaign, Changes, KeyChange};
+use pointsman_stored::{Attempt, Campaign, Changes, KeyChange};
 
 /// How long a lease lasts without being renewed, by default.
 pub const LEASE: Duration = Duration::from_secs(5);

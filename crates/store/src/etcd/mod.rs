@@ -9,7 +9,7 @@
 //! of a leader is the revision at which it took the key `leader`; every write of a leader is a transaction that
 //! compares this revision, so etcd itself refuses a deposed leader. A write whose answer was lost is sent again: it
 //! also compares the key `head`, which each write replaces by a value of its own, so that it is applied at most once.
-//! The decisions are in [`pointsman_decide::Feed`].
+//! The decisions are in [`pointsman_stored::Feed`].
 
 mod identity;
 mod own;
@@ -22,14 +22,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use pointsman_config::EtcdStore;
-use pointsman_decide::{Changes, LeaderWrite, SharedEvent};
 use pointsman_io::Clock;
 use pointsman_io::etcd::Client;
+use pointsman_stored::{Changes, LeaderWrite, SharedEvent};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-pub use self::identity::Identity;
 use self::session::{Request, Session};
+
+pub use self::identity::Identity;
 
 /// Reads the values of all keys below a prefix, once.
 ///

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_decide::Changes;
 use pointsman_io::etcd::below;
 use pointsman_io::etcd::messages::{
     Compare, Done, Expected, Operation, Pair, Put, Range, Result as StepResult, Transaction,
 };
+use pointsman_stored::Changes;
 
 /// Maximum number of keys in one write, and the size after which no key is added.
 const KEYS_MAX: usize = 60;

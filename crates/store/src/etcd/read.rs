@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use pointsman_decide::{Feed, KeyChange};
 use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{Page, Pair, Range};
 use pointsman_io::etcd::{Client, Refusal, below};
+use pointsman_stored::{Feed, KeyChange};
 
 /// Number of keys in the first page.
 const FIRST_KEYS: i64 = 256;

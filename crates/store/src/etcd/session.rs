@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::EtcdStore;
-use pointsman_decide::{
-    Attempt, Campaign, Changes, Feed, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent, StoreUsage,
-};
 use pointsman_io::Clock;
 use pointsman_io::etcd::messages::{
     Compare, Done, Expected, Granted, Keep, Operation, Put, Range, Transaction, Watch, Watched,
 };
 use pointsman_io::etcd::{Client, Refusal, describe_status};
 use pointsman_log::{debug, warn};
+use pointsman_stored::{
+    Attempt, Campaign, Changes, Feed, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent, StoreUsage,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::codec::Streaming;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::EtcdStore;
-use pointsman_decide::StoreUsage;
 use pointsman_io::etcd::messages::Page;
 use pointsman_io::etcd::{Client, Refusal};
 use pointsman_log::{debug, warn};
+use pointsman_stored::StoreUsage;
 
 /// Time between two requests for etcd's size and alarms. An idle site would not notice an alarm otherwise.
 const EVERY: Duration = Duration::from_secs(5);

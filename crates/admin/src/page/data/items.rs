@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use pointsman_decide::problems::{
+use pointsman_report::problems::{
     Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
 };
-use pointsman_decide::snapshot::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
+use pointsman_report::snapshot::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
 use pointsman_workflow::Moved;
 use serde::Deserialize;
 use serde_json::json;

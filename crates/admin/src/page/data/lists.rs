@@ -1,7 +1,7 @@
 //! Filtered lists, and the search across all of them.
 
-use pointsman_decide::problems::{Condition, Entry, Problem};
-use pointsman_decide::snapshot::{
+use pointsman_report::problems::{Condition, Entry, Problem};
+use pointsman_report::snapshot::{
     ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot,
 };
 use serde::Deserialize;

@@ -1,13 +1,12 @@
 //! Starts and continues the fill when it is this site's turn.
 
 use pointsman_base::Now;
+use pointsman_stored::{LeaderWrite, StateKey};
 
 use super::Fill;
 use crate::Setup;
 use crate::arming::Unverified;
-use crate::keys::StateKey;
 use crate::sites::Sites;
-use crate::sites::protocol::LeaderWrite;
 
 impl Sites {
     /// The next write of this site's copy, if it is this site's turn and it holds the key `leader`.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp, stable_hash};
+use pointsman_stored::StateKey;
 use pointsman_workflow::{By, OrderVerb};
 
 use super::{Answer, Handed, Ticket, restriction, take_where};
 use crate::idempotency::Claim;
-use crate::keys::StateKey;
 use crate::reply::{Accepted, Pending, Refused, RefusedKind, Reply};
 use crate::sites::content::read;
 use crate::sites::late::{Revision, Stamp, subject};

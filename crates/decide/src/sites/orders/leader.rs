@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Now, Timestamp, listed, stable_hash};
+use pointsman_stored::{Key, StateKey};
 
 use super::{Answer, Handed, Ticket, expiry, take_where};
-use crate::keys::StateKey;
 use crate::reply::{Accepted, Pending, Recipient, Refused, RefusedKind, Reply};
 use crate::sites::Sites;
-use crate::sites::content::Key;
 use crate::sites::late::{Defeat, Precedence, Revision, Stamp, precedence, subject};
 use crate::{Daemon, Event, Order, OrderKind, command};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, listed};
 use pointsman_config::Config;
+use pointsman_stored::StateKey;
 
 use super::{Alarm, Recovery, Verdict, verdict};
 use crate::event::SitesEvent;
-use crate::keys::StateKey;
 use crate::reply::{Accepted, Pending, Refused, RefusedKind};
 use crate::sites::content::Content;
 use crate::sites::copy_report::{Choice, CopyReport, Counters};

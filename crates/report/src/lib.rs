@@ -1,0 +1,16 @@
+//! Presents the daemon's state and its history. The crate reads views, journal records and `&Daemon`, so it can change
+//! nothing, and no decision depends on it.
+//!
+//! - [`problems`]: what operators should know about a status
+//! - [`snapshot`]: the rows and buttons of the status page
+//! - [`history`]: orders, flips, reloads and executions, from the journal
+//! - [`past`]: what was answered at an earlier time
+//! - [`report`]: the timeline and figures of one execution
+
+mod execution;
+pub mod history;
+pub mod past;
+pub mod problems;
+pub mod snapshot;
+
+pub use execution::{Report, TimelineEntry, Written, report, report_begins};

@@ -1,0 +1,44 @@
+//! The commands that the page of a region or an execution offers, apart from those that end a problem.
+
+use std::time::Duration;
+
+use pointsman_base::Timestamp;
+use pointsman_decide::view::RegionView;
+use pointsman_decide::{EvenIf, OrderKind, suggested};
+use pointsman_region::{Duty, OverrideKind};
+use pointsman_workflow::{ExecutionView, OrderVerb, State, Subject};
+
+/// For how long the offered command drains a region.
+const DRAIN_FOR: Duration = Duration::from_secs(3600);
+
+/// The command that drains a region, unless it is drained.
+pub fn region_commands(region: &RegionView, now: Timestamp) -> Vec<String> {
+    Vec::from_iter(drain(region, now).map(|drain| suggested(&drain, now)))
+}
+
+/// The order that drains a region, unless it is drained.
+pub(super) fn drain(region: &RegionView, now: Timestamp) -> Option<OrderKind> {
+    let (kind, expires) = (OverrideKind::Drain, now + DRAIN_FOR);
+    let drain = OrderKind::Override {
+        region: region.name.clone(),
+        kind,
+        expires,
+        even_if_empty: false,
+        even_if_overloaded: false,
+    };
+    (region.duty != Duty::Drained).then_some(drain)
+}
+
+/// The commands that stop an execution which runs and asks nothing.
+pub fn execution_commands(execution: &ExecutionView, now: Timestamp) -> Vec<String> {
+    if execution.state != State::Running || !execution.decisions.is_empty() {
+        return Vec::new();
+    }
+    let steer = |word| OrderKind::Steer {
+        of: Subject::Execution(execution.id.clone()),
+        word,
+        question: None,
+        even_if: EvenIf::default(),
+    };
+    [OrderVerb::Pause, OrderVerb::Cancel].map(|word| suggested(&steer(word), now)).into()
+}

@@ -1,0 +1,18 @@
+//! The daemon's state, prepared for the status page.
+//!
+//! The control loop only copies state, in [`capture()`]. Judging, describing and sorting it is left to
+//! [`Snapshot::of`], which needs no access to the daemon.
+
+mod commands;
+mod capture;
+mod model;
+mod offers;
+mod rows;
+mod timeline;
+
+pub use capture::{Capture, capture, service_with_commands};
+pub use commands::{execution_commands, region_commands};
+pub use model::Snapshot;
+pub use offers::{Offer, execution_offers, service_offers};
+pub use rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
+pub use timeline::{Happening, HappeningKind};

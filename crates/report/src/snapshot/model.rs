@@ -1,0 +1,166 @@
+//! Turns a copy of the daemon's state into sorted lists.
+
+use std::cmp::Reverse;
+
+use pointsman_base::Index as _;
+use pointsman_decide::view::{self, GroupView, Status};
+use pointsman_region::UNKNOWN;
+
+use super::capture::{Capture, Exit};
+use super::offers::Offer;
+use super::rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
+use super::timeline::{Happening, timeline};
+use crate::problems::{
+    Entry, Problem, ProblemKind, Regions, Routing, Severity, Subject, cluster_of, problems,
+};
+
+/// The daemon's state at one moment. Each list has its most serious entries first.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// The status, without services.
+    pub status: Status,
+    /// All problems.
+    pub problems: Vec<Problem>,
+    /// The orders that the console offers for regions and problems.
+    pub offers: Vec<Offer>,
+    /// All regions.
+    pub regions: Vec<RegionRow>,
+    /// All services.
+    pub services: Vec<ServiceRow>,
+    /// All clusters.
+    pub clusters: Vec<ClusterRow>,
+    /// Executions that wait for an operator, then open ones, then finished ones; the newest first.
+    pub executions: Vec<ExecutionRow>,
+    /// How many executions are open. With very many, `executions` does not list all.
+    pub open_executions: usize,
+    /// The sites that share a store.
+    pub sites: Vec<SiteRow>,
+    /// What has happened, the newest first.
+    pub timeline: Vec<Happening>,
+}
+
+impl Snapshot {
+    /// Judges and sorts a copy of the state. The time that this takes grows with the number of services.
+    pub fn of(mut capture: Capture) -> Self {
+        let timeline = timeline(&capture);
+        let (routings, mut regions) = route(&mut capture);
+        let Capture { config, status, waiting, obligations, mut executions, mut offers, .. } = capture;
+
+        let mut problems = problems(&status, &routings, &waiting, &obligations);
+        for problem in &mut problems {
+            add_ways_out(problem, &capture.ways_out);
+            if let (ProblemKind::RegionDuty, Subject::Region(region)) = (problem.kind, &problem.about) {
+                problem.needs_operator = capture.awaiting_release.contains(region);
+            }
+        }
+        offers.extend(capture.ways_out.into_iter().filter_map(|exit| exit.offer));
+        problems.sort_by_key(|problem| {
+            (problem.severity, !problem.affects_clients, problem.kind != ProblemKind::Decision)
+        });
+
+        let services = routings.into_iter().zip(config.services.values()).zip(capture.services.values());
+        let services = services.map(|((routing, service), state)| ServiceRow {
+            routing,
+            names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
+            policy: service.policy.as_str(),
+            switched_by: service.switched_by,
+            dialled: state.is_dialled,
+        });
+        let mut services: Vec<_> = services.collect();
+        services.sort_by_key(|row| row.routing.condition);
+
+        let groups = status.groups.chunk_by(|one, other| cluster_of(one) == cluster_of(other));
+        let mut clusters: Vec<_> =
+            groups.filter_map(|groups| cluster(groups, &status, &problems, &capture.writers)).collect();
+        clusters.sort_by_key(rank);
+        regions.sort_by_key(rank);
+        executions.sort_by_key(|row| (!row.waits_for_operator, row.state.is_over(), Reverse(row.started)));
+        let sites = status.sites.iter().map(SiteRow::of).collect();
+        let open_executions = capture.open;
+        Self {
+            status,
+            problems,
+            offers,
+            regions,
+            services,
+            clusters,
+            executions,
+            open_executions,
+            sites,
+            timeline,
+        }
+    }
+
+    /// The groups of voters of a cluster.
+    pub fn groups<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = &'a GroupView> {
+        self.status.groups.iter().filter(move |group| cluster_of(group) == cluster)
+    }
+}
+
+/// A key that sorts the most serious entries first, and those without a problem last.
+fn rank(entry: &impl Entry) -> (bool, Option<Severity>) {
+    (!entry.has_problem(), entry.severity())
+}
+
+/// The routing of each service, and the row of each region, both in the order of the configuration.
+fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
+    let (config, regions) = (&capture.config, Regions::new(&capture.status.regions));
+    let mut rows: Vec<_> = capture.status.regions.iter().map(RegionRow::of).collect();
+    let routings = capture.services.iter_mut().map(|(id, service)| {
+        let choice = service.choice.as_ref();
+        for region in &config.services[id].regions {
+            let row = &mut rows[region.position()];
+            row.configured += 1;
+            row.services += usize::from(choice.is_some_and(|choice| choice.has(*region)));
+        }
+        let usual = choice.map(|_| view::answers(config, choice, UNKNOWN));
+        let elsewhere = view::elsewhere(config, choice, UNKNOWN);
+        let answers = usual.iter().chain(elsewhere.iter().map(|other| &other.answers)).map(Vec::as_slice);
+        let name = config.services.name(id).to_string();
+        Routing::new(name, answers, std::mem::take(&mut service.places), &regions)
+    });
+    (routings.collect(), rows)
+}
+
+/// Adds commands to a problem of services that only an operator can move. Only the daemon can plan these commands.
+fn add_ways_out(problem: &mut Problem, ways_out: &[Exit]) {
+    let fits = |exit: &&Exit| match &problem.about {
+        Subject::Service(service) => exit.service == *service,
+        Subject::Services { region, .. } => region.as_ref() == Some(&exit.region),
+        _ => false,
+    };
+    for exit in ways_out.iter().filter(fits) {
+        // One workflow may move several of the services.
+        if !problem.commands.contains(&exit.command) {
+            problem.commands.push(exit.command.clone());
+        }
+        problem.needs_operator = true;
+    }
+}
+
+fn cluster(
+    groups: &[GroupView],
+    status: &Status,
+    problems: &[Problem],
+    writers: &[(String, String)],
+) -> Option<ClusterRow> {
+    let worst = groups.iter().min_by_key(|group| rank(*group))?;
+    let name = cluster_of(worst);
+    let is_own = |problem: &&Problem| matches!(&problem.about, Subject::Cluster(cluster) if cluster == name);
+    let problem = problems.iter().find(is_own);
+    let evidence = || groups.iter().filter_map(|group| group.evidence.as_ref());
+    Some(ClusterRow {
+        name: name.to_owned(),
+        kind: worst.kind.clone(),
+        severity: problem.map(|problem| problem.severity),
+        standing: worst.standing,
+        why: match problem {
+            Some(problem) if problem.kind != ProblemKind::Cluster => problem.summary.clone(),
+            _ => worst.reason.clone(),
+        },
+        voters: evidence().map(|evidence| evidence.voters).sum(),
+        reached: evidence().map(|evidence| evidence.reached).sum(),
+        writer: writers.iter().find(|(cluster, _)| cluster == name).map(|(_, region)| region.clone()),
+        protected: status.protection.iter().find(|view| view.cluster == name).and_then(|view| view.protected),
+    })
+}

@@ -1,0 +1,15 @@
+//! What the daemon exchanges with its stores: the keys of the state, the protocol with etcd, and the frames of recorded
+//! answers. Both sides depend on this crate, so that neither depends on the other.
+//!
+//! Keys and serialised values are released formats (`tests/released`).
+
+mod feed;
+pub mod frame;
+mod key;
+mod protocol;
+mod state_key;
+
+pub use feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
+pub use key::{ENDED, Key, OPEN, STATE};
+pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
+pub use state_key::{CEILING, SETS, StateKey, ZONES};
