@@ -38,7 +38,7 @@ impl HistorySource {
         Ok(Self {
             setup: Arc::clone(daemon.setup()),
             journal,
-            entries: daemon.history(running.now),
+            entries: Entries::of(daemon, running.now),
             is_recording: daemon.is_recording(),
             unrecorded_since: daemon.unrecorded_since(),
             warnings: trouble.into_iter().chain(lost).collect(),

@@ -8,12 +8,13 @@ use std::fmt;
 
 use pointsman_base::{Now, listed};
 use pointsman_config::{Action, ApiRole, Scope};
-use pointsman_region::{Override, OverrideKind};
-use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, OrderVerb, Subject};
+use pointsman_order::{OrderKind, OrderRequest};
+use pointsman_region::Override;
+use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, Subject};
 
-use super::daemon::Daemon;
-use super::order::{Guard, OrderKind};
-use super::request::OrderRequest;
+use crate::idempotency::Answers;
+use crate::planner::Planner;
+use crate::state_view::Situation;
 
 /// The things that a request can affect.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,39 +72,7 @@ impl fmt::Display for Reach {
     }
 }
 
-impl OrderKind {
-    /// The actions that the order needs, all of them. `None`: only the daemon gives this order, so no role allows it.
-    pub fn actions(&self) -> Option<Vec<Action>> {
-        let mut actions = match self {
-            Self::Override { kind: OverrideKind::Drain | OverrideKind::Hold, .. } => vec![Action::Drain],
-            Self::Override { kind: OverrideKind::Force, .. } => vec![Action::Force],
-            Self::Release { .. } => vec![Action::Release],
-            Self::Dial { .. } | Self::ReleaseDial { .. } => vec![Action::Dial],
-            Self::AutomationOff { .. } | Self::AutomationOn => vec![Action::Automation],
-            Self::DrainSite { .. } | Self::ReleaseSite { .. } => vec![Action::DrainSite],
-            Self::Run { .. } => vec![Action::Run],
-            Self::Drill { whole: false, .. } => vec![Action::Drill],
-            // A whole drill runs the workflow itself.
-            Self::Drill { whole: true, .. } => vec![Action::Drill, Action::Run],
-            Self::Adopt | Self::AdoptCopy { .. } | Self::StartEmpty | Self::RollWithout { .. } => {
-                vec![Action::Adopt]
-            }
-            Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
-            Self::Steer { word, .. } => vec![match word {
-                OrderVerb::Approve | OrderVerb::Decline => Action::Approve,
-                OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel | OrderVerb::Retry => Action::Steer,
-                OrderVerb::Skip | OrderVerb::Applied | OrderVerb::NotApplied => Action::Resolve,
-            }],
-            Self::EndDrill { .. } | Self::Update { .. } | Self::ShareKeys { .. } => return None,
-        };
-        if Guard::ALL.into_iter().any(|guard| self.overrides(guard)) {
-            actions.push(Action::OverrideGuards);
-        }
-        Some(actions)
-    }
-}
-
-impl Daemon {
+impl Planner<'_> {
     /// The things that an order can affect.
     ///
     /// # Errors
@@ -115,7 +84,7 @@ impl Daemon {
             }
             OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
                 let mut reach = Reach::NOTHING;
-                self.add_service_to(&mut reach, service);
+                self.situation.add_service_to(&mut reach, service);
                 Ok(reach)
             }
             OrderKind::Run { workflow, activate, deactivate, parameters, .. } => {
@@ -126,11 +95,12 @@ impl Daemon {
             }
             OrderKind::Steer {
                 of: Subject::Execution(id) | Subject::Stage { execution: id, .. }, ..
-            } => self.reach_of_execution(id, now),
+            } => self.situation.reach_of_execution(id, now),
             OrderKind::Steer { of: Subject::Obligation(id), .. } => {
-                let obligation = self.obligations(now).into_iter().find(|obligation| obligation.id == *id);
+                let obligation =
+                    self.situation.obligations(now).into_iter().find(|obligation| obligation.id == *id);
                 let obligation = obligation.ok_or_else(|| format!("there is no open obligation {id}"))?;
-                let mut reach = self.reach_of_execution(&obligation.execution, now)?;
+                let mut reach = self.situation.reach_of_execution(&obligation.execution, now)?;
                 reach.regions.add(obligation.within.as_ref().unwrap_or(&obligation.region));
                 Ok(reach)
             }
@@ -146,28 +116,6 @@ impl Daemon {
             | OrderKind::EndDrill { .. }
             | OrderKind::Update { .. }
             | OrderKind::ShareKeys { .. } => Ok(Reach::EVERYTHING),
-        }
-    }
-
-    /// The override that a request would end earlier than planned. That is a release, only a later one.
-    ///
-    /// The owner does not matter, because an operator could first extend an override, and so become its owner.
-    pub fn shortened_override(&self, request: &OrderRequest, now: Now) -> Option<&Override> {
-        let OrderKind::Override { region, kind, expires, .. } = &request.order.what else { return None };
-        let current = self.traffic.override_of(self.setup.config.regions.id(region)?)?;
-        let is_shortened = current.kind == *kind && *expires < current.expires.at;
-        (is_shortened && self.would_repeat(request, now) != Ok(true)).then_some(current)
-    }
-
-    /// A dial also takes clients from the regions that it does not name, so it reaches all regions of its service.
-    fn add_service_to(&self, reach: &mut Reach, name: &str) {
-        reach.services.add(name);
-        let config = &self.setup.config;
-        match config.services.get(name) {
-            Some(service) => {
-                service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id)))
-            }
-            None => reach.regions = Scope::All,
         }
     }
 
@@ -189,13 +137,39 @@ impl Daemon {
         }
         for stage in plan.all_stages() {
             if let Op::Dial(dial) = stage.op.inner() {
-                dial.services().for_each(|service| self.add_service_to(&mut reach, service));
+                dial.services().for_each(|service| self.situation.add_service_to(&mut reach, service));
             }
             if let Some(database) = stage.op.database() {
                 reach.regions.add(&database.region);
             }
         }
         Ok(reach)
+    }
+}
+
+impl<'a> Situation<'a> {
+    pub(crate) fn shortened_override(
+        &self,
+        answers: &Answers,
+        request: &OrderRequest,
+        now: Now,
+    ) -> Option<&'a Override> {
+        let OrderKind::Override { region, kind, expires, .. } = &request.order.what else { return None };
+        let current = self.traffic.override_of(self.setup.config.regions.id(region)?)?;
+        let is_shortened = current.kind == *kind && *expires < current.expires.at;
+        (is_shortened && answers.would_repeat(*self, request, now) != Ok(true)).then_some(current)
+    }
+
+    /// A dial also takes clients from the regions that it does not name, so it reaches all regions of its service.
+    fn add_service_to(&self, reach: &mut Reach, name: &str) {
+        reach.services.add(name);
+        let config = &self.setup.config;
+        match config.services.get(name) {
+            Some(service) => {
+                service.regions.iter().for_each(|id| reach.regions.add(config.regions.name(*id)))
+            }
+            None => reach.regions = Scope::All,
+        }
     }
 
     fn reach_of_execution(&self, id: &ExecutionId, now: Now) -> Result<Reach, String> {
@@ -206,7 +180,7 @@ impl Daemon {
     }
 
     /// The things that an order for this execution can affect.
-    pub(crate) fn reach_of_view(&self, view: &ExecutionView) -> Reach {
+    pub fn reach_of_view(&self, view: &ExecutionView) -> Reach {
         let mut reach = Reach::of_workflow(self.workflow_of(view));
         reach.regions.add(&view.activate);
         reach.regions.add(&view.deactivate);

@@ -1,5 +1,5 @@
 //! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills, `workflow plan` and
-//! `workflow ready` all call [`StateView::admit`], so the same guards apply to automation and people.
+//! `workflow ready` all call [`Situation::admit`], so the same guards apply to automation and people.
 
 use pointsman_base::{Health, Now, RegionId};
 use pointsman_config::Trigger;
@@ -9,13 +9,13 @@ use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
 use super::guard::Stages;
 use super::objection::{Objection, Obstacle};
 use super::sites::spare_sites;
-use super::state_view::StateView;
+use super::state_view::Situation;
 use super::text::moment;
 use super::trigger::{objection, target_objection};
 
 /// Who wants to start a workflow.
 #[derive(Clone, Copy)]
-pub(super) enum Initiator<'a> {
+pub(crate) enum Initiator<'a> {
     /// A trigger of this workflow, which has chosen these regions.
     Trigger(&'a Workflow, &'a Trigger, Ends),
     /// An operator, or a schedule or webhook that an operator has set up.
@@ -24,7 +24,7 @@ pub(super) enum Initiator<'a> {
     Inquiry,
 }
 
-impl StateView<'_> {
+impl Situation<'_> {
     /// All objections to starting a plan now. Changes nothing.
     pub(super) fn admit(&self, plan: &Plan, initiator: Initiator<'_>, now: Now) -> Vec<Objection> {
         let mut objections = Vec::new();

@@ -25,6 +25,7 @@ use std::time::Duration;
 use pointsman_base::{IdSet, Index, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Service, TtlBounds};
 use pointsman_region::{Audience, Choice, Pick};
+use pointsman_routing::{Setup, Traffic};
 use pointsman_table::Image;
 use pointsman_wire::{Name, RecordType};
 use serde::{Deserialize, Serialize};
@@ -32,7 +33,6 @@ use serde_json::Value;
 
 use super::alias_state::AliasState;
 use super::journal::Outbox;
-use super::{Setup, Traffic};
 
 /// Prefix of the state keys; the target's name follows.
 const KEY: &str = "alias/";
@@ -117,7 +117,7 @@ pub struct AliasView {
 
 /// What a lookup has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Changed {
+pub(crate) struct Changed {
     pub state: AliasState,
     pub addresses: Vec<IpAddr>,
     pub reason: String,
@@ -236,7 +236,7 @@ pub(super) struct Given<'a> {
 
 /// All alias targets, and the services that answer with their addresses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Aliases {
+pub struct Aliases {
     targets: BTreeMap<Name, Target>,
     followers: BTreeMap<ServiceId, Follower>,
     /// Number of configured services. The synthetic services of ALIAS records have the IDs after them.
@@ -251,7 +251,7 @@ pub(super) struct Aliases {
 
 impl Aliases {
     /// Starts from the addresses that an earlier process has stored.
-    pub fn new(setup: &Setup, image: &Image, state: &BTreeMap<String, Value>) -> Self {
+    pub(crate) fn new(setup: &Setup, image: &Image, state: &BTreeMap<String, Value>) -> Self {
         let stored =
             state.range(KEY.to_owned()..).map_while(|(key, value)| Some((key.strip_prefix(KEY)?, value)));
         let stored = stored.filter_map(|(name, value)| Some((Name::parse(name).ok()?, value)));
@@ -264,7 +264,7 @@ impl Aliases {
     }
 
     /// Applies a new configuration. Existing targets keep their addresses.
-    pub fn reconfigured(&mut self, setup: &Setup, image: &Image) {
+    pub(crate) fn reconfigured(&mut self, setup: &Setup, image: &Image) {
         let before: Vec<Name> = self.targets.keys().cloned().collect();
         self.take_over(setup, image, |_| None);
         self.unkept.extend(before.into_iter().filter(|target| !self.targets.contains_key(target)));
@@ -276,7 +276,7 @@ impl Aliases {
     }
 
     /// Queues the last known addresses for the store, for the next start.
-    pub fn keep(&mut self, outbox: &mut Outbox) {
+    pub(crate) fn keep(&mut self, outbox: &mut Outbox) {
         for name in std::mem::take(&mut self.unkept) {
             let key = format!("{KEY}{name}");
             match self.targets.get(&name) {
@@ -349,7 +349,7 @@ impl Aliases {
     }
 
     /// Records a lookup. Returns the change to report; `None` if there is none.
-    pub fn take(&mut self, image: &Image, lookup: Lookup, now: Now) -> Option<Changed> {
+    pub(crate) fn take(&mut self, image: &Image, lookup: Lookup, now: Now) -> Option<Changed> {
         let Lookup { target: name, mut families, via } = lookup;
         // An alias that points back to one of our own aliases would refresh its own addresses indefinitely.
         let leads_back =
@@ -411,7 +411,7 @@ impl Aliases {
     }
 
     /// The targets to resolve now, the longest-waiting first, so that slow failing lookups cannot starve the others.
-    pub fn due(&self, now: Mono) -> Vec<Name> {
+    pub(crate) fn due(&self, now: Mono) -> Vec<Name> {
         let due = |known: &Target| known.ask_at.filter(|at| *at <= now);
         let mut due: Vec<_> =
             self.targets.iter().filter_map(|(name, known)| Some((due(known)?, name))).collect();
@@ -420,24 +420,24 @@ impl Aliases {
     }
 
     /// The time until another target is due; `None` if there is none.
-    pub fn next_due(&self, now: Mono) -> Option<Duration> {
+    pub(crate) fn next_due(&self, now: Mono) -> Option<Duration> {
         let later = self.targets.values().filter_map(|known| known.ask_at).filter(|at| *at > now);
         later.min().map(|at| at.since(now))
     }
 
     /// The targets of another configuration of which nothing is known.
-    pub fn unknown_in(&self, setup: &Setup) -> BTreeSet<Name> {
+    pub(crate) fn unknown_in(&self, setup: &Setup) -> BTreeSet<Name> {
         let is_known = |target: &Name| self.targets.get(target).is_some_and(Target::is_known);
         setup.alias_targets().into_iter().filter(|target| !is_known(target)).collect()
     }
 
     /// Whether each target has been looked up, or has stored addresses.
-    pub fn are_settled(&self) -> bool {
+    pub(crate) fn are_settled(&self) -> bool {
         self.targets.values().all(|known| known.asked || known.is_known())
     }
 
     /// The regions that services must leave because their target there is gone.
-    pub fn gone(&self) -> BTreeSet<(ServiceId, RegionId)> {
+    pub(crate) fn gone(&self) -> BTreeSet<(ServiceId, RegionId)> {
         let is_gone =
             |target: &Name| self.targets.get(target).is_some_and(|known| known.state == AliasState::Gone);
         let services = self.followers.iter().take_while(|(id, _)| id.position() < self.services);
@@ -448,7 +448,7 @@ impl Aliases {
     }
 
     /// The records of a service, or of the synthetic service of an ALIAS record.
-    pub fn given<'a>(&'a self, setup: &'a Setup, traffic: &'a Traffic, id: ServiceId) -> Given<'a> {
+    pub(crate) fn given<'a>(&'a self, setup: &'a Setup, traffic: &'a Traffic, id: ServiceId) -> Given<'a> {
         let follower = self.followers.get(&id);
         let chosen = || traffic.choice(id).expect("traffic was stepped before the table is compiled");
         if id.position() < self.services {
@@ -467,7 +467,7 @@ impl Aliases {
     }
 
     /// For how many seconds caches may keep what a service answers.
-    pub fn ttl(&self, service: &Service, choice: &Choice) -> u32 {
+    pub(crate) fn ttl(&self, service: &Service, choice: &Choice) -> u32 {
         let answered = service.aliases.iter().filter(|(region, _)| choice.has(**region));
         let ttls = answered.map(|(_, (target, _))| self.targets.get(target).map_or(0, |known| known.ttl));
         let least = service.ttl.min.as_secs() as u32;
@@ -476,7 +476,7 @@ impl Aliases {
 
     /// For how many seconds secondary servers keep what a service gives them. It stays the same while TTLs change,
     /// because each change would make a new version of the zone.
-    pub fn secondary_ttl(&self, id: ServiceId, service: &Service) -> u32 {
+    pub(crate) fn secondary_ttl(&self, id: ServiceId, service: &Service) -> u32 {
         match id.position() < self.services {
             true => service.ttl.min.as_secs() as u32,
             false => (service.ttl.max.as_secs() as u32).min(SECONDARY_TTL_MAX),
@@ -484,7 +484,7 @@ impl Aliases {
     }
 
     /// The services whose answers have changed since the last call.
-    pub fn take_changed(&mut self) -> IdSet<ServiceId> {
+    pub(crate) fn take_changed(&mut self) -> IdSet<ServiceId> {
         std::mem::take(&mut self.changed)
     }
 
@@ -513,6 +513,32 @@ impl Aliases {
             })
         };
         answers.into_iter().filter_map(view).collect()
+    }
+
+    /// For how many seconds caches may keep what a service answers; 0 before the first conclusion.
+    pub fn answer_ttl(&self, setup: &Setup, traffic: &Traffic, id: ServiceId) -> u32 {
+        let choice = traffic.choice(id);
+        choice.map_or(0, |choice| self.ttl(&setup.config.services[id], choice))
+    }
+
+    /// All alias targets.
+    pub fn alias_views(&self, setup: &Setup) -> Vec<AliasView> {
+        self.views(setup, None)
+    }
+
+    /// The alias targets to resolve now, and the time until the next one is due, if any.
+    pub fn due_aliases(&self, now: Mono) -> (Vec<Name>, Option<Duration>) {
+        (self.due(now), self.next_due(now))
+    }
+
+    /// The alias targets of another configuration of which no address is known.
+    pub fn unknown_aliases(&self, new: &Setup) -> BTreeSet<Name> {
+        self.unknown_in(new)
+    }
+
+    /// Whether each alias target has been looked up, or has addresses from an earlier process.
+    pub fn has_asked_for_aliases(&self) -> bool {
+        self.are_settled()
     }
 }
 

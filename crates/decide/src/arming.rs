@@ -21,7 +21,7 @@ use serde_json::Value;
 
 /// Whether the state directory allows role changes.
 #[derive(Debug, Default)]
-pub(super) struct Arming {
+pub struct Arming {
     disarmed: Option<Disarmed>,
     /// The databases' fencing tokens are being read; until then no role is changed.
     reading: bool,

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Timestamp;
 use pointsman_declared::DeclaredView;
+use pointsman_routing::Setup;
 use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::Readiness;
 
-use super::Setup;
 use super::view::Unconfirmed;
 
 #[derive(Debug, Default)]
-pub(super) struct Bulletin {
+pub struct Bulletin {
     signed_zones: Vec<ZoneView>,
     /// The result of each workflow's last test.
     readiness: BTreeMap<String, Readiness>,
@@ -31,7 +31,7 @@ impl Bulletin {
         self.readiness.get(workflow)
     }
 
-    fn note_readiness(&mut self, readiness: Vec<Readiness>, setup: &Setup) {
+    pub(crate) fn note_readiness(&mut self, readiness: Vec<Readiness>, setup: &Setup) {
         let known: BTreeSet<&str> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
         self.readiness.extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
         self.readiness.retain(|workflow, _| known.contains(workflow.as_str()));

@@ -5,13 +5,12 @@ use std::cmp::Reverse;
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
 use pointsman_workflow::{DatabaseOp, DatabaseRole};
 
-use super::daemon::Daemon;
+use crate::state_view::Situation;
 
-impl Daemon {
+impl Situation<'_> {
     /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest round.
     pub(super) fn choose_candidate(&self, op: &mut DatabaseOp) {
-        let group =
-            self.setup.config.clusters.id(&op.cluster).and_then(|cluster| self.view().servers(cluster));
+        let group = self.setup.config.clusters.id(&op.cluster).and_then(|cluster| self.servers(cluster));
         let round = group.and_then(|group| self.senses.groups[group].round.as_ref());
         let Some(round) = round.filter(|_| op.role == DatabaseRole::Writer && op.patroni.is_none()) else {
             return;

@@ -34,54 +34,65 @@
 //! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
 //!   aftermath; until then nothing is written, and no stage of a workflow begins.
 
-mod reload;
+#[macro_use]
+mod borrow;
+mod conclude;
+mod inputs;
+mod orders;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Mono, Named, Now, RegionId, ServiceId, Timestamp};
-use pointsman_cluster::Round;
+use pointsman_base::{Generation, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::Config;
-use pointsman_health::{EarlyProbe, Hint, LoadSample, Sample};
+use pointsman_declared::DeclaredView;
+use pointsman_health::EarlyProbe;
+use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_region::{Duty, Known, Override};
-use pointsman_sign::{SharedKeys, ZoneKeys};
-use pointsman_stored::{SharedWork, StateKey};
-use pointsman_table::{Signed, Table};
-use pointsman_wire::Name;
-use pointsman_workflow::{
-    Call, DatabaseRole, Engine, ExecutionView, LateOutcome, Op, Outcome, OutcomeReceipt, Receipt, Refusal,
-    Replayed,
+use pointsman_routing::{
+    Conditions, DialBook, HealthTracker, Moved, Outside, ServiceMemory, Setup, StoredDial, Traffic, displaced,
 };
+use pointsman_stored::{SharedWork, StateKey};
+use pointsman_table::{Image, Table};
+use pointsman_update::Updates;
+use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::aliases::{Aliases, Changed, Lookup};
+use super::Event;
+use super::aliases::Aliases;
 use super::anycast::Anycast;
 use super::arming::Arming;
 use super::bulletin::Bulletin;
-use super::dial_book::{DialBook, StoredDial};
 use super::homes::Homes;
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
 use super::load::{Drains, Readings};
 use super::notices::Notices;
-use super::order::Off;
 use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::recording::Recorder;
 use super::refusals::Refusals;
-use super::reply::{OrderId, Replies, Reply};
+use super::reply::{OrderId, Replies};
 use super::seen::Nodes;
-use super::sense::Change;
 use super::sites::Sites;
 use super::steering::Balancer;
 use super::stored_values::check_value;
-use super::traffic::Moved;
 use super::updates::Ledger;
 use super::watch::Triggers;
 use super::writer::Writers;
-use super::{Event, HealthTracker, Outside, ServiceMemory, Setup, Traffic};
+use crate::declared::{apply_readiness, setup_to_resume};
+use crate::forecast::Forecast;
+use crate::parked::{dials_in_force, forget_deleted, park};
+use crate::planner::Planner;
+use crate::sites::SiteReporter;
+use crate::state_view::Situation;
+use crate::storage::Storage;
+use crate::text::owner_and_reason;
+use crate::traffic_editor::TrafficEditor;
+use crate::updates::{Amendment, Updater};
+use crate::view::SiteView;
 
 /// The state that an earlier process left in the store.
 #[derive(Debug)]
@@ -138,66 +149,72 @@ pub struct Aftermath {
 /// The daemon's whole state, and everything that decides from it.
 #[derive(Debug)]
 pub struct Daemon {
-    pub(super) setup: Arc<Setup>,
-    pub(super) senses: HealthTracker,
-    pub(super) readings: Readings,
-    pub(super) drains: Drains,
-    pub(super) positions: Positions,
-    pub(super) refusals: Refusals,
-    pub(super) nodes: Nodes,
-    pub(super) oversight: Oversight,
-    pub(super) notices: Notices,
-    pub(super) arming: Arming,
-    pub(super) anycast: Anycast,
-    pub(super) traffic: Traffic,
-    pub(super) homes: Homes,
-    pub(super) balancer: Balancer,
-    pub(super) aliases: Aliases,
-    pub(super) triggers: Triggers,
-    pub(super) writers: Writers,
-    pub(super) engine: Engine,
-    /// The other sites; `None` if this one decides alone.
-    pub(super) sites: Option<Sites>,
-    pub(super) epoch: u64,
-    pub(super) head: u64,
-    pub(super) off: Option<Off>,
-    /// Why there is no store to write to; `None` if there is one.
-    pub(super) storeless: Option<String>,
-    pub(super) outbox: Outbox,
-    pub(super) publisher: Publisher,
-    pub(super) recorder: Recorder,
+    setup: Arc<Setup>,
+    senses: HealthTracker,
+    readings: Readings,
+    drains: Drains,
+    positions: Positions,
+    refusals: Refusals,
+    nodes: Nodes,
+    oversight: Oversight,
+    notices: Notices,
+    arming: Arming,
+    anycast: Anycast,
+    traffic: Traffic,
+    homes: Homes,
+    balancer: Balancer,
+    aliases: Aliases,
+    triggers: Triggers,
+    writers: Writers,
+    engine: Engine,
+    off: Option<Off>,
+    storage: Storage,
+    publisher: Publisher,
+    recorder: Recorder,
     /// What dynamic updates have changed, by zone.
-    pub(super) updates: Ledger,
-    pub(super) bulletin: Bulletin,
+    updates: Ledger,
+    bulletin: Bulletin,
     /// The newest state of the Kubernetes objects, which decides their readiness.
-    pub(super) objects: Arc<pointsman_declared::Ledger>,
+    objects: Arc<pointsman_declared::Ledger>,
     /// An earlier process has left its Kubernetes objects, so DNS need not wait for the clusters.
-    pub(super) has_inherited_objects: bool,
-    pub(super) duties: Named<RegionId, Duty>,
+    has_inherited_objects: bool,
+    duties: Named<RegionId, Duty>,
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
     /// back, they resume from it.
-    pub(super) parked: BTreeMap<String, Value>,
+    parked: BTreeMap<String, Value>,
     /// What was last handed to the store about each region.
-    pub(super) kept: Named<RegionId, Option<Known>>,
+    kept: Named<RegionId, Option<Known>>,
     /// Like `kept`, for each service that has its own layers in a region.
-    pub(super) kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
-    pub(super) outside: Outside,
+    kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
+    outside: Outside,
     /// Services whose answers have changed since the last aftermath.
-    pub(super) moved: Moved,
-    pub(super) events: Vec<Event>,
-    pub(super) replies: Replies,
-    pub(super) answers: Answers,
-    pub(super) was_failing: bool,
-    pub(super) stopping: bool,
+    moved: Moved,
+    events: Vec<Event>,
+    replies: Replies,
+    answers: Answers,
+    was_failing: bool,
+    stopping: bool,
     /// Executions that have ended and were not returned by an aftermath yet.
-    pub(super) settled: Vec<ExecutionView>,
-    pub(super) rng: fastrand::Rng,
+    settled: Vec<ExecutionView>,
+    rng: fastrand::Rng,
 }
 
 /// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react to each other.
-pub(super) const ROUNDS_MAX: usize = 64;
+pub(crate) const ROUNDS_MAX: usize = 64;
 
 impl Daemon {
+    /// The override that a request would end earlier than planned. That is a release, only a later one.
+    ///
+    /// The owner does not matter, because an operator could first extend an override, and so become its owner.
+    pub fn shortened_override(&self, request: &OrderRequest, now: Now) -> Option<&Override> {
+        self.situation().shortened_override(&self.answers, request, now)
+    }
+
+    /// Whether the databases' fencing tokens must be read.
+    pub fn wants_fences(&self) -> bool {
+        self.arming.wants_fences(&self.storage)
+    }
+
     /// Resumes from the stored state. `storeless`: why the store cannot be written to. In that case no workflow starts
     /// or continues, but dials, drains and obligations stay in force.
     pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
@@ -270,13 +287,9 @@ impl Daemon {
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,
-            sites,
-            epoch,
-            head,
+            storage: Storage { outbox: Outbox::default(), sites, storeless, epoch, head },
             off,
             parked,
-            storeless,
-            outbox: Outbox::default(),
             publisher,
             recorder: Recorder::default(),
             updates,
@@ -294,241 +307,312 @@ impl Daemon {
             setup,
         };
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        let epoch = daemon.storeless.is_none().then_some(epoch);
+        let epoch = daemon.storage.storeless.is_none().then_some(epoch);
         daemon.events.push(Event::Started { version, epoch });
         daemon.events.extend(events);
-        daemon.inherit_dials(&dials);
-        daemon.apply_readiness();
+        daemon.traffic_editor().inherit_dials(&dials);
+        apply_readiness(&daemon.setup, &mut daemon.traffic, &daemon.objects);
         // Orders that are given before the store is reached need tokens above those of the stored dials.
-        if let Some(head) = daemon.sites.as_ref().and_then(Sites::head) {
-            (daemon.epoch, daemon.head) = (head.epoch, head.next.saturating_sub(1));
+        if let Some(head) = daemon.storage.sites.as_ref().and_then(Sites::head) {
+            (daemon.storage.epoch, daemon.storage.head) = (head.epoch, head.next.saturating_sub(1));
         }
         // Until the shared store is reached, its last known content applies: a region may be quarantined.
-        daemon.follow_engine(Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH });
+        daemon.storage.follow_engine(
+            &mut daemon.engine,
+            &mut daemon.events,
+            Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH },
+        );
         daemon
     }
 
-    // ── inputs ──
-
-    /// Processes the result of one check's probe.
-    pub fn sample(&mut self, sample: &Sample, now: Now) {
-        let change = self.senses.sample(sample, now);
-        self.changes(change);
+    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
+    /// first region of a policy, whose database may no longer be the writer.
+    pub fn stranded(&self, new: &Setup) -> Option<String> {
+        displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
+            .or_else(|| self.situation().conditions(&self.homes).homeless(new))
     }
 
-    /// Asks for early probes of a target that may have failed.
-    pub fn hint(&mut self, hint: Hint, now: Now) {
-        self.senses.hint(&self.setup.config, hint, now.mono);
+    /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
+    pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
+        let image = Arc::clone(&setup.image);
+        self.reconfigure_with(setup, &image, words, None);
     }
 
-    /// Records the load of a region. The next regular conclusion uses it.
-    pub fn load(&mut self, sample: LoadSample, now: Now) {
-        self.readings.record(&self.setup.config, sample, now.mono);
-    }
-
-    /// Whether results since the last conclusion may change what was decided. If not, the next conclusion can wait
-    /// for the next tick or another input.
-    pub fn has_news(&self) -> bool {
-        self.senses.has_news()
-    }
-
-    /// Processes one round of a group of voters.
-    pub fn round(&mut self, round: Round, now: Now) {
-        let config = Arc::clone(&self.setup.config);
-        let (group, began) = (round.group, now.mono - round.took);
-        self.positions.round(&config, &round, now);
-        self.refusals.round(&config, &round, now.mono);
-        // A blind site would wrongly record all nodes as unreachable.
-        if self.senses.self_check.blind().is_none()
-            && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
-        {
-            self.outbox.put(key, nodes);
-        }
-        self.oversee_round(&round, now);
-        let changes = self.senses.round(&config, &round, now);
-        self.senses.groups[group].round = Some(round);
-        self.changes(changes);
-        self.locate_writer(config.groups[group].cluster, began, now);
-        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
-            self.outbox.put(StateKey::Group(config.groups.name(group)), &well);
-        }
-    }
-
-    pub(super) fn changes(&mut self, changes: impl IntoIterator<Item = Change>) {
-        let config = &self.setup.config;
-        for change in changes {
-            self.events.push(match change {
-                Change::Verdict { check, from, to } => Event::Verdict {
-                    check: config.checks.name(check).to_string(),
-                    from,
-                    to,
-                    reason: self.senses.checks[check].reason().to_owned(),
-                },
-                Change::Standing { group, from, to } => {
-                    let judgement =
-                        self.senses.groups[group].judgement.as_ref().map(|(judgement, _)| judgement);
-                    Event::Standing {
-                        group: config.groups.name(group).to_string(),
-                        from,
-                        to,
-                        reason: judgement.map_or(String::new(), |judgement| judgement.reason.clone()),
-                        evidence: self.senses.evidence(config, group).unwrap_or_default(),
-                    }
-                }
-            });
-        }
-    }
-
-    /// Records the outcome of a call to an agent.
-    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
-        if let Op::Database(op) = call.op.inner()
-            && op.role == DatabaseRole::Writer
-            && (matches!(outcome, Outcome::Applied { .. }) || outcome.promoted().is_some())
-        {
-            self.writers.promoted(&op.cluster, &op.region);
-        }
-        self.oversee_outcome(call, &outcome);
-        if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
-            self.reread_fences();
-        }
-        if let Some(sites) = &mut self.sites
-            && let Some(late) = LateOutcome::of(call, &outcome)
-        {
-            sites.keep_outcome(late);
-        }
-        self.engine.outcome(call, outcome)
-    }
-
-    /// The last write is durable; its first record has the index `first`.
-    pub fn stored(&mut self, first: u64, now: Now) {
-        let Some(written) = self.outbox.stored() else { return };
-        if self.sites.is_none() {
-            self.updates.written();
-            self.head = self.head.max((first + written.entries).saturating_sub(1));
-        }
-        if written.engine {
-            self.engine_stored(first, written.settled, now);
-        }
-    }
-
-    /// The workflow engine's last records are durable; the first of them has the index `first`.
-    pub(super) fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
-        self.note_ends(&settled);
-        self.release_drills(&settled, now);
-        self.forget_drills(&settled, now);
-        self.settled.extend(settled);
-        match self.engine.stored(first, now.mono) {
-            Ok(done) => {
-                for done in done {
-                    if !self.triggers.settle(done.receipt, Ok(())) {
-                        self.reply_stored(done.receipt, done.execution.map(|id| id.to_string()), now);
-                    }
-                }
-            }
-            Err(fault) => self.events.push(Event::Store { healthy: false, reason: fault.to_string() }),
-        }
-    }
-
-    /// The last write has failed, and nothing of it is durable.
-    pub fn store_failed(&mut self, why: &str, now: Now) {
-        let Some(written) = self.outbox.failed(why, now.mono) else { return };
-        if written.engine {
-            for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
-                self.refused(receipt, &Refusal::NotStored(why.to_owned()));
-            }
-        }
-    }
-
-    pub(super) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
-        if !self.triggers.settle(receipt, Err(refusal)) {
-            self.reply(receipt, &Err(refusal.clone().into()));
-        }
-    }
-
-    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
-    /// clears the error.
-    pub fn store_in_trouble(&mut self, why: Option<String>) {
-        self.outbox.trouble(why);
-    }
-
-    /// Marks this process as the successor of another one, which may still have to resume from the store. Until
-    /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
-    pub fn succeeds(&mut self) {
-        self.outbox.hold();
-        // Even if there are none: the clusters are watched only after the handover.
-        self.has_inherited_objects = true;
-    }
-
-    /// Records that the previous process has ended, so that this process owns the store.
-    pub fn established(&mut self) {
-        self.outbox.release();
-    }
-
-    /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
-    /// next configuration.
-    pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
-        for lookup in lookups {
-            let target = self.setup.config.describe_target(&lookup.target);
-            if let Some(Changed { state, addresses, reason, only_addresses }) =
-                self.aliases.take(&self.publisher.image, lookup, now)
-            {
-                self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
-            }
-        }
+    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
+    /// `by`: who asked for it and why, for the history.
+    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String, by: Option<By>) {
+        let image = image.with_updates(self.updates.stored());
+        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
+        let dials = dials_in_force(&self.setup, &self.traffic, &self.parked);
+        let parked = &self.parked;
+        self.senses = self.senses.reconfigured(
+            &old,
+            &new,
+            |region| value(parked, StateKey::Region(region)),
+            |place| value(parked, StateKey::Place(place)),
+        );
+        self.traffic = self.traffic.reconfigured(
+            &old,
+            &new,
+            |region| value(parked, StateKey::Override(region)),
+            |service| value(parked, StateKey::Service(service)),
+        );
+        self.balancer.reconfigured();
+        self.homes.reconfigured();
+        self.outside.staying.clear();
+        self.traffic.set_allowances(self.balancer.allowances(&new));
+        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.triggers.reconfigure(&self.setup, &setup);
+        self.writers.reconfigure(&setup);
+        self.readings.reconfigure(&new);
+        self.duties = new.regions.map(|id, _| {
+            old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
+        });
+        self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
+        self.kept_places = kept_places(&self.senses);
+        self.aliases.reconfigured(&setup, &image);
+        self.publisher.reconfigured(&setup, image, self.storage.storeless.is_some(), &mut self.events);
         self.outside.nameless = self.aliases.gone();
-    }
-
-    /// Stores a value that the caller needs at the next start.
-    pub fn keep(&mut self, key: &str, value: &impl Serialize) {
-        self.outbox.put(key.to_owned(), value);
-    }
-
-    /// Stores the log positions of database writers, if that is due; `all`: at once.
-    pub fn keep_writers(&mut self, all: bool, now: Now) {
-        self.positions.keep(all, now, &mut self.outbox);
-    }
-
-    /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
-    /// the signatures were made are signed here.
-    pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
-        if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.image())) {
-            Arc::make_mut(signed).follow(self.image(), &self.setup.config.services);
+        self.oversight.reconfigure(&setup);
+        if let Some(sites) = &mut self.storage.sites {
+            sites.reconfigured(&setup);
         }
-        self.publisher.sign(signed);
+        self.setup = setup;
+        self.traffic_editor().inherit_dials(&dials);
+        apply_readiness(&self.setup, &mut self.traffic, &self.objects);
+        self.bulletin.geo_in_trouble(None);
+        self.notices.stale = true;
+        let (owner, reason) = owner_and_reason(by);
+        let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
+        self.events.push(Event::Reloaded { words, owner, reason, refused_zones });
     }
 
-    /// The signatures that are in the table, or will be in the next one.
-    pub fn signed(&self) -> Option<&Arc<Signed>> {
-        self.publisher.signed()
-    }
-
-    /// The keys of the signatures in the table.
-    pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
-        self.publisher.keys_in_force()
-    }
-
-    /// The keys with which all sites sign a zone, encrypted; `None` if they share none.
-    pub fn shared_keys(&self, zone: &Name) -> Option<SharedKeys> {
-        self.sites.as_ref()?.keys_of(zone)
-    }
-
-    /// Records whether this site serves DNS, for the other sites and for BGP speakers.
-    pub fn serves(&mut self, serving: bool) {
-        self.anycast.is_serving = serving;
-        if let Some(sites) = &mut self.sites {
-            sites.serving = serving;
+    /// Applies a setup that differs only in the services of Kubernetes objects. Checks, triggers and workflows are left
+    /// alone: objects may change every second, and must not delay a failover.
+    pub fn redeclare(&mut self, setup: Arc<Setup>, image: &Arc<Image>) {
+        debug_assert!(Arc::ptr_eq(self.setup.file_config(), setup.file_config()));
+        let image = image.with_updates(self.updates.stored());
+        let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
+        park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
+        forget_deleted(&self.traffic, &mut self.parked, &mut self.storage, &old, &new);
+        let (dials, parked) = (dials_in_force(&self.setup, &self.traffic, &self.parked), &self.parked);
+        self.traffic.redeclare(&old, &new, |service| value(parked, StateKey::Service(service)));
+        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.aliases.reconfigured(&setup, &image);
+        // Otherwise every service with an alias target would be reported as changed.
+        self.aliases.take_changed();
+        self.publisher.reconfigured(&setup, image, self.storage.storeless.is_some(), &mut self.events);
+        self.outside.nameless = self.aliases.gone();
+        if let Some(sites) = &mut self.storage.sites {
+            sites.redeclared();
         }
+        self.setup = setup;
+        self.traffic_editor().inherit_dials(&dials);
+        apply_readiness(&self.setup, &mut self.traffic, &self.objects);
     }
 
-    /// The process is about to end: nothing new is started from now on.
-    pub fn stop(&mut self) {
-        self.stopping = true;
-        self.publisher.zones.seal(&mut self.outbox);
+    /// Applies new geolocation data under the same configuration. Only answers change.
+    pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
+        debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
+        self.setup = setup;
+        self.traffic.relocated(&self.setup.config);
+        self.homes.reconfigured();
+        self.bulletin.geo_in_trouble(None);
+        self.publisher.forget_answers();
+        self.events.push(Event::Relocated { words });
+    }
+
+    /// The newest ledger.
+    pub fn ledger(&self) -> &Arc<pointsman_declared::Ledger> {
+        &self.objects
+    }
+
+    /// Whether the names of objects are known as well as they can be. Before that, resolvers would cache NXDOMAIN.
+    pub fn has_asked_for_objects(&self) -> bool {
+        self.setup.config.global_services.is_none()
+            || self.has_inherited_objects
+            || self.bulletin.declared_view(&self.setup).is_some_and(DeclaredView::has_tried_all)
+    }
+
+    /// The setup for a daemon that resumes from the store, with the newest readiness.
+    pub fn setup_to_resume(&self) -> Arc<Setup> {
+        setup_to_resume(&self.setup, &self.objects)
+    }
+
+    /// What an order would do at this site now; `None` for the kinds of orders that have no preview.
+    pub fn forecast_order(&self, request: &OrderRequest, now: Now) -> Option<Forecast> {
+        self.planner().forecast_order(&self.answers, request, now)
+    }
+
+    /// The present conditions, for `pointsman diff` and the reload guard.
+    pub fn conditions(&self) -> Conditions {
+        self.situation().conditions(&self.homes)
+    }
+
+    /// The configuration with everything that it names.
+    pub fn setup(&self) -> &Arc<Setup> {
+        &self.setup
+    }
+
+    /// The health of checks, groups and regions.
+    pub fn senses(&self) -> &HealthTracker {
+        &self.senses
+    }
+
+    /// The load that regions have reported.
+    pub fn readings(&self) -> &Readings {
+        &self.readings
+    }
+
+    /// The workflow engine.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// What services answer, and why.
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
+    /// The table that is served; `None` before the first conclusion.
+    pub fn table(&self) -> Option<&Arc<Table>> {
+        self.publisher.table()
+    }
+
+    /// The number of the newest table.
+    pub fn generation(&self) -> Generation {
+        self.publisher.generation()
+    }
+
+    /// Whether everything is written, or there is no store to write to.
+    pub fn is_settled(&self) -> bool {
+        self.storage.is_settled(&self.updates)
+    }
+
+    /// The newest executions that have ended, at most `settled_max`, and all that are open.
+    pub fn executions(&self, now: Now, settled_max: usize) -> Vec<ExecutionView> {
+        self.oversight.executions(self.situation(), &self.nodes, now, settled_max)
+    }
+
+    /// One execution, by its id or an unambiguous part of it.
+    pub fn execution(&self, name: &str, now: Now) -> Option<ExecutionView> {
+        self.oversight.execution(self.situation(), &self.nodes, name, now)
+    }
+
+    /// Whether this site carries out orders itself.
+    pub fn decides(&self) -> bool {
+        self.storage.decides()
+    }
+
+    /// Whether the store responds, and this site has not finished loading its content.
+    pub fn is_catching_up(&self) -> bool {
+        self.storage.is_catching_up(&self.setup, &self.publisher, &self.updates)
+    }
+
+    /// The state of all sites; empty if they share no store.
+    pub fn site_views(&self) -> Vec<SiteView> {
+        self.site_reporter().site_views()
+    }
+
+    /// The updates that are stored.
+    pub fn stored_updates(&self) -> &Updates {
+        self.updates.stored_updates()
+    }
+
+    /// The work that is needed to serve all stored updates; `None` if they are served. A conclusion does small amendments
+    /// itself.
+    pub fn amendment(&self) -> Option<Amendment> {
+        self.updates.amendment(&self.setup, &self.publisher, &self.storage)
+    }
+
+    /// The local store, and the state that sites share.
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    /// The advice to BGP speakers.
+    pub fn anycast(&self) -> &Anycast {
+        &self.anycast
+    }
+
+    /// Whether role changes are armed.
+    pub fn arming(&self) -> &Arming {
+        &self.arming
+    }
+
+    /// What the caller has reported for the status.
+    pub fn bulletin(&self) -> &Bulletin {
+        &self.bulletin
+    }
+
+    /// What is known about the databases that workflows move.
+    pub fn oversight(&self) -> &Oversight {
+        &self.oversight
+    }
+
+    /// The triggers of workflows.
+    pub fn triggers(&self) -> &Triggers {
+        &self.triggers
+    }
+
+    /// The state of spill.
+    pub fn balancer(&self) -> &Balancer {
+        &self.balancer
+    }
+
+    /// The addresses of alias targets.
+    pub fn aliases(&self) -> &Aliases {
+        &self.aliases
+    }
+
+    /// The zones, signatures and table that are served.
+    pub fn publisher(&self) -> &Publisher {
+        &self.publisher
+    }
+
+    /// The measurements of load that leaves a region.
+    pub fn drains(&self) -> &Drains {
+        &self.drains
+    }
+
+    /// Where switched services are before their first dial.
+    pub fn homes(&self) -> &Homes {
+        &self.homes
+    }
+
+    /// The recording of answers.
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// What guards and advice to operators read.
+    pub fn situation(&self) -> Situation<'_> {
+        situation!(self)
+    }
+
+    /// What the plans of workflows depend on.
+    pub fn planner(&self) -> Planner<'_> {
+        planner!(self)
+    }
+
+    fn traffic_editor(&mut self) -> TrafficEditor<'_> {
+        traffic_editor!(self)
+    }
+
+    fn updater(&mut self) -> Updater<'_> {
+        let Self { setup, storage, publisher, aliases, traffic, updates, events, .. } = self;
+        Updater { setup, storage, publisher, aliases, traffic, updates, events }
+    }
+
+    fn site_reporter(&self) -> SiteReporter<'_> {
+        let Self { anycast, balancer, publisher, triggers, .. } = self;
+        SiteReporter { situation: self.situation(), anycast, balancer, publisher, triggers }
     }
 }
 
 /// Whether a state key is about a region or a service that the configuration does not have.
-fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
+pub(crate) fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
     match key {
         StateKey::Region(name) | StateKey::Override(name) => config.regions.id(name).is_none(),
         StateKey::Service(name) => config.services.id(name).is_none(),
@@ -564,7 +648,7 @@ fn with_hint(unreadable: String) -> String {
 }
 
 /// The dials in this site's own state.
-fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
+pub(crate) fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
     let mut dials = DialBook::default();
     for (key, value) in state {
         if let StateKey::Service(service) = StateKey::parse(key) {

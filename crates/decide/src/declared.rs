@@ -1,103 +1,99 @@
-//! Adds the services of `GlobalService` objects to a setup.
-//!
-//! They follow the services of the files, whose IDs therefore stay valid. They are in no source text, so the digest and
-//! the saved copies of a configuration do not have them.
+//! The daemon's inputs and outputs for `GlobalService` objects.
 
-mod daemon;
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use pointsman_base::Diagnostics;
-use pointsman_config::{Config, Service};
-use pointsman_declared::{Key, Ledger, services};
-use pointsman_region::Audience;
-use pointsman_table::{Change, CounterLayout};
+use pointsman_base::{RegionId, ServiceId};
+use pointsman_declared::{DeclaredView, Ledger, Pointing};
+use pointsman_region::{Choice, Offer, Pick, has_records};
+use pointsman_routing::{Setup, Traffic};
 
-use super::Setup;
+use crate::aliases::Aliases;
+use crate::bulletin::Bulletin;
+use crate::state_view::Situation;
+use pointsman_routing::{Shortcoming, Shortcomings};
 
-impl Setup {
-    /// The configuration as its files have it, without the services of objects.
-    pub fn file_config(&self) -> &Arc<Config> {
-        self.declared.files.as_ref().unwrap_or(&self.config)
+impl Bulletin {
+    pub(crate) fn show_declared(&mut self, view: DeclaredView) {
+        self.declared = Some(view);
     }
 
-    /// A copy of the setup with the objects of this ledger in place of its own. Classes of clients are reused from
-    /// `earlier`. This reads every record of the zones that have names of objects.
-    #[must_use]
-    pub fn with_declared(&self, ledger: Arc<Ledger>, earlier: Option<&Self>) -> Arc<Self> {
-        let mut all = services(self.file_config(), &self.image, &ledger);
-        let mut unbuilt = BTreeMap::new();
-        let built = self.with_services(&all, earlier).or_else(|_| {
-            self.find_unbuilt(&all, earlier, &mut unbuilt);
-            all.retain(|(key, _)| !unbuilt.contains_key(key));
-            self.with_services(&all, earlier)
+    /// `None` unless clusters are watched.
+    pub fn declared_view(&self, setup: &Setup) -> Option<&DeclaredView> {
+        self.declared.as_ref().filter(|_| setup.config.global_services.is_some())
+    }
+}
+
+impl Situation<'_> {
+    /// Where the names of objects point, by service.
+    pub fn pointing(&self, aliases: &Aliases) -> HashMap<String, Pointing> {
+        let (config, of_files) = (&self.setup.config, self.setup.file_config().services.len());
+        let name = |region: RegionId| config.regions.name(region).to_string();
+        let served = config.services.iter().skip(of_files).map(|(id, service)| {
+            let choice = self.traffic.choice(id);
+            // With the addresses that the names of load balancers have.
+            let filled = choice.map_or(service, |_| aliases.given(self.setup, self.traffic, id).service);
+            let offer = |region: RegionId| Offer::of(filled, region);
+            let has_address = |region: &RegionId| offer(*region) != Offer::Nothing;
+            let chosen = Pick::All(choice.map(Choice::regions).unwrap_or_default());
+            let answered = chosen.answerable(service.regions.iter().copied(), &offer).regions();
+            let obstacles = service.regions.iter().filter_map(|region| {
+                Some(format!("{}: {}", name(*region), self.obstacle(id, *region, has_address(region))?))
+            });
+            let dial = self.traffic.dial(id).map(|_| "an operator has set a dial".to_owned());
+            let is_unlocated = service.policy.asks_where() && config.geo.files().next().is_none();
+            let geo = is_unlocated
+                .then(|| "Pointsman has no `geo` data, so all clients are treated alike".to_owned());
+            let why = dial.into_iter().chain(obstacles).chain(geo).collect::<Vec<_>>().join("; ");
+            let why = if why.is_empty() { "all regions are available".to_owned() } else { why };
+            let regions = answered.into_iter().map(name).collect();
+            (config.services.name(id).to_string(), Pointing { regions, why })
         });
-        let mut setup = built.unwrap_or_else(|why| {
-            unbuilt.extend(all.into_iter().map(|(key, _)| (key, why.brief())));
-            self.clone()
+        let unbuilt = self.setup.declared.unbuilt.iter().map(|(key, why)| {
+            (key.service().to_owned(), Pointing { regions: Vec::new(), why: format!("not served: {why}") })
         });
-        (setup.declared.ledger, setup.declared.unbuilt) = (ledger, unbuilt);
-        Arc::new(setup)
+        served.chain(unbuilt).collect()
     }
 
-    /// [`Setup::with_declared`] for the successor of this setup, whose zones have the same records.
-    #[must_use]
-    pub fn redeclared(&self, ledger: Arc<Ledger>) -> Arc<Self> {
-        let mut setup = self.with_declared(ledger, Some(self));
-        Arc::make_mut(&mut setup).changes = vec![Change::None; self.config.zones.len()];
-        setup
+    /// What keeps a region out of a service. The text stays the same as long as the cause does.
+    fn obstacle(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
+        let place = self.traffic.place_of(service, region)?;
+        let health = self.traffic.eligibility_of(region)?.known.filter(|health| health.is_bad());
+        let is_out = self.traffic.out_of(service).any(|out| out == region);
+        // Each start and each interrupted watch would otherwise change the status of all objects.
+        let counts = |it: &Shortcoming| is_out || !matches!(it, Shortcoming::Remembered(_));
+        Some(match (health, self.traffic.shortcoming(service, region).filter(counts)) {
+            _ if place.quarantined => "quarantined".to_owned(),
+            _ if place.drained => "drained".to_owned(),
+            (Some(health), _) => format!("region health is {health}"),
+            (None, Some(shortcoming)) => shortcoming.describe(),
+            _ if !place.fit() || !has_address => "its load balancer's name has no address".to_owned(),
+            _ if is_out => "waits for failback".to_owned(),
+            _ => return None,
+        })
     }
+}
 
-    /// Finds the services that do not compile by halving, so that they do not block the others.
-    fn find_unbuilt(
-        &self,
-        some: &[(Key, Service)],
-        earlier: Option<&Self>,
-        found: &mut BTreeMap<Key, String>,
-    ) {
-        let Err(why) = self.with_services(some, earlier) else { return };
-        match some {
-            [] => {}
-            [(key, _)] => drop(found.insert(key.clone(), why.brief())),
-            _ => some.chunks(some.len().div_ceil(2)).for_each(|half| self.find_unbuilt(half, earlier, found)),
-        }
+pub(crate) fn setup_to_resume(setup: &Arc<Setup>, objects: &Arc<Ledger>) -> Arc<Setup> {
+    let mut setup = Arc::clone(setup);
+    if !objects.is_empty() && objects.compiles_like(&setup.declared.ledger) {
+        Arc::make_mut(&mut setup).declared.ledger = Arc::clone(objects);
     }
+    setup
+}
 
-    fn with_services(
-        &self,
-        services: &[(Key, Service)],
-        earlier: Option<&Self>,
-    ) -> Result<Self, Diagnostics> {
-        if services.is_empty() && self.declared.files.is_none() {
-            return Ok(self.clone());
-        }
-        let files = Arc::clone(self.file_config());
-        let mut config = Config::clone(&files);
-        for (key, service) in services {
-            // Objects with the name of a file's service were left out.
-            let _ = config.services.push(key.service(), service.clone());
-        }
-        let of_objects = [&*self.config, &config].map(|it| it.services.values().skip(files.services.len()));
-        let names = of_objects.into_iter().flatten().flat_map(|service| &service.names);
-        let zones: BTreeSet<u16> = names.filter_map(|(name, _)| self.image.zone_number_of(name)).collect();
-        let image = self.image.with_other_services(&zones, &config)?.0;
-        let known =
-            earlier.into_iter().filter(|earlier| Arc::ptr_eq(&earlier.world, &self.world)).chain([self]);
-        let known = known.flat_map(|setup| setup.config.services.values().zip(&setup.audiences));
-        let audiences =
-            Audience::of_all_reusing(&config.services, &self.world, known).map_err(|(id, why)| {
-                let mut diagnostics = Diagnostics::default();
-                diagnostics.error(&config.services[id].place, why.to_string());
-                diagnostics
-            })?;
-        let (config, files) =
-            if services.is_empty() { (files, None) } else { (Arc::new(config), Some(files)) };
-        let mut setup = self.with_config(config);
-        (setup.image, setup.audiences, setup.declared.files) = (image, audiences, files);
-        if let Some(layout) = CounterLayout::of(&setup.config) {
-            Arc::make_mut(&mut setup.dns_runtime).counter_layout = Some(Arc::new(layout));
-        }
-        Ok(setup)
+pub(crate) fn apply_readiness(setup: &Setup, traffic: &mut Traffic, objects: &Arc<Ledger>) {
+    let (config, of_files) = (&setup.config, setup.file_config().services.len());
+    let remembered = objects.remembered().map(|(id, at, why)| (id, at, Shortcoming::Remembered(why)));
+    let unready = objects.unready().map(|(id, at, why)| (id, at, Shortcoming::Unready(why)));
+    let found = remembered.chain(unready).filter_map(|(service, region, shortcoming)| {
+        let id = config.services.id(service).filter(|id| id.0 as usize >= of_files)?;
+        Some(((id, config.regions.id(region)?), shortcoming))
+    });
+    let mut found: Shortcomings = found.collect();
+    for (id, service) in config.services.iter().skip(of_files) {
+        let empty = service.answers.keys().filter(|region| !has_records(service, **region));
+        found.extend(empty.map(|region| ((id, *region), Shortcoming::NoAddress)));
     }
+    traffic.set_shortcomings(found);
 }

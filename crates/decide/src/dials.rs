@@ -7,18 +7,25 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Now, RegionId, ServiceId, listed};
 use pointsman_config::SwitchedBy;
+use pointsman_order::{EvenIf, Guard, OrderKind, command};
 use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 
-use super::apply_order::DialRefused;
-use super::command::command;
-use super::daemon::Daemon;
 use super::text::describe_shares;
+use super::traffic_editor::DialRefused;
 use super::trigger::target_objection;
-use super::{EvenIf, Guard, OrderKind};
+use crate::state_view::Situation;
+use crate::traffic_editor::TrafficEditor;
 
-impl Daemon {
-    pub(super) fn perform_dial(&mut self, call: &Call, op: &DialOp, now: Now) -> Outcome {
+impl TrafficEditor<'_> {
+    /// `harm`: from [`Situation::worsens`].
+    pub(super) fn perform_dial(
+        &mut self,
+        call: &Call,
+        op: &DialOp,
+        harm: Option<(&str, String)>,
+        now: Now,
+    ) -> Outcome {
         if let Some(undone) = &op.undoes {
             return self.undo_dial(call, op, undone, now);
         }
@@ -36,7 +43,7 @@ impl Daemon {
         if call.act == Act::Observe {
             return retry(format!("{services} {are} dialled to other shares"));
         }
-        if let Some((service, why)) = self.worsens(op).filter(|_| !op.even_if_unfit) {
+        if let Some((service, why)) = harm.filter(|_| !op.even_if_unfit) {
             let (service, shares, even_if) = (service.to_owned(), op.shares.clone(), EvenIf::default());
             let dial = OrderKind::Dial { service, shares, expires: None, even_if }.overriding(Guard::Unfit);
             return retry(format!(
@@ -57,7 +64,9 @@ impl Daemon {
             Err(DialRefused::Unfit(reason)) => retry(reason),
         }
     }
+}
 
+impl Situation<'_> {
     /// Finds a service whose clients the dial would move from a working region to an unfit one, and returns why that
     /// region is unfit. This cannot happen to a service that follows health.
     pub(super) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
@@ -67,12 +76,12 @@ impl Daemon {
             (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
             let before = self.traffic.choice(service)?.regions();
             before.iter().find(|region| !self.is_lost(service, **region))?;
-            let why = self.view().gaining(service, &op.shares).into_iter().find_map(|region| {
+            let why = self.gaining(service, &op.shares).into_iter().find_map(|region| {
                 // Clients must follow their writer. They cannot write anywhere else, and the region's health may still
                 // date from before the promotion.
                 let why = self.refuses(service, region)?;
-                let writes = |cluster| self.view().writer_of(cluster) == Some(region);
-                (!self.view().clusters_of(service).into_iter().any(writes)).then_some(why)
+                let writes = |cluster| self.writer_of(cluster) == Some(region);
+                (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
             })?;
             Some((name, why))
         })
@@ -93,15 +102,7 @@ impl Daemon {
         target_objection(&self.setup.config, region, place)
     }
 
-    /// Ends the wait after each dial step that has lost one of its two regions. Returns whether there were any.
-    pub(super) fn end_steps(&mut self) -> bool {
-        let ends = self.engine.steps().filter_map(|step| Some((step.intent, self.step_ends(&step)?)));
-        let ends: Vec<_> = ends.collect();
-        ends.iter().for_each(|(intent, outcome)| self.engine.end_wait(*intent, outcome));
-        !ends.is_empty()
-    }
-
-    fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
+    pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
         let config = &self.setup.config;
         let services = || step.dial.services().filter_map(|service| config.services.id(service));
         let from = config.regions.id(step.from)?;

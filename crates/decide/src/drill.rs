@@ -13,16 +13,18 @@ use std::time::Duration;
 
 use pointsman_base::{Now, RegionId, ServiceId, Timestamp, Token, listed};
 use pointsman_config::{DRILL_PERCENT_MAX, SwitchedBy};
-use pointsman_region::Dial;
-use pointsman_region::{Outcome, Pick};
+use pointsman_order::{EvenIf, OVERRIDE_SPAN_MAX, Order, OrderKind};
+use pointsman_region::{Dial, Outcome, Pick};
 use pointsman_workflow::{
-    By, DialOp, Drill, ExecutionId, ExecutionView, Moved, OnFailure, Op, OrderVerb, Plan, PlannedStage,
-    RetryPolicy, StagePolicy, State, Subject, Until, WaitOp,
+    By, DialOp, Drill, Engine, ExecutionId, ExecutionView, Moved, OnFailure, Op, OrderVerb, Plan,
+    PlannedStage, RetryPolicy, StagePolicy, State, Subject, Until, WaitOp,
 };
 
-use super::daemon::Daemon;
+use super::Event;
 use super::schedule::is_due;
-use super::{EvenIf, Event, OVERRIDE_SPAN_MAX, Order, OrderKind};
+use crate::planner::Planner;
+use crate::state_view::Situation;
+use crate::traffic_editor::TrafficEditor;
 
 /// Suffix of a drill's workflow name. A separate name ensures that a drill never blocks the real workflow.
 const DRILL: &str = "-drill";
@@ -33,7 +35,7 @@ const WATCH: &str = "watch";
 /// How much later than its end a drill counts as stuck.
 const GRACE: Duration = Duration::from_secs(60);
 
-impl Daemon {
+impl Situation<'_> {
     /// Orders for whole drills that became due between two moments, each with the name of its workflow: to stop a drill
     /// that is still moving things, and to move back what it has moved.
     pub(super) fn drills_to_end(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
@@ -91,30 +93,6 @@ impl Daemon {
             .is_some_and(|health| health.is_bad())
     }
 
-    /// The plan that moves back what a whole drill has moved.
-    ///
-    /// # Errors
-    /// There is no such drill, or nothing can move back.
-    pub(super) fn reverse_drill_plan(&self, drill: &ExecutionId, now: Timestamp) -> Result<Plan, String> {
-        let view = self.engine.settled().rev().find(|view| view.id == *drill);
-        let view = view.ok_or_else(|| format!("`{drill}` is unknown, or has not ended yet"))?;
-        let Some(Drill::There { until }) = view.drill else {
-            return Err(format!("`{drill}` was not a drill with `--whole`"));
-        };
-        let plan = self.plan(&view.workflow, Some(&view.deactivate), &view.activate, &BTreeMap::new())?;
-        let passed = view.state == State::Succeeded && until <= now && !self.is_bad(&view.activate);
-        Ok(Plan { drill: Some(Drill::Back { of: drill.clone(), passed }), ..plan })
-    }
-
-    /// Ends the cooldown after a whole drill, so that workflows may start automatically in either direction.
-    pub(super) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
-        for view in ended.iter().filter(|view| has_run_back(view)) {
-            if let Ok(region) = self.view().region(&view.deactivate) {
-                self.end_cooldown(region, now.wall);
-            }
-        }
-    }
-
     /// Turns the plan of a move into that of its drill.
     ///
     /// # Errors
@@ -129,7 +107,7 @@ impl Daemon {
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
             return Err(format!("`{}` has no `dial` stage, so there is nothing to drill", plan.workflow));
         };
-        let from = self.view().region(&plan.deactivate)?;
+        let from = self.region(&plan.deactivate)?;
         let refused: Vec<String> =
             services.iter().filter_map(|service| self.may_not_drill(service, &plan.activate)).collect();
         if !refused.is_empty() {
@@ -191,7 +169,7 @@ impl Daemon {
         let config = &self.setup.config;
         let id = config.services.id(name)?;
         if config.services[id].switched_by == SwitchedBy::Workflow {
-            return Some(match self.view().clusters_of(id).is_empty() {
+            return Some(match self.clusters_of(id).is_empty() {
                 false => format!(
                     "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
                 ),
@@ -254,42 +232,9 @@ impl Daemon {
         }
     }
 
-    /// Cancels the drills that test a region which can no longer take clients. `why` follows the region's name in the
-    /// message.
-    pub(super) fn stop_drills(&mut self, region: &str, why: &str) {
-        for id in self.engine.drills(DRILL, region) {
-            let by = By::daemon(&format!("the drill has failed, because {region} {why}"));
-            // It may be over already.
-            let _ = self.engine.order(Subject::Execution(id), OrderVerb::Cancel, by);
-        }
-    }
-
-    /// Lets the policies decide again where a drill has ended before its time, or a whole one has run back.
-    pub(super) fn release_drills(&mut self, ended: &[ExecutionView], now: Now) {
-        for drill in ended.iter().filter(|view| view.workflow.ends_with(DRILL) || has_run_back(view)) {
-            let execution = format!("{}/", drill.id);
-            for moved in &drill.moves {
-                let Moved::Service(service) = &moved.what else { continue };
-                let Some(id) = self.setup.config.services.id(service) else { continue };
-                let has_policy = self.setup.config.services[id].switched_by == SwitchedBy::Health;
-                let ours = self.traffic.dial(id).filter(|dial| has_policy && dial.by.starts_with(&execution));
-                let Some(ours) = ours else { continue };
-                let by = Some(ours.by.clone());
-                let token = Token { epoch: self.epoch, index: self.head + 1 };
-                let released = Dial { token, ..ours.released() };
-                let config = std::sync::Arc::clone(&self.setup.config);
-                if self.traffic.set_dial(&config, id, released, now.wall).is_ok() {
-                    self.keep_service(id);
-                    let reason = "the drill is over".to_owned();
-                    self.events.push(Event::DialReleased { service: service.clone(), by, reason });
-                }
-            }
-        }
-    }
-
     /// The workflows that a whole drill has moved and that have not run since, each with the tested region and the end
     /// of the drill.
-    pub(super) fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
+    pub fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
         let each = self.unreturned(now).map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
         each.collect()
     }
@@ -317,6 +262,67 @@ impl Daemon {
             Some((workflow.to_owned(), view.ended?))
         });
         drills.collect()
+    }
+}
+
+impl Planner<'_> {
+    /// The plan that moves back what a whole drill has moved.
+    ///
+    /// # Errors
+    /// There is no such drill, or nothing can move back.
+    pub(super) fn reverse_drill_plan(&self, drill: &ExecutionId, now: Timestamp) -> Result<Plan, String> {
+        let view = self.situation.engine.settled().rev().find(|view| view.id == *drill);
+        let view = view.ok_or_else(|| format!("`{drill}` is unknown, or has not ended yet"))?;
+        let Some(Drill::There { until }) = view.drill else {
+            return Err(format!("`{drill}` was not a drill with `--whole`"));
+        };
+        let plan = self.plan(&view.workflow, Some(&view.deactivate), &view.activate, &BTreeMap::new())?;
+        let passed = view.state == State::Succeeded && until <= now && !self.situation.is_bad(&view.activate);
+        Ok(Plan { drill: Some(Drill::Back { of: drill.clone(), passed }), ..plan })
+    }
+}
+
+impl TrafficEditor<'_> {
+    /// Ends the cooldown after a whole drill, so that workflows may start automatically in either direction.
+    pub(super) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
+        for view in ended.iter().filter(|view| has_run_back(view)) {
+            if let Some(region) = self.setup.config.regions.id(&view.deactivate) {
+                self.end_cooldown(region, now.wall);
+            }
+        }
+    }
+
+    /// Lets the policies decide again where a drill has ended before its time, or a whole one has run back.
+    pub(super) fn release_drills(&mut self, ended: &[ExecutionView], now: Now) {
+        for drill in ended.iter().filter(|view| view.workflow.ends_with(DRILL) || has_run_back(view)) {
+            let execution = format!("{}/", drill.id);
+            for moved in &drill.moves {
+                let Moved::Service(service) = &moved.what else { continue };
+                let Some(id) = self.setup.config.services.id(service) else { continue };
+                let has_policy = self.setup.config.services[id].switched_by == SwitchedBy::Health;
+                let ours = self.traffic.dial(id).filter(|dial| has_policy && dial.by.starts_with(&execution));
+                let Some(ours) = ours else { continue };
+                let by = Some(ours.by.clone());
+                let token = Token { epoch: self.storage.epoch, index: self.storage.head + 1 };
+                let released = Dial { token, ..ours.released() };
+                let config = &*self.setup.config;
+                if self.traffic.set_dial(config, id, released, now.wall).is_ok() {
+                    self.keep_service(id);
+                    let reason = "the drill is over".to_owned();
+                    self.events.push(Event::DialReleased { service: service.clone(), by, reason });
+                }
+            }
+        }
+    }
+}
+
+/// Cancels the drills that test a region which can no longer take clients. `why` follows the region's name in the
+/// message.
+pub(crate) fn stop_drills(engine: &mut Engine, region: &str, why: &str) {
+    for id in engine.drills(DRILL, region) {
+        let by = By::daemon(&format!("the drill has failed, because {region} {why}"));
+        // It may be over already.
+        let _ = engine.order(Subject::Execution(id), OrderVerb::Cancel, by);
     }
 }
 

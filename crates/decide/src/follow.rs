@@ -2,40 +2,55 @@
 //! database is dialled to the region of the database's writer.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, Token};
 use pointsman_region::Dial;
+use pointsman_routing::{HealthTracker, Setup, Traffic};
 use pointsman_workflow::DialOp;
 
-use super::Daemon;
+use crate::arming::Arming;
+use crate::seen::Nodes;
+use crate::traffic_editor::TrafficEditor;
 
-impl Daemon {
+impl TrafficEditor<'_> {
     /// Runs once, as soon as every node of these databases has been seen after a state directory was created.
-    pub(super) fn follow_forgotten(&mut self, now: Now) {
-        if !self.arming.forgot_dials {
+    pub(super) fn follow_forgotten(
+        &mut self,
+        senses: &HealthTracker,
+        arming: &mut Arming,
+        nodes: &Nodes,
+        now: Now,
+    ) {
+        if !arming.forgot_dials {
             return;
         }
-        let seen = self.seen([]).databases;
+        let seen = nodes.seen(self.setup, senses, self.traffic, []).databases;
         let config = &self.setup.config;
-        if self
-            .moved_together()
+        if moved_together(self.setup)
             .iter()
             .all(|(_, cluster)| seen.contains_key(&**config.clusters.name(*cluster)))
         {
-            self.arming.forgot_dials = false;
-            self.follow_writers(false, now);
+            arming.forgot_dials = false;
+            self.follow_writers(senses, nodes, false, now);
         }
     }
 
     /// Dials services to the region of their database's writer, if exactly one node writes and clients are sent
     /// elsewhere. `dialled_too`: also services that have a dial already. Returns what was done, for the operator.
-    pub(super) fn follow_writers(&mut self, dialled_too: bool, now: Now) -> Vec<String> {
-        let config = Arc::clone(&self.setup.config);
+    pub(super) fn follow_writers(
+        &mut self,
+        senses: &HealthTracker,
+        nodes: &Nodes,
+        dialled_too: bool,
+        now: Now,
+    ) -> Vec<String> {
+        let config = &*self.setup.config;
         let mut lines = Vec::new();
-        for (service, cluster) in self.moved_together() {
+        for (service, cluster) in moved_together(self.setup) {
             let (name, database) = (config.services.name(service), config.clusters.name(cluster));
-            let Some(writer) = self.only_writer(database) else { continue };
+            let Some(writer) = nodes.only_writer(self.setup, senses, self.traffic, database) else {
+                continue;
+            };
             let elsewhere = self.traffic.choice(service).is_some_and(|choice| !choice.has(writer));
             let served_there = config.services[service].regions.contains(&writer);
             let known = self.traffic.dial(service).is_some() && !dialled_too;
@@ -46,7 +61,7 @@ impl Daemon {
             let shares = BTreeMap::from([(region.clone(), 100)]);
             let dial = Dial {
                 shares: shares.clone(),
-                token: Token { epoch: self.epoch, index: self.head + 1 },
+                token: Token { epoch: self.storage.epoch, index: self.storage.head + 1 },
                 by: "pointsman".to_owned(),
                 reason: format!(
                     "the writer of `{database}` is in {region}, which the state directory had not recorded"
@@ -65,27 +80,35 @@ impl Daemon {
         }
         lines
     }
+}
 
-    /// Services that some workflow dials, with the database whose writer it moves.
-    fn moved_together(&self) -> Vec<(ServiceId, ClusterId)> {
-        let each = self.setup.workflows.iter().flat_map(|workflow| {
-            let clusters = workflow.clusters();
-            // With more than one cluster it is unclear which one the clients follow.
-            let cluster = clusters.first().copied().filter(|_| clusters.len() == 1);
-            workflow.services().into_iter().filter_map(move |service| Some((service, cluster?)))
-        });
-        let mut each: Vec<_> = each.collect();
-        each.sort_unstable();
-        each.dedup();
-        each
-    }
-
+impl Nodes {
     /// The region of the only node that accepts writes; `None` unless every node has been seen and exactly one is a
     /// writer.
-    fn only_writer(&self, database: &str) -> Option<RegionId> {
-        let seen = self.seen([]);
+    fn only_writer(
+        &self,
+        setup: &Setup,
+        senses: &HealthTracker,
+        traffic: &Traffic,
+        database: &str,
+    ) -> Option<RegionId> {
+        let seen = self.seen(setup, senses, traffic, []);
         let mut writers = seen.databases.get(database)?.writers();
         let region = writers.next()?.0;
-        self.setup.config.regions.id(region).filter(|_| writers.next().is_none())
+        setup.config.regions.id(region).filter(|_| writers.next().is_none())
     }
+}
+
+/// Services that some workflow dials, with the database whose writer it moves.
+fn moved_together(setup: &Setup) -> Vec<(ServiceId, ClusterId)> {
+    let each = setup.workflows.iter().flat_map(|workflow| {
+        let clusters = workflow.clusters();
+        // With more than one cluster it is unclear which one the clients follow.
+        let cluster = clusters.first().copied().filter(|_| clusters.len() == 1);
+        workflow.services().into_iter().filter_map(move |service| Some((service, cluster?)))
+    });
+    let mut each: Vec<_> = each.collect();
+    each.sort_unstable();
+    each.dedup();
+    each
 }

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pointsman_base::{Now, ServiceId, listed};
+use pointsman_order::{Guard, Order, OrderKind, OrderRequest};
 use pointsman_region::{Choice, Dial, Override, OverrideKind};
+use pointsman_routing::{Setup, Traffic};
 use pointsman_workflow::{By, Moved, Op, OrderVerb, Subject};
 use serde::{Deserialize, Serialize};
 
-use super::daemon::Daemon;
 use super::objection::Obstacle;
-use super::{Guard, Order, OrderKind, OrderRequest, Setup, Traffic};
+use crate::idempotency::Answers;
+use crate::planner::Planner;
+use crate::state_view::Situation;
 
 /// What an order would do now.
 #[derive(Debug)]
@@ -39,9 +42,13 @@ pub struct GuardObjection {
     pub overridden: bool,
 }
 
-impl Daemon {
-    /// What an order would do at this site now; `None` for the kinds of orders that have no preview.
-    pub fn forecast_order(&self, request: &OrderRequest, now: Now) -> Option<Forecast> {
+impl Planner<'_> {
+    pub(crate) fn forecast_order(
+        &self,
+        answers: &Answers,
+        request: &OrderRequest,
+        now: Now,
+    ) -> Option<Forecast> {
         let order = &request.order;
         match order.what {
             OrderKind::Override { .. } | OrderKind::Release { .. } => {}
@@ -50,13 +57,13 @@ impl Daemon {
             _ => return None,
         }
         let mut forecast = Forecast {
-            setup: Arc::clone(&self.setup),
+            setup: Arc::clone(self.situation.setup),
             refusal: None,
             guards: Vec::new(),
             notes: Vec::new(),
             choices: Vec::new(),
         };
-        match self.would_repeat(request, now) {
+        match answers.would_repeat(self.situation, request, now) {
             Ok(false) => self.forecast_effects(order, &mut forecast, now),
             Ok(true) => {
                 forecast.notes.push("the order was given before with this key, so it does nothing".to_owned())
@@ -66,45 +73,61 @@ impl Daemon {
         Some(forecast)
     }
 
-    /// # Errors
-    /// The order would be refused before the guards see it.
-    pub(super) fn would_repeat(&self, request: &OrderRequest, now: Now) -> Result<bool, String> {
-        let claim = self.claim(request, now)?;
-        if let Some(claim) = &claim
-            && self.is_repeated(claim, now)?
-        {
-            return Ok(true);
-        }
-        self.needs_leader(&request.order, claim.as_ref())?;
-        Ok(false)
-    }
-
     fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) {
-        forecast.refusal = self.vet(order, now).err().map(String::from);
+        forecast.refusal = self.situation.vet(order, now).err().map(String::from);
         let what = Guard::ALL.into_iter().fold(order.what.clone(), OrderKind::overriding);
-        if let Err(why) = self.vet(&Order { what, ..order.clone() }, now) {
+        if let Err(why) = self.situation.vet(&Order { what, ..order.clone() }, now) {
             // No flag helps, so none is suggested.
             forecast.refusal = Some(why.message);
             return;
         }
-        for objection in self.view().against(&order.what, now) {
+        for objection in self.situation.against(&order.what, now) {
             if let Obstacle::Guard(guard) = objection.kind {
                 let (flag, overridden) = (guard.flag().to_owned(), order.what.overrides(guard));
                 forecast.guards.push(GuardObjection { flag, why: objection.why, overridden });
             }
         }
-        let mut traffic = self.traffic.clone();
-        forecast.notes = self.apply_to(&mut traffic, order, now).unwrap_or_default();
-        let Setup { config, audiences, .. } = &*self.setup;
-        let mut moved = traffic.step(config, audiences, &self.senses, &self.outside, now);
+        let mut traffic = self.situation.traffic.clone();
+        forecast.notes = self.situation.apply_to(&mut traffic, order, now).unwrap_or_default();
+        let Setup { config, audiences, .. } = &**self.situation.setup;
+        let mut moved = traffic.step(config, audiences, self.situation.senses, self.situation.outside, now);
         if self.balance_copy(&mut traffic, now.mono) {
-            moved.extend(&traffic.step(config, audiences, &self.senses, &self.outside, now));
+            moved.extend(&traffic.step(
+                config,
+                audiences,
+                self.situation.senses,
+                self.situation.outside,
+                now,
+            ));
         }
-        let choices = |id| Some((id, [self.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
+        let choices =
+            |id| Some((id, [self.situation.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
         moved.picks.extend(&moved.portions);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
     }
+}
 
+impl Answers {
+    /// # Errors
+    /// The order would be refused before the guards see it.
+    pub(super) fn would_repeat(
+        &self,
+        situation: Situation<'_>,
+        request: &OrderRequest,
+        now: Now,
+    ) -> Result<bool, String> {
+        let claim = situation.storage.claim(situation.setup, request, now)?;
+        if let Some(claim) = &claim
+            && self.is_repeated(situation.setup, situation.storage, claim, now)?
+        {
+            return Ok(true);
+        }
+        situation.storage.needs_leader(situation.engine, &request.order, claim.as_ref())?;
+        Ok(false)
+    }
+}
+
+impl Situation<'_> {
     /// Applies an order that `vet` has accepted. Returns the notes on it.
     fn apply_to(&self, traffic: &mut Traffic, order: &Order, now: Now) -> Option<Vec<String>> {
         let regions = &self.setup.config.regions;
@@ -133,7 +156,7 @@ impl Daemon {
             OrderKind::Release { region } => {
                 let id = regions.id(region)?;
                 notes.extend(traffic.release(id).map(|before| format!("ends the override: {before}")));
-                if self.has_cooldown(id, now.wall) {
+                if self.writers.has_cooldown(self.setup, self.traffic, id, now.wall) {
                     notes.push(format!(
                         "ends the cooldown, so workflows may move back to {region} automatically"
                     ));
@@ -191,7 +214,7 @@ impl Daemon {
     fn dial_copy(&self, traffic: &mut Traffic, service: &str, shares: &BTreeMap<String, u32>, now: Now) {
         let config = &self.setup.config;
         if let Some(id) = config.services.id(service) {
-            let dial = Dial { shares: shares.clone(), token: self.order_token(), ..Dial::default() };
+            let dial = Dial { shares: shares.clone(), token: self.storage.order_token(), ..Dial::default() };
             // An error means that a newer dial stays, as it would after the order.
             let _ = traffic.set_dial(config, id, dial, now.wall);
         }

@@ -6,15 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
 use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
 use pointsman_health::Verdict;
+use pointsman_order::{Guard, OrderKind, Refused, RefusedKind, command};
 use pointsman_region::{OverrideKind, UNKNOWN};
 use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
 
-use super::command::command;
 use super::objection::{Objection, Obstacle};
-use super::reply::{Refused, RefusedKind};
-use super::state_view::StateView;
+use super::state_view::Situation;
 use super::trigger::target_objection;
-use super::{Guard, OrderKind};
 
 /// A plan, and which of its stages are still to come.
 pub(super) struct Stages<'a> {
@@ -42,7 +40,7 @@ impl<'a> Stages<'a> {
     }
 }
 
-impl StateView<'_> {
+impl Situation<'_> {
     /// Accepts an order if there are no objections, or if it overrides them all. Returns its reason, extended by what
     /// it overrides: that is journaled, and shown with the order.
     ///

@@ -12,14 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Index as _, Now, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Home;
+use pointsman_routing::{Setup, names_of};
 use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Setup;
-use super::dial_book::names_of;
 use super::journal::Outbox;
-use super::state_view::StateView;
+use super::state_view::Situation;
 
 mod report;
 
@@ -48,7 +47,7 @@ struct Move {
 
 /// The homes of all services.
 #[derive(Debug, Default)]
-pub(crate) struct Homes {
+pub struct Homes {
     by_name: BTreeMap<String, StoredHome>,
     moves: BTreeMap<ServiceId, Move>,
     /// `moves` belongs to the present setup.
@@ -116,7 +115,7 @@ impl Homes {
     }
 
     /// The new entries of the services whose moves can be judged now.
-    pub(crate) fn verdicts(&self, view: StateView<'_>, now: Now) -> Vec<(ServiceId, StoredHome)> {
+    pub(crate) fn verdicts(&self, view: Situation<'_>, now: Now) -> Vec<(ServiceId, StoredHome)> {
         let config = &*view.setup.config;
         let verdicts = self.open_moves(view).filter_map(|(id, Move { from, to, refusal })| {
             let moved = || Some((id, StoredHome { home: to.clone(), refused: None }));
@@ -164,7 +163,7 @@ impl Homes {
     }
 
     /// The moves of services without a dial.
-    fn open_moves(&self, view: StateView<'_>) -> impl Iterator<Item = (ServiceId, &Move)> {
+    fn open_moves(&self, view: Situation<'_>) -> impl Iterator<Item = (ServiceId, &Move)> {
         let moves = self.moves.iter().map(|(id, asked)| (*id, asked));
         moves.filter(move |(id, _)| view.traffic.dial(*id).is_none())
     }
@@ -188,12 +187,12 @@ impl Homes {
     }
 }
 
-fn shared_entry(view: StateView<'_>, id: ServiceId) -> Option<StoredHome> {
+fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredHome> {
     view.sites?.home(names_of(&view.setup.config, id).first()?)
 }
 
 /// Whether another site decides when a service leaves this home.
-fn awaits_leader(view: StateView<'_>, id: ServiceId, home: &Home) -> bool {
+fn awaits_leader(view: Situation<'_>, id: ServiceId, home: &Home) -> bool {
     view.sites.is_some_and(|sites| !sites.leads())
         && shared_entry(view, id).is_some_and(|it| it.home == *home)
 }

@@ -14,11 +14,10 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 use pointsman_base::{Timestamp, stable_hash};
+use pointsman_order::{IdempotencyKey, Order, OrderKind, Refused, RefusedKind};
 use pointsman_workflow::Receipt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::{IdempotencyKey, Order, OrderKind, Refused, RefusedKind};
 
 /// Prefix of the state keys; a hash of the owner and the idempotency key follow.
 pub(crate) const PREFIX: &str = "answered/";

@@ -6,15 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
+use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_workflow::{Wish, Workflow};
 use serde::{Deserialize, Serialize};
 
 use super::admit::Initiator;
-use super::command::command;
-use super::daemon::Daemon;
 use super::objection::Obstacle;
-use super::state_view::StateView;
-use super::{EvenIf, OrderKind};
+use super::state_view::Situation;
 
 /// Things that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -45,24 +43,14 @@ impl Staying {
     }
 }
 
-impl Daemon {
-    /// The orders that move those services and writers out of a region that health checks do not move.
-    ///
-    /// # Errors
-    /// There is no such region.
-    pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
-        self.view().ways_out(region, now)
-    }
-}
-
-impl StateView<'_> {
+impl Situation<'_> {
     /// What stays in a region when it is drained, as text.
-    pub(super) fn stays_in(&self, region: RegionId) -> Vec<String> {
+    pub fn stays_in(&self, region: RegionId) -> Vec<String> {
         self.names_of(&self.staying(region))
     }
 
     /// See [`Daemon::ways_out`].
-    fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
+    pub(crate) fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
         let mut staying = self.staying(region);
         let (mut ways, mut stuck) = (Vec::new(), Vec::new());
@@ -136,12 +124,7 @@ impl StateView<'_> {
     }
 
     /// A run of a workflow that moves things out of a region, or why the guards would refuse it.
-    pub(super) fn way_by(
-        &self,
-        workflow: &Workflow,
-        region: RegionId,
-        now: Now,
-    ) -> Result<OrderKind, String> {
+    pub fn way_by(&self, workflow: &Workflow, region: RegionId, now: Now) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let wish = Wish { deactivate: Some(region), activate: None };
         let ends = self.ends(workflow, wish, &|_| true)?;
@@ -164,12 +147,7 @@ impl StateView<'_> {
 
     /// A dial that moves a service out of a region: to where its other clients are, else to the first region of its
     /// policy that no guard objects to.
-    pub(super) fn way_by_dial(
-        &self,
-        service: ServiceId,
-        region: RegionId,
-        now: Now,
-    ) -> Result<OrderKind, String> {
+    pub fn way_by_dial(&self, service: ServiceId, region: RegionId, now: Now) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let name = |region: RegionId| config.regions.name(region).to_string();
         let dialled = self.traffic.dial(service).map(|dial| dial.shares.clone()).unwrap_or_default();

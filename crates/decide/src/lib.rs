@@ -15,18 +15,19 @@
 
 mod access;
 mod admit;
+mod event_sources;
+mod parked;
+mod planner;
+mod storage;
+mod traffic_editor;
 mod alias_state;
 mod aliases;
 pub mod anycast;
-mod apply_order;
 mod arming;
 mod bulletin;
 mod candidate;
-mod command;
-mod conclude;
 mod daemon;
 mod declared;
-mod dial_book;
 mod dials;
 mod drill;
 mod event;
@@ -40,7 +41,6 @@ mod leave;
 pub mod load;
 mod notices;
 mod objection;
-mod order;
 pub mod oversight;
 mod positions;
 mod present;
@@ -50,20 +50,15 @@ pub mod recording;
 mod refusals;
 mod reply;
 mod remark;
-mod request;
 mod schedule;
 mod seen;
-mod sense;
-mod setup;
 mod sites;
-mod show;
 mod stall;
 mod state_view;
 pub mod steering;
 mod stored_values;
 mod switchover;
 mod text;
-mod traffic;
 mod trigger;
 mod undo;
 mod updates;
@@ -77,31 +72,33 @@ pub use access::Reach;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use arming::Ahead;
-pub use command::{command, suggested};
 pub use daemon::{Aftermath, Daemon, Effects, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
 pub use journal::Write;
 pub use leave::WayOut;
-use order::OVERRIDE_SPAN_MAX;
-pub use order::{EvenIf, Guard, Order, OrderKind};
+pub use planner::Planner;
 pub use pointsman_health::{LoadSample, Reading};
+pub use pointsman_order::{
+    Accepted, AcceptedKind, EvenIf, Guard, IdempotencyKey, Order, OrderKind, OrderRequest, Refused,
+    RefusedKind, Reply, command, suggested,
+};
+pub use pointsman_routing::{
+    Absence, Change, Conditions, Declared, GroupState, HealthTracker, HomeCondition, Moved, Outlook, Outside,
+    PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, Traffic, Unguarded,
+    in_place_of_refused,
+};
 pub use present::{MemberState, Present};
 pub use ready::{Prospect, ReadinessBasis};
 pub use remark::Remark;
-pub use reply::{Accepted, AcceptedKind, OrderId, Refused, RefusedKind, Reply};
-pub use request::{IdempotencyKey, OrderRequest};
-pub use sense::{Change, GroupState, HealthTracker};
-pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};
+pub use reply::OrderId;
+pub use schedule::other_starts;
 pub use sites::{
     Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
 };
-pub use state_view::StateView;
+pub use state_view::Situation;
+pub use storage::Storage;
 pub use text::{describe_shares, moment};
-pub use traffic::{
-    Absence, Conditions, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition,
-    ServiceCondition, ServiceMemory, Traffic,
-};
 use trigger::TriggerState;
 pub use updates::{
     Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,

@@ -51,7 +51,7 @@ type Which = (String, String, String);
 
 /// The notifications that were delivered, and those that are still pending.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(crate) struct Notices {
     delivered: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
     /// Messages that are not about an execution, such as a blocked trigger. The key is the subject and its state. The

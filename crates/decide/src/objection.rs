@@ -1,9 +1,8 @@
 //! Reasons to refuse an order or the start of a workflow.
 
 use pointsman_base::Timestamp;
+use pointsman_order::{Guard, OrderKind};
 use pointsman_workflow::ObligationId;
-
-use super::{Guard, OrderKind};
 
 /// A reason to refuse an order or a start.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -19,7 +19,7 @@ const KEY: &str = "position/";
 
 /// The writer's log position of each cluster, by its name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Positions(BTreeMap<String, Known>);
+pub(crate) struct Positions(BTreeMap<String, Known>);
 
 #[derive(Clone, Debug)]
 struct Known {

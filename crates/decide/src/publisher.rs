@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Generation, Index, Now, ServiceId};
 use pointsman_region::{Choice, Pick};
+use pointsman_routing::{Moved, Setup, Traffic};
 use pointsman_sign::ZoneKeys;
 use pointsman_stored::CEILING;
 use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
@@ -15,12 +16,11 @@ use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::Event;
 use super::aliases::{Aliases, Given};
 use super::journal::Outbox;
-use super::traffic::Moved;
 use super::updates::{Compiled, conflicts};
 use super::zones::ZoneKeeper;
-use super::{Event, Setup, Traffic};
 
 /// Table generations are reserved in the store this many at a time: one write for many tables.
 const GENERATIONS_RESERVED: u64 = 1000;
@@ -43,14 +43,14 @@ impl Ceiling {
 
 /// Everything that a table follows from.
 #[derive(Clone, Copy)]
-pub(super) struct Decided<'a> {
-    pub setup: &'a Setup,
-    pub traffic: &'a Traffic,
-    pub aliases: &'a Aliases,
+pub(crate) struct Decided<'a> {
+    pub(crate) setup: &'a Setup,
+    pub(crate) traffic: &'a Traffic,
+    pub(crate) aliases: &'a Aliases,
     /// The services that have changed since the last table.
-    pub moved: &'a Moved,
+    pub(crate) moved: &'a Moved,
     /// The site has no shared state.
-    pub lacks_orders: bool,
+    pub(crate) lacks_orders: bool,
 }
 
 impl<'a> Decided<'a> {
@@ -61,23 +61,23 @@ impl<'a> Decided<'a> {
 
 /// Compiles tables, and keeps what the next one shares with the last.
 #[derive(Debug)]
-pub(super) struct Publisher {
+pub struct Publisher {
     epoch: u64,
     /// The generation of the newest table.
-    pub generation: Generation,
+    pub(crate) generation: Generation,
     /// The highest generation that is reserved in the store.
     ceiling: u64,
     /// The newest table; `None` before the first conclusion.
-    pub table: Option<Arc<Table>>,
+    pub(crate) table: Option<Arc<Table>>,
     /// The zones with their updates.
-    pub image: Arc<Image>,
+    pub(crate) image: Arc<Image>,
     /// The image that the newest table was made from, and the zones that it withholds.
     served: (Arc<Image>, BTreeSet<u16>),
     /// The compiled answers of each service. Empty: everything must be recompiled.
     answers: Vec<Answers>,
     compiler: Compiler,
     /// The versions of the zones as secondary servers see them.
-    pub zones: ZoneKeeper,
+    pub(crate) zones: ZoneKeeper,
     /// The signatures of the zones, made ahead for `image`.
     signed: Option<Arc<Signed>>,
     /// The signatures have changed and are not in the table yet.
@@ -89,7 +89,7 @@ pub(super) struct Publisher {
 
 impl Publisher {
     /// Resumes from the state that an earlier process stored.
-    pub fn new(
+    pub(crate) fn new(
         state: &BTreeMap<String, Value>,
         epoch: u64,
         setup: &Setup,
@@ -121,7 +121,7 @@ impl Publisher {
 
     /// Applies a new configuration. Every answer is recompiled, because addresses may have changed under the same
     /// choice, and the signatures were made for another image.
-    pub fn reconfigured(
+    pub(crate) fn reconfigured(
         &mut self,
         setup: &Setup,
         image: Arc<Image>,
@@ -135,7 +135,7 @@ impl Publisher {
     }
 
     /// Applies the same zone files with newer updates.
-    pub fn amended(
+    pub(crate) fn amended(
         &mut self,
         setup: &Setup,
         Compiled { image, signed }: Compiled,
@@ -152,12 +152,12 @@ impl Publisher {
     }
 
     /// Forces every answer to be recompiled.
-    pub fn forget_answers(&mut self) {
+    pub(crate) fn forget_answers(&mut self) {
         self.answers.clear();
     }
 
     /// Applies signatures that were made for the image of the current setup; the next table has them.
-    pub fn sign(&mut self, signed: Option<Arc<Signed>>) {
+    pub(crate) fn sign(&mut self, signed: Option<Arc<Signed>>) {
         self.signed = signed;
         self.signatures_changed = true;
     }
@@ -174,7 +174,7 @@ impl Publisher {
     }
 
     /// The signed zones that still wait for their keys.
-    pub fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
+    pub(crate) fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
         let signed = self.signed.iter().filter(|_| !setup.awaits_keys.is_empty());
         let signed: BTreeSet<&Name> =
             signed.flat_map(|signed| signed.keys()).map(|keys| keys.zone()).collect();
@@ -189,7 +189,7 @@ impl Publisher {
     }
 
     /// Compiles one table for everything that has changed; `None` if nothing has.
-    pub fn compile(
+    pub(crate) fn compile(
         &mut self,
         decided: &Decided<'_>,
         now: Now,
@@ -293,6 +293,24 @@ impl Publisher {
                 self.united[id.position()] = united(id);
             }
         }
+    }
+
+    /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
+    pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
+        self.zones.stale(new).collect()
+    }
+
+    pub(crate) fn table(&self) -> Option<&Arc<Table>> {
+        self.table.as_ref()
+    }
+
+    pub(crate) fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// The zones that are served, with their updates.
+    pub fn image(&self) -> &Arc<Image> {
+        &self.image
     }
 }
 

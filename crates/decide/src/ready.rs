@@ -4,11 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Now;
 use pointsman_config::WorkflowUse;
+use pointsman_order::Guard;
 use pointsman_workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow};
 
 use super::admit::Initiator;
 use super::objection::Obstacle;
-use super::{Daemon, Guard};
+use crate::bulletin::Bulletin;
+use crate::oversight::add_rejoins;
+use crate::planner::Planner;
+use crate::state_view::Situation;
 
 /// What a workflow would do if it started now.
 #[derive(Clone, Debug)]
@@ -32,22 +36,23 @@ pub struct ReadinessBasis {
     role_changes: u64,
 }
 
-impl Daemon {
+impl Planner<'_> {
     /// What the workflows that are `wanted` would do if they started now. Those whose database is being moved are left
     /// out: a test would disturb the move, and show only its intermediate state.
     pub fn prospects(&self, wanted: impl Fn(&str) -> bool, now: Now) -> Vec<Prospect> {
-        let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
-        let uses = uses.filter(|(workflow, _)| wanted(&workflow.name) && self.postponed(workflow).is_none());
+        let uses = self.situation.setup.workflows.iter().zip(&self.situation.setup.config.workflows);
+        let uses = uses
+            .filter(|(workflow, _)| wanted(&workflow.name) && self.situation.postponed(workflow).is_none());
         let each = uses.map(|(workflow, use_)| {
             let mut plans = self.plans(workflow, use_);
             plans
                 .iter_mut()
                 .flatten()
                 .flat_map(Plan::databases_mut)
-                .for_each(|op| self.add_rejoins(op, None));
-            let targets = self.targets(workflow, use_, plans.as_deref().unwrap_or_default());
+                .for_each(|op| add_rejoins(self.situation.setup, self.situation.engine, op, None));
+            let targets = self.situation.targets(workflow, use_, plans.as_deref().unwrap_or_default());
             let triggered = plans.iter().flatten().filter(|_| !use_.when.is_empty());
-            let objections = triggered.flat_map(|plan| self.view().admit(plan, Initiator::Inquiry, now));
+            let objections = triggered.flat_map(|plan| self.situation.admit(plan, Initiator::Inquiry, now));
             // Region health and open executions are shown elsewhere, and change too often for a test.
             let lasting = objections
                 .filter(|it| matches!(it.kind, Obstacle::Guard(Guard::Standby | Guard::Contradictory)));
@@ -62,15 +67,56 @@ impl Daemon {
 
     /// The current basis of readiness tests.
     pub fn readiness_basis(&self) -> ReadinessBasis {
-        let moving = self.watched_databases().filter_map(|cluster| self.engine.holder(cluster));
+        let moving =
+            self.oversight.watched_databases().filter_map(|cluster| self.situation.engine.holder(cluster));
         ReadinessBasis {
-            newest_ended: self.engine.settled().next_back().and_then(|view| view.id.number()),
-            open: self.engine.len(),
+            newest_ended: self.situation.engine.settled().next_back().and_then(|view| view.id.number()),
+            open: self.situation.engine.len(),
             moving: moving.filter(|holder| holder.changes_roles).count(),
             role_changes: self.oversight.role_changes(),
         }
     }
 
+    /// A plan for each direction of the workflow.
+    fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
+        let config = &self.situation.setup.config;
+        let plans = self.situation.wishes(use_).into_iter().map(|wish| {
+            // Fitness is not checked here, because region health shows it already.
+            let ends = workflow.ends(config, wish, &|_| true)?;
+            workflow.plan(config, ends).map(|plan| self.informed(plan))
+        });
+        let (plans, why): (Vec<_>, Vec<_>) = plans.partition(Result::is_ok);
+        match why.into_iter().find_map(Result::err) {
+            Some(why) if plans.is_empty() => Err(why.to_string()),
+            _ => Ok(plans.into_iter().flatten().collect()),
+        }
+    }
+
+    /// What would keep an operator from running a workflow now, or stop it halfway. Changes nothing.
+    ///
+    /// # Errors
+    /// The workflow has no plan for this move.
+    pub fn obstacles(
+        &self,
+        bulletin: &Bulletin,
+        workflow: &str,
+        (from, to): (&str, Option<&str>),
+        parameters: &BTreeMap<String, String>,
+        now: Now,
+    ) -> Result<Vec<String>, String> {
+        let plan = self.plan(workflow, to, from, parameters)?;
+        let objections =
+            self.situation.admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
+        let tested = bulletin.tested(workflow);
+        let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
+        let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
+        let found = found.filter(|finding| finding.stops);
+        let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
+        Ok(objections.chain(untested).chain(found).collect())
+    }
+}
+
+impl Situation<'_> {
     /// Why a workflow cannot be tested now.
     fn postponed(&self, workflow: &Workflow) -> Option<String> {
         workflow.clusters().into_iter().find_map(|cluster| {
@@ -111,47 +157,10 @@ impl Daemon {
         targets
     }
 
-    /// A plan for each direction of the workflow.
-    fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
-        let config = &self.setup.config;
-        let plans = self.wishes(use_).into_iter().map(|wish| {
-            // Fitness is not checked here, because region health shows it already.
-            let ends = workflow.ends(config, wish, &|_| true)?;
-            workflow.plan(config, ends).map(|plan| self.informed(plan))
-        });
-        let (plans, why): (Vec<_>, Vec<_>) = plans.partition(Result::is_ok);
-        match why.into_iter().find_map(Result::err) {
-            Some(why) if plans.is_empty() => Err(why.to_string()),
-            _ => Ok(plans.into_iter().flatten().collect()),
-        }
-    }
-
-    /// What would keep an operator from running a workflow now, or stop it halfway. Changes nothing.
-    ///
-    /// # Errors
-    /// The workflow has no plan for this move.
-    pub fn obstacles(
-        &self,
-        workflow: &str,
-        (from, to): (&str, Option<&str>),
-        parameters: &BTreeMap<String, String>,
-        now: Now,
-    ) -> Result<Vec<String>, String> {
-        let plan = self.plan(workflow, to, from, parameters)?;
-        let objections =
-            self.view().admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
-        let tested = self.bulletin.tested(workflow);
-        let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
-        let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
-        let found = found.filter(|finding| finding.stops);
-        let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
-        Ok(objections.chain(untested).chain(found).collect())
-    }
-
     /// The newest results for the workflows of the current configuration.
-    pub fn readiness(&self) -> impl Iterator<Item = Readiness> {
+    pub fn readiness(&self, bulletin: &Bulletin) -> impl Iterator<Item = Readiness> {
         self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
-            let tested = self.bulletin.tested(&workflow.name)?.clone();
+            let tested = bulletin.tested(&workflow.name)?.clone();
             let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
             Some(Readiness { postponed: self.postponed(workflow), findings, ..tested })
         })
@@ -159,13 +168,12 @@ impl Daemon {
 
     /// What the current state of the sites means for a workflow's triggers.
     fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<Finding> {
-        let Some(sites) = &self.sites else { return Vec::new() };
+        let Some(sites) = self.sites else { return Vec::new() };
         let cut_off =
             sites.trouble().map(|why| Finding::stops(format!("the shared store cannot be used: {why}")));
         let regions: BTreeSet<_> = use_.when.iter().map(|trigger| trigger.region).collect();
         let voters = regions.into_iter().filter_map(|region| {
             let never = self
-                .view()
                 .too_few_voting_sites(region)
                 .map(|why| Finding::advice(format!("an operator must start it: {why}")));
             never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(Finding::stops))

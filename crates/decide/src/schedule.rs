@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use pointsman_config::{Mode, Scheduled, WorkflowUse};
+use pointsman_order::{EvenIf, Order, OrderKind};
 
-use super::daemon::Daemon;
 use super::text::moment;
-use super::{EvenIf, Order, OrderKind};
+use crate::notices::Notices;
+use crate::planner::Planner;
+use crate::state_view::Situation;
+use crate::watch::Triggers;
 
 /// How late a scheduled run may still begin, for example after the machine was suspended.
 const LATE_MAX: Duration = Duration::from_secs(300);
@@ -16,38 +19,41 @@ const LATE_MAX: Duration = Duration::from_secs(300);
 /// The owner of the orders that schedules give.
 const SCHEDULE: &str = "schedule";
 
-impl Daemon {
+impl Planner<'_> {
     /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of
     /// its workflow.
     pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
-        let config = &self.setup.config;
-        if config.mode != Mode::Act || !self.decides() {
+        let config = &self.situation.setup.config;
+        if config.mode != Mode::Act || !self.situation.storage.decides() {
             return Vec::new();
         }
         let mut due = Vec::new();
-        for (workflow, use_) in self.setup.workflows.iter().zip(&config.workflows) {
+        for (workflow, use_) in self.situation.setup.workflows.iter().zip(&config.workflows) {
             for scheduled in &use_.schedules {
                 let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else { continue };
                 let is_in_time =
                     Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX);
-                let has_writer =
-                    |id| self.has_writer(config.clusters.name(id), config.regions.name(scheduled.from));
+                let has_writer = |id| {
+                    self.oversight.has_writer(config.clusters.name(id), config.regions.name(scheduled.from))
+                };
                 if is_in_time && scheduled.if_writer_of.is_none_or(has_writer) {
-                    let what = self.scheduled(&workflow.name, scheduled, now);
+                    let what = self.situation.scheduled(&workflow.name, scheduled, now);
                     let (owner, reason) =
                         (SCHEDULE.to_owned(), format!("its schedule says {}", scheduled.when));
                     due.push((workflow.name.clone(), Order { owner, reason, what }));
                 }
             }
         }
-        due.extend(self.drills_to_end(after, now));
-        due.extend(self.writers_to_follow(after, now));
+        due.extend(self.situation.drills_to_end(after, now));
+        due.extend(self.situation.writers_to_follow(after, now));
         due
     }
+}
 
+impl Triggers {
     /// Notifies the channels that an automatic order was refused, because no client waits for its reply. An order that
     /// is retried is reported only once.
-    pub(super) fn notify_refusal(&mut self, order: &Order, why: Option<&String>) {
+    pub(super) fn notify_refusal(&mut self, notices: &mut Notices, order: &Order, why: Option<&String>) {
         let Some(why) = why else { return };
         let (workflow, what, once) = match (&order.what, order.owner.as_str()) {
             (OrderKind::EndDrill { execution, workflow, .. }, _) => {
@@ -61,8 +67,8 @@ impl Daemon {
             }
             _ => return,
         };
-        if once.is_none_or(|about| self.triggers.is_new_refusal(workflow, about)) {
-            self.notices.notify(
+        if once.is_none_or(|about| self.is_new_refusal(workflow, about)) {
+            notices.notify(
                 &format!("{workflow}-schedule"),
                 "refused",
                 &format!("{workflow} {what}: {why}"),
@@ -70,19 +76,9 @@ impl Daemon {
             );
         }
     }
+}
 
-    /// Describes what starts a workflow other than flips and operators.
-    pub(super) fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
-        let schedules = use_.schedules.iter().map(move |scheduled| {
-            let what = if scheduled.drill.is_some() { "a drill " } else { "" };
-            let next = scheduled.when.next(now).map(|next| format!(" (next: {})", moment(next)));
-            let condition =
-                if scheduled.if_writer_of.is_some() { " if its `from` has the writer" } else { "" };
-            format!("{what}{}{condition}{}", scheduled.when, next.unwrap_or_default())
-        });
-        schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
-    }
-
+impl Situation<'_> {
     fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> OrderKind {
         let name = |region| self.setup.config.regions.name(region).to_string();
         let (workflow, deactivate) = (workflow.to_owned(), name(scheduled.from));
@@ -106,6 +102,17 @@ impl Daemon {
             }
         }
     }
+}
+
+/// Describes what starts a workflow other than flips and operators.
+pub fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
+    let schedules = use_.schedules.iter().map(move |scheduled| {
+        let what = if scheduled.drill.is_some() { "a drill " } else { "" };
+        let next = scheduled.when.next(now).map(|next| format!(" (next: {})", moment(next)));
+        let condition = if scheduled.if_writer_of.is_some() { " if its `from` has the writer" } else { "" };
+        format!("{what}{}{condition}{}", scheduled.when, next.unwrap_or_default())
+    });
+    schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
 }
 
 /// Whether any of the times `first + n * every` is after `after` and not after `now`.

@@ -16,7 +16,7 @@ const KEY: &str = "nodes/";
 
 /// The roles of the nodes of each database, and since when they have them.
 #[derive(Debug, Default)]
-pub(super) struct Nodes {
+pub(crate) struct Nodes {
     databases: BTreeMap<String, SeenDatabase>,
     /// Nodes that failed to answer once, by database and region, and when. Only a second failure changes their role.
     doubtful: BTreeMap<(String, String), Now>,

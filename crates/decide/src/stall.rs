@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
+use pointsman_order::{EvenIf, OrderKind, command};
+use pointsman_routing::Setup;
 use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
 
+use super::Event;
 use super::admit::Initiator;
 use super::event::SitesEvent;
 use super::objection::{Obstacle, overriding_all};
@@ -16,7 +19,9 @@ use super::sites::trigger_name;
 use super::trigger::TriggerState;
 use super::view::StallView;
 use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
-use super::{Daemon, EvenIf, Event, OrderKind, command};
+use crate::notices::Notices;
+use crate::state_view::Situation;
+use crate::watch::Triggers;
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
 const STALLED_AFTER: Duration = Duration::from_secs(8);
@@ -24,16 +29,22 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a stall lasts before the channels are notified. A change of leader takes less.
 const NOTIFY_AFTER: Duration = Duration::from_secs(15);
 
-impl Daemon {
+impl Triggers {
     /// Updates the outages of all triggers, and reports those that begin or cease to stall.
-    pub(super) fn watch_for_stalls(&mut self, now: Now) {
-        for position in 0..self.triggers.all().len() {
-            let watch = &self.triggers.all()[position];
-            let trigger = watch.trigger(&self.setup);
-            let health = self.senses.regions[trigger.region].known_health();
+    pub(super) fn watch_for_stalls(
+        &mut self,
+        situation: Situation<'_>,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        now: Now,
+    ) {
+        for position in 0..self.all().len() {
+            let watch = &self.all()[position];
+            let trigger = watch.trigger(situation.setup);
+            let health = situation.senses.regions[trigger.region].known_health();
             let is_lost = health.is_some_and(|health| health.is_bad() && trigger.turns.contains(&health))
                 && trigger.leaves()
-                && self.setup.config.mode != Mode::Observe;
+                && situation.setup.config.mode != Mode::Observe;
             let before = watch.outage.clone();
             let mut outage = match &before {
                 None if !is_lost => continue,
@@ -45,28 +56,165 @@ impl Daemon {
                 },
                 Some(outage) if is_lost && now.mono < outage.due => continue,
                 Some(outage) => {
-                    let stalled = (is_lost && self.is_stalled(watch)).then(|| outage.stalled.unwrap_or(now));
+                    let stalled =
+                        (is_lost && situation.is_stalled(watch)).then(|| outage.stalled.unwrap_or(now));
                     Outage { due: now.mono + CHECK_EVERY, stalled, ..*outage }
                 }
             };
-            self.report_stall(
-                position,
-                before.is_some_and(|before| before.stalled.is_some()),
-                &mut outage,
-                now,
-            );
-            self.triggers.get_mut(position).outage = Some(outage).filter(|_| is_lost);
+            self.report_stall(situation, notices, events, position, &mut outage, now);
+            self.get_mut(position).outage = Some(outage).filter(|_| is_lost);
         }
     }
 
+    fn report_stall(
+        &mut self,
+        situation: Situation<'_>,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        position: usize,
+        outage: &mut Outage,
+        now: Now,
+    ) {
+        let was_stalled = self.all()[position].stalled_since().is_some();
+        if outage.stalled.is_none() && !was_stalled {
+            return;
+        }
+        let watch = self.all()[position].clone();
+        let (workflow, region) = watch.names(situation.setup);
+        let (name, incident) =
+            (trigger_name(workflow, region), format!("{workflow}-stalled-{}", region.replace('-', "_")));
+        let Some(since) = outage.stalled else {
+            if std::mem::take(&mut outage.notified) {
+                let message = format!("{workflow} is no longer stalled for {region}.");
+                notices.notify(&incident, "resolved", &message, true);
+            }
+            return;
+        };
+        let reporter =
+            Some(situation.storage.epoch).filter(|_| self.is_reported_by_leader(situation, &watch));
+        let age = now.mono.since(since.mono);
+        // The leader has sent its notification once the trigger has been blocked for long enough.
+        if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
+            outage.reporter = reporter.filter(|_| !was_stalled);
+        }
+        // A trigger that ceases to be blocked is about to start.
+        let is_starting = watch.starting.is_some() && age < NOTIFY_BLOCKED_AFTER;
+        let is_due = !outage.notified
+            && age >= NOTIFY_AFTER
+            && !is_starting
+            && outage.reporter.is_none()
+            && situation.sites.is_none_or(|sites| sites.is_first_to_report_stall(&name));
+        if was_stalled && !is_due {
+            return;
+        }
+        let StallView { workflow, region, why, command, .. } =
+            self.stall_view(situation, &watch, since.wall, now);
+        let site = &situation.setup.config.site.name;
+        let words = format!(
+            "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
+        );
+        match is_due {
+            true => notices.notify(
+                &incident,
+                "stalled",
+                &format!("Clients may be sent to a lost region: {words}"),
+                false,
+            ),
+            false => events.push(Event::Sites { what: SitesEvent::Stalled, words }),
+        }
+        outage.notified |= is_due;
+    }
+
+    /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.
+    fn is_reported_by_leader(&self, situation: Situation<'_>, watch: &Watch) -> bool {
+        let (workflow, region) =
+            (&situation.setup.workflows[watch.workflow], watch.trigger(situation.setup).region);
+        let is_blocked = match situation.storage.decides() {
+            true => matches!(watch.state, TriggerState::Blocked { .. }),
+            false => self.describe_leader_triggers(situation, watch.workflow, Mono::default()).0 == "blocked",
+        };
+        let has_failed =
+            situation.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
+        has_failed
+            || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && situation.has_leader())
+    }
+
+    /// The names of the stalled triggers that this site would notify the channels of.
+    pub(super) fn stalled_triggers(&self, setup: &Setup) -> impl Iterator<Item = String> {
+        let is_own = |outage: &Outage| outage.stalled.is_some() && outage.reporter.is_none();
+        let stalled = self.all().iter().filter(move |watch| watch.outage.as_ref().is_some_and(is_own));
+        stalled.map(|watch| watch.names(setup)).map(|(workflow, region)| trigger_name(workflow, region))
+    }
+
+    /// For the workflow and the region of each trigger, whether its failover is stalled.
+    pub fn stall_states<'a>(&'a self, setup: &'a Setup) -> impl Iterator<Item = ((&'a str, &'a str), bool)> {
+        self.all().iter().map(|watch| (watch.names(setup), watch.stalled_since().is_some()))
+    }
+
+    /// The failovers that should have started and have not.
+    pub fn stalls(&self, situation: Situation<'_>, now: Now) -> Vec<StallView> {
+        let watches = self.all().iter();
+        watches
+            .filter_map(|watch| Some(self.stall_view(situation, watch, watch.stalled_since()?, now)))
+            .collect()
+    }
+
+    fn stall_view(&self, situation: Situation<'_>, watch: &Watch, since: Timestamp, now: Now) -> StallView {
+        let (workflow, region) = watch.names(situation.setup);
+        let (order, is_possible) = situation.stall_override(watch, now);
+        let command = command(&order, &format!("{region} is lost"), now.wall);
+        let remark = match order {
+            _ if !is_possible => "; the command is refused until that is repaired",
+            OrderKind::Dial { .. } if situation.sites.is_some_and(|sites| sites.cut_off().is_some()) => {
+                "; give the command at every site, because it applies only where it is given"
+            }
+            _ => "",
+        };
+        let why = self.stall_cause(situation, watch, now.mono) + remark;
+        StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
+    }
+
+    /// Why a trigger has not started its workflow.
+    pub(super) fn stall_cause(&self, situation: Situation<'_>, watch: &Watch, now: Mono) -> String {
+        let (workflow, trigger) =
+            (&situation.setup.workflows[watch.workflow], watch.trigger(situation.setup));
+        if let Some(why) = situation.sites.and_then(|sites| sites.obstacle(situation.setup, watch)) {
+            return why;
+        }
+        if let Some(why) =
+            situation.storage.store_trouble().filter(|_| situation.engine.has_open(&workflow.name))
+        {
+            return format!("its execution is paused, because the store fails: {why}");
+        }
+        if let Some(view) = situation.run_for_outage(workflow, trigger.region) {
+            return format!(
+                "{} has ended ({}), and a trigger starts once per outage",
+                view.id,
+                view.state.describe()
+            );
+        }
+        let words = match situation.storage.decides() {
+            true => situation.describe_watch(watch, now).1,
+            false => self.describe_leader_triggers(situation, watch.workflow, now).1,
+        };
+        let health = situation.turned(trigger.region).known_health().unwrap_or(Health::Unknown);
+        if words.is_empty() {
+            format!("the region counts as {health}, which does not trigger the workflow")
+        } else {
+            words
+        }
+    }
+}
+
+impl Situation<'_> {
     fn is_stalled(&self, watch: &Watch) -> bool {
-        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
+        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(self.setup).region);
         if self.engine.has_open(&workflow.name) {
             // An open execution reports its own problems, but only while some site runs it.
-            return !self.view().has_leader() || self.store_trouble().is_some();
+            return !self.has_leader() || self.storage.store_trouble().is_some();
         }
-        let from = watch.trigger(&self.setup).deactivate.unwrap_or(region);
-        let has_nothing_to_move = self.view().still_in(workflow, from).is_some_and(|still| still.is_empty());
+        let from = watch.trigger(self.setup).deactivate.unwrap_or(region);
+        let has_nothing_to_move = self.still_in(workflow, from).is_some_and(|still| still.is_empty());
         let is_done =
             |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
         // The journal keeps a limited number of ended executions.
@@ -79,7 +227,7 @@ impl Daemon {
 
     /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.
     fn has_run_for_outage(&self, workflow: &Workflow, region: RegionId) -> bool {
-        let episode = self.view().turned(region).known().and_then(|known| known.episode);
+        let episode = self.turned(region).known().and_then(|known| known.episode);
         episode.is_some()
             && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
     }
@@ -92,152 +240,28 @@ impl Daemon {
         (is_from_there && (is_since || self.has_run_for_outage(workflow, region))).then_some(newest)
     }
 
-    fn report_stall(&mut self, position: usize, was_stalled: bool, outage: &mut Outage, now: Now) {
-        if outage.stalled.is_none() && !was_stalled {
-            return;
-        }
-        let watch = self.triggers.all()[position].clone();
-        let (workflow, region) = watch.names(&self.setup);
-        let (name, incident) =
-            (trigger_name(workflow, region), format!("{workflow}-stalled-{}", region.replace('-', "_")));
-        let Some(since) = outage.stalled else {
-            if std::mem::take(&mut outage.notified) {
-                let message = format!("{workflow} is no longer stalled for {region}.");
-                self.notices.notify(&incident, "resolved", &message, true);
-            }
-            return;
-        };
-        let reporter = Some(self.epoch).filter(|_| self.is_reported_by_leader(&watch));
-        let age = now.mono.since(since.mono);
-        // The leader has sent its notification once the trigger has been blocked for long enough.
-        if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
-            outage.reporter = reporter.filter(|_| !was_stalled);
-        }
-        // A trigger that ceases to be blocked is about to start.
-        let is_starting = watch.starting.is_some() && age < NOTIFY_BLOCKED_AFTER;
-        let is_due = !outage.notified
-            && age >= NOTIFY_AFTER
-            && !is_starting
-            && outage.reporter.is_none()
-            && self.sites.as_ref().is_none_or(|sites| sites.is_first_to_report_stall(&name));
-        if was_stalled && !is_due {
-            return;
-        }
-        let StallView { workflow, region, why, command, .. } = self.stall_view(&watch, since.wall, now);
-        let site = &self.setup.config.site.name;
-        let words = format!(
-            "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
-        );
-        match is_due {
-            true => self.notices.notify(
-                &incident,
-                "stalled",
-                &format!("Clients may be sent to a lost region: {words}"),
-                false,
-            ),
-            false => self.events.push(Event::Sites { what: SitesEvent::Stalled, words }),
-        }
-        outage.notified |= is_due;
-    }
-
-    /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.
-    fn is_reported_by_leader(&self, watch: &Watch) -> bool {
-        let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup).region);
-        let is_blocked = match self.decides() {
-            true => matches!(watch.state, TriggerState::Blocked { .. }),
-            false => self.describe_leader_triggers(watch.workflow, Mono::default()).0 == "blocked",
-        };
-        let has_failed =
-            self.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
-        has_failed
-            || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && self.view().has_leader())
-    }
-
-    /// The names of the stalled triggers that this site would notify the channels of.
-    pub(super) fn stalled_triggers(&self) -> impl Iterator<Item = String> {
-        let is_own = |outage: &Outage| outage.stalled.is_some() && outage.reporter.is_none();
-        let stalled =
-            self.triggers.all().iter().filter(move |watch| watch.outage.as_ref().is_some_and(is_own));
-        stalled.map(|watch| watch.names(&self.setup)).map(|(workflow, region)| trigger_name(workflow, region))
-    }
-
-    /// For the workflow and the region of each trigger, whether its failover is stalled.
-    pub fn stall_states(&self) -> impl Iterator<Item = ((&str, &str), bool)> {
-        self.triggers.all().iter().map(|watch| (watch.names(&self.setup), watch.stalled_since().is_some()))
-    }
-
-    /// The failovers that should have started and have not.
-    pub fn stalls(&self, now: Now) -> Vec<StallView> {
-        let watches = self.triggers.all().iter();
-        watches.filter_map(|watch| Some(self.stall_view(watch, watch.stalled_since()?, now))).collect()
-    }
-
-    fn stall_view(&self, watch: &Watch, since: Timestamp, now: Now) -> StallView {
-        let (workflow, region) = watch.names(&self.setup);
-        let (order, is_possible) = self.stall_override(watch, now);
-        let command = command(&order, &format!("{region} is lost"), now.wall);
-        let remark = match order {
-            _ if !is_possible => "; the command is refused until that is repaired",
-            OrderKind::Dial { .. } if self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_some()) => {
-                "; give the command at every site, because it applies only where it is given"
-            }
-            _ => "",
-        };
-        let why = self.stall_cause(watch, now.mono) + remark;
-        StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
-    }
-
-    /// Why a trigger has not started its workflow.
-    pub(super) fn stall_cause(&self, watch: &Watch, now: Mono) -> String {
-        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
-        if let Some(why) = self.sites.as_ref().and_then(|sites| sites.obstacle(&self.setup, watch)) {
-            return why;
-        }
-        if let Some(why) = self.store_trouble().filter(|_| self.engine.has_open(&workflow.name)) {
-            return format!("its execution is paused, because the store fails: {why}");
-        }
-        if let Some(view) = self.run_for_outage(workflow, trigger.region) {
-            return format!(
-                "{} has ended ({}), and a trigger starts once per outage",
-                view.id,
-                view.state.describe()
-            );
-        }
-        let words = match self.decides() {
-            true => self.describe_watch(watch, now).1,
-            false => self.describe_leader_triggers(watch.workflow, now).1,
-        };
-        let health = self.view().turned(trigger.region).known_health().unwrap_or(Health::Unknown);
-        if words.is_empty() {
-            format!("the region counts as {health}, which does not trigger the workflow")
-        } else {
-            words
-        }
-    }
-
     /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
     fn stall_override(&self, watch: &Watch, now: Now) -> (OrderKind, bool) {
         let config = &self.setup.config;
-        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(&self.setup));
-        let ends = self.view().ends(workflow, Wish::of(trigger), &|_| true);
+        let (workflow, trigger) = (&self.setup.workflows[watch.workflow], watch.trigger(self.setup));
+        let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
         let ends = ends.or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true)).ok();
         let from = ends.map_or(trigger.region, |ends| ends.deactivate);
         let plan = ends.and_then(|ends| workflow.plan(config, ends).ok());
         let objections =
-            plan.as_ref().map(|plan| self.view().admit(plan, Initiator::Inquiry, now)).unwrap_or_default();
+            plan.as_ref().map(|plan| self.admit(plan, Initiator::Inquiry, now)).unwrap_or_default();
         let is_closed = objections.iter().any(|objection| objection.kind == Obstacle::Closed)
-            || self.sites.as_ref().is_some_and(|sites| sites.leader_lacks(&workflow.name));
+            || self.sites.is_some_and(|sites| sites.leader_lacks(&workflow.name));
         // A dial needs no store, but it is refused where the database would have to move first.
         let switched = workflow.services().into_iter().filter(|service| {
             config.services[*service].switched_by == SwitchedBy::Workflow
                 && self.traffic.is_dialled_to(config, *service, from)
         });
-        let dial =
-            || switched.into_iter().find_map(|service| self.view().way_by_dial(service, from, now).ok());
+        let dial = || switched.into_iter().find_map(|service| self.way_by_dial(service, from, now).ok());
         let first = match () {
-            () if self.is_recovering() => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),
-            () if self.off.is_some() && self.view().has_leader() => Some(OrderKind::AutomationOn),
-            () if is_closed && self.disarmed().is_some() => Some(OrderKind::Adopt),
+            () if self.storage.is_recovering() => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),
+            () if self.off.is_some() && self.has_leader() => Some(OrderKind::AutomationOn),
+            () if is_closed && self.arming.disarmed().is_some() => Some(OrderKind::Adopt),
             () if is_closed => dial(),
             () => None,
         };

@@ -1,59 +1,44 @@
 //! The part of the daemon's state that guards, admission and advice to operators may read.
 //!
-//! Code that takes a [`StateView`] can change nothing and cannot see triggers, notifications or the journal's queue. An
+//! Code that takes a [`Situation`] can change nothing and cannot see triggers or notifications. An
 //! inquiry about an order therefore finds the same objections as the order itself.
 
-use pointsman_base::{RegionId, no_such};
-use pointsman_config::Mode;
-use pointsman_region::RegionState;
-use pointsman_workflow::{By, Engine, Gate};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::daemon::Daemon;
+use pointsman_base::{Mono, Now, RegionId, no_such};
+use pointsman_config::{Mode, SwitchedBy};
+use pointsman_order::{Off, Refused, RefusedKind};
+use pointsman_region::RegionState;
+use pointsman_routing::{HealthTracker, Outside, Setup, Traffic};
+use pointsman_workflow::{By, Call, Engine, Gate, ObligationView};
+
 use super::load::Readings;
-use super::order::Off;
-use super::reply::{Refused, RefusedKind};
 use super::sites::Sites;
 use super::writer::Writers;
-use super::{HealthTracker, Setup, Traffic};
+use crate::arming::Arming;
+use crate::load::{Drains, LoadView};
+use crate::storage::Storage;
+use crate::view;
 
-/// Read access to health, traffic, executions and sites.
+/// Health, orders and executions at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct StateView<'a> {
-    pub(crate) setup: &'a Setup,
+pub struct Situation<'a> {
+    pub(crate) setup: &'a Arc<Setup>,
     pub(crate) senses: &'a HealthTracker,
     pub(crate) traffic: &'a Traffic,
     pub(crate) readings: &'a Readings,
     pub(crate) engine: &'a Engine,
     pub(crate) writers: &'a Writers,
+    pub(crate) arming: &'a Arming,
+    pub(crate) outside: &'a Outside,
+    pub(crate) storage: &'a Storage,
+    pub(crate) off: Option<&'a Off>,
     pub(crate) sites: Option<&'a Sites>,
-    off: Option<&'a Off>,
-    /// Why the store that workflows use cannot be written to.
-    store_failure: Option<&'a str>,
-    stopping: bool,
+    pub(crate) stopping: bool,
 }
 
-impl Daemon {
-    /// The state that orders and workflows are judged by.
-    pub fn view(&self) -> StateView<'_> {
-        StateView {
-            setup: &self.setup,
-            senses: &self.senses,
-            traffic: &self.traffic,
-            readings: &self.readings,
-            engine: &self.engine,
-            writers: &self.writers,
-            sites: self.sites.as_ref(),
-            off: self.off.as_ref(),
-            store_failure: match &self.sites {
-                Some(sites) => sites.outbox.failing(),
-                None => self.storeless.as_deref().or(self.outbox.failing()),
-            },
-            stopping: self.stopping,
-        }
-    }
-}
-
-impl<'a> StateView<'a> {
+impl<'a> Situation<'a> {
     /// Whether workflows may start and continue at this site.
     pub(super) fn gate(&self) -> Gate {
         if self.stopping {
@@ -65,7 +50,11 @@ impl<'a> StateView<'a> {
         if let Some(why) = self.sites.and_then(Sites::passive) {
             return Gate::Elsewhere(why);
         }
-        if let Some(why) = self.store_failure {
+        let store_failure = match self.sites {
+            Some(sites) => sites.outbox.failing(),
+            None => self.storage.store_trouble(),
+        };
+        if let Some(why) = store_failure {
             return Gate::StoreFailing(why.to_owned());
         }
         match (self.setup.config.mode, self.senses.self_check.blind(), self.off) {
@@ -86,7 +75,7 @@ impl<'a> StateView<'a> {
 
     /// The region's health that decides whether workflows start: what enough sites agree on, or what this site sees if
     /// it shares no store.
-    pub(super) fn turned(&self, region: RegionId) -> &'a RegionState {
+    pub fn turned(&self, region: RegionId) -> &'a RegionState {
         self.sites.map_or(&self.senses.regions[region], |sites| sites.seen_together(region))
     }
 
@@ -96,5 +85,45 @@ impl<'a> StateView<'a> {
             let names: Vec<_> = regions.names().collect();
             RefusedKind::NotFound.because(no_such("region", name, &names))
         })
+    }
+
+    pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, Refused> {
+        let services = &self.setup.config.services;
+        let found = services
+            .get(service)
+            .ok_or_else(|| RefusedKind::NotFound.because(format!("there is no service `{service}`")))?;
+        Ok(found.switched_by)
+    }
+
+    /// The load of a region; `None` if it has no `load`.
+    pub fn load_view(&self, drains: &Drains, region: RegionId, now: Mono) -> Option<LoadView> {
+        LoadView::of(&self.setup.config, region, self.readings, drains, now)
+    }
+
+    /// Whether every region's health is known, even if only from an earlier process.
+    pub fn knows_every_region(&self) -> bool {
+        self.senses.regions.values().all(|region| region.known().is_some())
+    }
+
+    /// Whether workflows may start and continue, and what prevents it.
+    pub fn automation(&self) -> view::Automation {
+        if let Some(elsewhere) = self.sites.and_then(|sites| sites.held_by_leader()) {
+            return view::Automation { enabled: elsewhere.is_empty(), because: elsewhere };
+        }
+        let because: Vec<String> =
+            self.gate().reason().into_iter().chain(self.engine.held().map(str::to_owned)).collect();
+        let mut seen = BTreeSet::new();
+        let because: Vec<String> = because.into_iter().filter(|why| seen.insert(why.clone())).collect();
+        view::Automation { enabled: because.is_empty(), because }
+    }
+
+    /// Whether a call is a wait that may be cancelled.
+    pub fn waits_in_vain(&self, call: &Call) -> bool {
+        self.engine.waits_in_vain(call)
+    }
+
+    /// All open obligations.
+    pub fn obligations(&self, now: Now) -> Vec<ObligationView> {
+        self.engine.obligations(now).collect()
     }
 }

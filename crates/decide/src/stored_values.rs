@@ -1,15 +1,14 @@
 //! Checks that this release can read the values of the stored state.
 
+use pointsman_order::Off;
 use pointsman_region::{Known, Override};
+use pointsman_routing::{ServiceMemory, StoredDial};
 use pointsman_stored::StateKey;
 use serde::de::DeserializeOwned;
 
-use super::ServiceMemory;
 use super::anycast::SiteOrder;
 use super::arming::Ahead;
-use super::dial_book::StoredDial;
 use super::homes::StoredHome;
-use super::order::Off;
 use super::sites::{Lineage, Stamp};
 use super::updates::{ZoneHead, read_set};
 use super::zones::SharedVersion;

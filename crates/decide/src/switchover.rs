@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use pointsman_base::{ClusterId, Timestamp};
 use pointsman_config::{ClusterKind, Trigger};
+use pointsman_order::{EvenIf, Order, OrderKind};
 use pointsman_workflow::Workflow;
 
-use super::daemon::Daemon;
 use super::schedule::{PATRONI, is_due};
 use super::text::moment;
-use super::{EvenIf, Order, OrderKind};
+use crate::state_view::Situation;
 
 /// How often a start that was refused is tried again.
 const AGAIN_EVERY: Duration = Duration::from_secs(10);
 
-impl Daemon {
+impl Situation<'_> {
     /// The orders that became due between two moments, each with the name of its workflow.
     pub(super) fn writers_to_follow(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
         let config = &self.setup.config;
@@ -48,9 +48,8 @@ impl Daemon {
         (after, now): (Timestamp, Timestamp),
     ) -> Option<Order> {
         let config = &self.setup.config;
-        let (from, to) =
-            (config.regions.name(trigger.region), config.regions.name(self.view().writer_of(cluster)?));
-        let moved = self.view().writer_moved(cluster).filter(|_| from != to)?;
+        let (from, to) = (config.regions.name(trigger.region), config.regions.name(self.writer_of(cluster)?));
+        let moved = self.writer_moved(cluster).filter(|_| from != to)?;
         // A later dial away from the writer is deliberate, and is respected.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)

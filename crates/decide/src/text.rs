@@ -17,7 +17,7 @@ pub fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
 }
 
 /// The owner and the reason of a reload, fit for terminals and logs. Each is `None` if it is empty.
-pub(super) fn owner_and_reason(by: Option<By>) -> (Option<String>, Option<String>) {
+pub(crate) fn owner_and_reason(by: Option<By>) -> (Option<String>, Option<String>) {
     let given = |text: &str| (!text.trim().is_empty()).then(|| legible_lines(text).into());
     by.map_or((None, None), |by| (given(&by.who), given(&by.why)))
 }

@@ -231,7 +231,7 @@ mod tests {
     use pointsman_region::{Assessment, Why};
 
     use super::*;
-    use crate::HealthTracker;
+    use pointsman_routing::HealthTracker;
 
     const SECOND: Duration = Duration::from_secs(1);
     const REGION: RegionId = RegionId(0);

@@ -1,7 +1,6 @@
 //! Undoes dials. A plan records the earlier dials of its services, and a failed execution restores them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use pointsman_base::{Expiry, Health, Now, ServiceId, listed};
 use pointsman_config::SwitchedBy;
@@ -9,41 +8,46 @@ use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
 
 use super::Event;
-use super::daemon::Daemon;
 use super::dials::applied;
 use super::text::describe_shares;
 use super::trigger::target_objection;
+use crate::planner::Planner;
+use crate::state_view::Situation;
+use crate::traffic_editor::TrafficEditor;
 
-impl Daemon {
+impl Planner<'_> {
     /// Adds the current state to a plan: the log positions of databases, the health of the source region, and the dials
     /// of the services that the plan moves.
     pub(super) fn informed(&self, plan: Plan) -> Plan {
         let mut plan = self.positions.informed(plan);
         for database in plan.databases_mut() {
-            self.add_last_promotion(database);
-            self.choose_candidate(database);
+            self.oversight.add_last_promotion(self.situation.engine, database);
+            self.situation.choose_candidate(database);
         }
         self.add_capacity_needs(&mut plan);
-        let region = self.setup.config.regions.id(&plan.deactivate);
-        let known = region.and_then(|region| self.senses.regions[region].known());
+        let region = self.situation.setup.config.regions.id(&plan.deactivate);
+        let known = region.and_then(|region| self.situation.senses.regions[region].known());
         plan.note_health(known.map_or(Health::Unknown, |known| known.health));
         // An execution that starts despite an objection was overridden by an operator, so its dials may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
-                dial.even_if_unfit = self.worsens(dial).is_some();
+                dial.even_if_unfit = self.situation.worsens(dial).is_some();
             }
         }
         for undo in &mut plan.rollback {
             let Op::Dial(dial) = &mut undo.stage.op else { continue };
             let names: Vec<String> = dial.services().map(str::to_owned).collect();
             let Some(undone) = &mut dial.undoes else { continue };
-            let before =
-                names.into_iter().filter_map(|name| Some((name.clone(), self.dialled_at_present(&name)?)));
+            let before = names
+                .into_iter()
+                .filter_map(|name| Some((name.clone(), self.situation.dialled_at_present(&name)?)));
             undone.before = before.collect();
         }
         plan
     }
+}
 
+impl Situation<'_> {
     /// How a service is dialled now.
     fn dialled_at_present(&self, service: &str) -> Option<Dialled> {
         let config = &self.setup.config;
@@ -64,13 +68,15 @@ impl Daemon {
         };
         Some(Dialled { shares, expires: None, out, left })
     }
+}
 
+impl TrafficEditor<'_> {
     /// Restores the dials that services had before a stage of the same execution changed them. A dial that was set by
     /// someone else since is kept.
     pub(super) fn undo_dial(&mut self, call: &Call, op: &DialOp, undone: &UndoneDial, now: Now) -> Outcome {
         let key = call.idempotency_key();
         let dialled_by = format!("{}/{}", call.execution, undone.stage);
-        let config = Arc::clone(&self.setup.config);
+        let config = &*self.setup.config;
         let dials = op.services().filter_map(|service| {
             let id = config.services.id(service)?;
             let dial = self.traffic.dial(id).filter(|dial| dial.by == dialled_by)?;
@@ -109,7 +115,7 @@ impl Daemon {
             });
             let expires = expires.map(Expiry::from);
             let dial = Dial { shares, expires, token: call.token, by: key.clone(), ..dial };
-            if let Err(newer) = self.traffic.set_dial(&config, id, dial, now.wall) {
+            if let Err(newer) = self.traffic.set_dial(config, id, dial, now.wall) {
                 return Outcome::Stale { reason: format!("{service} was dialled meanwhile by {}", newer.by) };
             }
             // The dial has ended the region's wait for failback, and dialling back would begin a cooldown. Both are

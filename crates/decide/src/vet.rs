@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use pointsman_base::{Now, Timestamp, show_span};
 use pointsman_config::SwitchedBy;
+use pointsman_order::{OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind};
 use pointsman_workflow::By;
 
-use super::daemon::Daemon;
-use super::reply::{Refused, RefusedKind};
-use super::{OVERRIDE_SPAN_MAX, Order, OrderKind};
+use crate::state_view::Situation;
+use crate::traffic_editor::may_dial;
 
-impl Daemon {
+impl Situation<'_> {
     /// Returns the order's reason, extended by the guards that it overrides. Changes nothing. Starts of workflows are
     /// checked by `admit` instead.
     ///
     /// # Errors
     /// Why the order is refused, and what would be accepted.
     pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, Refused> {
-        let view = self.view();
+        let view = *self;
         let pass = || view.pass(&order.what, view.against(&order.what, now), &order.reason, now);
         match &order.what {
             OrderKind::Override { region, kind, expires, .. } => {
@@ -38,7 +38,8 @@ impl Daemon {
                     self.traffic.override_of(id).is_some() || self.traffic.held_services(id).next().is_some();
                 // Another site may hold it.
                 let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
-                if !is_out && !elsewhere && !self.has_cooldown(id, now.wall) {
+                if !is_out && !elsewhere && !self.writers.has_cooldown(self.setup, self.traffic, id, now.wall)
+                {
                     return Err(RefusedKind::Conflict.because(format!(
                         "nothing to release: {region} has no override and no cooldown, and no service is waiting to fail back to it"
                     )));
@@ -54,7 +55,8 @@ impl Daemon {
                     }
                 }
                 let reason = pass()?;
-                self.may_dial(service, shares, self.order_token()).map_err(|why| why.to_string())?;
+                may_dial(self.setup, self.traffic, self.outside, service, shares, self.storage.order_token())
+                    .map_err(|why| why.to_string())?;
                 Ok(reason)
             }
             OrderKind::ReleaseDial { service } => {
@@ -84,7 +86,7 @@ fn stays_dialled(service: &str) -> String {
     )
 }
 
-pub(super) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
+pub(crate) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
     let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
     if span.is_zero() {
         return Err(RefusedKind::Invalid.because("`--expires` must be in the future"));

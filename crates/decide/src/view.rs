@@ -10,6 +10,7 @@ use pointsman_config::{Config, Layers, Location, Mode, SwitchedBy};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
 use pointsman_region::{Choice, Duty, Outcome, Pick, Reason, UNKNOWN, branch, explain_fastest, share};
+use pointsman_routing::{HealthTracker, Setup, Traffic};
 use pointsman_sign::ZoneView;
 use pointsman_stored::StoreUsage;
 use pointsman_workflow::Readiness;
@@ -19,7 +20,7 @@ use super::anycast::{Announcement, Cause, SiteDrain};
 use super::load::LoadView;
 use super::oversight::{AlertView, ProtectionView};
 use super::steering::{LossForecast, SteeringView};
-use super::{AliasView, HealthTracker, Knowledge, Setup, Traffic};
+use super::{AliasView, Knowledge};
 
 /// The daemon's whole state at one moment.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

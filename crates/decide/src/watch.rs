@@ -1,6 +1,7 @@
 //! Runs the triggers of all workflows: determines which workflows start automatically, and what prevents others from
 //! starting.
 
+mod describe;
 mod daemon;
 mod returns;
 
@@ -9,14 +10,18 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_config::Trigger;
+use pointsman_routing::Setup;
 use pointsman_workflow::{Receipt, Refusal};
 
-use super::Setup;
 use super::trigger::TriggerState;
+
+pub(crate) use returns::ReturnState;
+pub(crate) use returns::ReturnStep;
+pub(crate) use returns::skip_return;
 
 /// The triggers of all workflows, and the starts that they have asked for.
 #[derive(Debug, Default)]
-pub(super) struct Triggers {
+pub struct Triggers {
     /// In the order of the configuration.
     watches: Vec<Watch>,
     /// Starts that are not written yet: the trigger's position, and the occasion.
@@ -52,7 +57,7 @@ impl Triggers {
         }
     }
 
-    pub(super) fn all(&self) -> &[Watch] {
+    pub(crate) fn all(&self) -> &[Watch] {
         &self.watches
     }
 

@@ -5,11 +5,10 @@ mod daemon;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Mono, ServiceId, Timestamp};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::Setup;
 
 /// Where the writer of a cluster was last seen. Kept in the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -26,14 +25,14 @@ struct Writer {
 
 /// Where the writers of all databases are.
 #[derive(Debug, Default)]
-pub(super) struct Writers {
+pub(crate) struct Writers {
     /// By the cluster's name.
     known: BTreeMap<String, Writer>,
     /// Promotions since the last conclusion: cluster, and region of its new writer.
     promoted: Vec<(String, String)>,
     /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
     unasked: BTreeMap<String, Mono>,
-    /// See `StateView::clusters_of`.
+    /// See `Situation::clusters_of`.
     clusters: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
 }
 

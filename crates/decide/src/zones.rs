@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Now, ServiceId};
 use pointsman_config::{Config, SerialPolicy, ZoneFile};
+use pointsman_routing::{Setup, digest};
 use pointsman_stored::ZONES;
 use pointsman_table::{Answers, Change, Image};
 use pointsman_transfer::{
@@ -31,10 +32,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::together::{Basis, Together};
-use super::Setup;
 use super::event::Event;
 use super::journal::Outbox;
-use super::setup::digest;
 
 pub(super) use self::together::SharedVersion;
 

@@ -8,9 +8,13 @@
 //! - [`report`]: the timeline and figures of one execution
 
 mod execution;
+mod live_state;
+mod status;
 pub mod history;
 pub mod past;
 pub mod problems;
 pub mod snapshot;
 
 pub use execution::{Report, TimelineEntry, Written, report, report_begins};
+pub use live_state::present;
+pub use status::{explain, status, zones};

@@ -327,7 +327,7 @@ impl Simulation {
             return;
         }
         let daemon = &mut self.sites[site].daemon;
-        for (_, order) in daemon.due_by_schedule(now.wall - TICK, now.wall) {
+        for (_, order) in daemon.planner().due_by_schedule(now.wall - TICK, now.wall) {
             self.happenings.push((site, Happening::Scheduled(command(&order.what, &order.reason, now.wall))));
             if let Err(why) = daemon.order(order, now) {
                 self.happenings.push((site, Happening::Reply(Err(why))));

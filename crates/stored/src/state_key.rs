@@ -59,6 +59,7 @@ pub enum StateKey<'a> {
 }
 
 impl<'a> StateKey<'a> {
+    /// Reads a key. One that this release does not know becomes [`Self::Other`].
     pub fn parse(key: &'a str) -> Self {
         match key.split_once('/') {
             Some(("region", name)) => Self::Region(name),

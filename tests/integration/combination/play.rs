@@ -295,8 +295,14 @@ impl<'a> Run<'a> {
     fn reload(&mut self, version: usize) {
         let setup = self.setup(version);
         let listing = Listing::of(&setup, &self.without_services, &self.sites.all[0]);
-        self.sites.reload(&setup);
         let is_new = std::mem::replace(&mut self.version, version) != version;
+        // `diff` predicts the reload of its own site.
+        let first = if self.spills() { self.layout.sites } else { 1 };
+        self.sites.reload(&setup, 0..first);
+        if self.layout.sites == 1 || !self.spills() {
+            self.check_forecast(Rule::Diff, 0, |service, clients| listing.variants(service, clients, None));
+        }
+self.sites.reload(&setup, first..self.layout.sites);
         if is_new {
             self.reorder_db(self.layout.db_order(version)[0]);
         }
@@ -308,9 +314,6 @@ impl<'a> Run<'a> {
                 .for_each(|it| it.reloaded(oracle.keys.failback, self.sites.seconds()));
         }
         self.check();
-        if self.layout.sites == 1 || !self.spills() {
-            self.check_forecast(Rule::Diff, 0, |service, clients| listing.variants(service, clients, None));
-        }
     }
 
     fn restart(&mut self, site: usize) {

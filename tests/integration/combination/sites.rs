@@ -229,9 +229,7 @@ impl Sites {
         self.probe(PROBES);
     }
 
-    pub fn reload(&mut self, setup: &Arc<Setup>) {
-        for (site, name) in self.all.iter_mut().zip(SITES) {
-            site.daemon.reconfigure(setup.named(name), String::new());
+    pub fn reload(&mut self, setup: &Arc<Setup>, sites: std::ops::Range<usize>) { for site in sites { self.all[site].daemon.reconfigure(setup.named(SITES[site]), String::new());
         }
         self.settle();
     }

@@ -93,13 +93,14 @@ impl Facts {
     }
 }
 
-fn damage(mut checkout: Checkout, files: &[&str]) {
+/// `step`: only every such damage is tried.
+fn damage(mut checkout: Checkout, files: &[&str], step: usize) {
     let old = Facts::of(checkout.old.as_ref().unwrap());
     let [mut invalid, mut stopped, mut shown, mut without_effect] = [0; 4];
     for file in files {
         let text = checkout.read(file);
         let blanks = if file.ends_with(".yaml") { blanks(&text) } else { blank_records(&text) };
-        for damaged in cuts(&text).into_iter().chain(blanks) {
+        for damaged in cuts(&text).into_iter().chain(blanks).step_by(step) {
             checkout = checkout.write(file, &damaged);
             let line = text.lines().zip(damaged.lines()).take_while(|(old, new)| old == new).count() + 1;
             match checkout.compare() {
@@ -127,22 +128,24 @@ fn damage(mut checkout: Checkout, files: &[&str]) {
 #[test]
 fn the_example() {
     let files = ["pointsman.yaml", "zones/gtm.example.com.zone", "workflows/petstore-failover.yaml"];
-    damage(Checkout::shipped("pointsman.yaml"), &files);
+    damage(Checkout::shipped("pointsman.yaml"), &files, 1);
 }
 
 #[test]
 fn the_shop() {
-    damage(Checkout::shipped("shop.yaml"), &["shop.yaml", "workflows/shop-failover.yaml"]);
+    damage(Checkout::shipped("shop.yaml"), &["shop.yaml", "workflows/shop-failover.yaml"], 1);
 }
 
 #[test]
 fn the_reference() {
     let files =
         ["reference.yaml", "zones/example.net.zone", "zones/gtm.example.com.office.zone", "networks.txt"];
-    damage(Checkout::shipped("reference.yaml"), &files);
+    // All of them take minutes, so only `make test-long` tries them.
+let step = if std::env::var_os("POINTSMAN_TEST_TIMES").is_some() { 1 } else { 17 };
+damage(Checkout::shipped("reference.yaml"), &files, step);
 }
 
 #[test]
 fn included_files() {
-    damage(Checkout::company(), &[MAIN, TEAM, MANY, ZONE]);
+    damage(Checkout::company(), &[MAIN, TEAM, MANY, ZONE], 1);
 }

@@ -10,6 +10,7 @@ use pointsman_base::{Mono, Now, SourceText, Timestamp};
 use pointsman_config as config;
 use pointsman_config::Environment;
 use pointsman_region::Note;
+use pointsman_routing::Setup;
 use pointsman_table::{Client, Drawn, Image, address};
 use pointsman_wire::Name;
 use pointsman_workflow::Engine;
@@ -17,7 +18,7 @@ use serde_json::Value;
 
 use super::{Lookup, Resolved};
 use crate::alias_state::AliasState;
-use crate::{Daemon, Event, Restored, Setup};
+use crate::{Daemon, Event, Restored};
 
 const ZONE: &str =
     "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n@ MX 1 mail.elsewhere.\n@ ALIAS shop.cloud.test.\n";
@@ -96,12 +97,12 @@ impl World {
     }
 
     fn state(&self, target: &str) -> AliasState {
-        let views = self.daemon.alias_views();
+        let views = self.daemon.aliases().alias_views(self.daemon.setup());
         views.iter().find(|view| view.target == format!("{target}.")).unwrap().state
     }
 
     fn due(&self) -> Vec<String> {
-        self.daemon.due_aliases(self.now.mono).0.iter().map(ToString::to_string).collect()
+        self.daemon.aliases().due_aliases(self.now.mono).0.iter().map(ToString::to_string).collect()
     }
 
     fn restart(&mut self, answers: &str) {
@@ -140,13 +141,13 @@ const ONE: &str = "{east: {alias: east.cloud.test}, west: {a: [192.0.2.2]}}";
 fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     let mut world = World::new(ONE);
     assert_eq!(world.due(), ["east.cloud.test.", "shop.cloud.test."]);
-    assert!(!world.daemon.has_asked_for_aliases());
+    assert!(!world.daemon.aliases().has_asked_for_aliases());
     // A region without an address has no records, so clients get the address of another region.
     assert_eq!(world.answered("www.x.test"), Some(("192.0.2.2".to_owned(), 5)));
     assert_eq!(world.answered("x.test"), None);
     world.resolved("east.cloud.test", v4("192.0.2.9 192.0.2.8 192.0.2.9", 60));
     world.resolved("shop.cloud.test", v4("192.0.2.7", 600));
-    assert!(world.daemon.has_asked_for_aliases() && world.due().is_empty());
+    assert!(world.daemon.aliases().has_asked_for_aliases() && world.due().is_empty());
     let (addresses, ttl) = world.answered("www.x.test").unwrap();
     assert_eq!(addresses, "192.0.2.8 192.0.2.9");
     // The target is resolved again after 30 s, and every answer given before then expires by 60 s.
@@ -262,7 +263,7 @@ fn an_alias_that_points_back_here_is_not_resolved() {
     world.daemon.resolved(vec![back], world.now);
     world.after(0);
     assert_eq!(world.answered("x.test"), None);
-    let views = world.daemon.alias_views();
+    let views = world.daemon.aliases().alias_views(world.daemon.setup());
     let view = views.iter().find(|view| view.target == "shop.cloud.test.").unwrap();
     assert!(view.why.contains("leads back to www.x.test."), "{view:?}");
     assert_eq!(view.answers, ["x.test."]);
@@ -272,7 +273,7 @@ fn an_alias_that_points_back_here_is_not_resolved() {
 fn a_reload_brings_new_targets_with_their_addresses() {
     let mut world = World::new("{east: {a: [192.0.2.1]}, west: {a: [192.0.2.2]}}");
     let next = setup(BOTH, ZONE);
-    let unknown = world.daemon.unknown_aliases(&next);
+    let unknown = world.daemon.aliases().unknown_aliases(&next);
     assert!(unknown.contains(&host("east.cloud.test")), "{unknown:?}");
     world.resolved("east.cloud.test", v4("192.0.2.9", 60));
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.1");

@@ -3,88 +3,91 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Now, Timestamp, no_such};
+use pointsman_order::{Guard, Order, Refused, RefusedKind};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
 
 use super::advice::{Advice, Announcement, Cause, Facts, ProcessState, unobstructed};
 use super::drain::{SiteDrain, SiteOrder, describe_order};
 use super::state::{ANNOUNCED, Calm};
+use crate::anycast::Anycast;
 use crate::objection::{Objection, Obstacle};
 use crate::remark::Remark;
 use crate::sites::Sites;
+use crate::state_view::Situation;
+use crate::storage::Storage;
 use crate::text::moment;
 use crate::vet::expiry;
-use crate::{Daemon, Event, Guard, Knowledge, Order, Refused, RefusedKind, SitesEvent};
+use crate::{Event, Knowledge, SitesEvent};
 
-impl Daemon {
+impl Anycast {
     /// The advice for a BGP speaker, as of the last conclusion.
     pub fn announcement(&self) -> &Announcement {
-        &self.anycast.current
+        &self.current
     }
 
-    /// Records what the process knows about itself.
-    pub fn note_process(&mut self, process: ProcessState) {
-        self.anycast.process = process;
+    pub(crate) fn note_process(&mut self, process: ProcessState) {
+        self.process = process;
     }
 
-    /// Stores the advice for the process that continues to serve.
-    pub fn keep_announcement(&mut self) {
-        self.outbox.put(ANNOUNCED, &(self.anycast.current.state == Advice::Announce));
+    pub(crate) fn keep_announcement(&self, storage: &mut Storage) {
+        storage.outbox.put(ANNOUNCED, &(self.current.state == Advice::Announce));
     }
 
-    /// Records that queries have been answered all along, as in an upgrade, so that the advice does not change.
-    pub fn continues_to_serve(&mut self) {
-        self.anycast.continues = true;
-        if self.anycast.was_announced {
-            self.anycast.calm = Calm::LongEnough;
+    pub(crate) fn continues_to_serve(&mut self) {
+        self.continues = true;
+        if self.was_announced {
+            self.calm = Calm::LongEnough;
         }
     }
 
     /// The drains of sites that are in force.
     pub fn site_drains(&self) -> Vec<SiteDrain> {
-        let known = self.anycast.known.iter().flatten().filter(|(_, (_, ends))| ends.is_some());
+        let known = self.known.iter().flatten().filter(|(_, (_, ends))| ends.is_some());
         known.filter_map(|(site, (order, _))| order.drain_of(site)).collect()
     }
 
     /// The drain of this site.
-    pub fn own_drain(&self) -> Option<SiteDrain> {
-        self.site_drains().into_iter().find(|drain| drain.site == self.setup.config.site.name)
+    pub fn own_drain(&self, setup: &Setup) -> Option<SiteDrain> {
+        self.site_drains().into_iter().find(|drain| drain.site == setup.config.site.name)
     }
 
-    pub(crate) fn advise(&mut self, now: Now) {
-        self.follow_site_orders(now);
-        let (config, drain) = (&self.setup.config, self.own_drain());
+    pub(crate) fn advise(&mut self, situation: Situation<'_>, now: Now) {
+        let (config, drain) = (&situation.setup.config, self.own_drain(situation.setup));
         // The predecessor has just used the store, so the time until the first connection says nothing.
-        let is_resuming = self.anycast.continues && self.sites.as_ref().is_some_and(Sites::is_connecting);
+        let is_resuming = self.continues && situation.sites.is_some_and(Sites::is_connecting);
         let is_other = |site: &&String| **site != config.site.name;
-        let takes_queries = |site: &String| self.cause_at(site).is_ok_and(Cause::takes_queries);
+        let takes_queries = |site: &String| {
+            self.cause_at(situation.setup, situation.storage, site).is_ok_and(Cause::takes_queries)
+        };
         let facts = Facts {
-            process: &self.anycast.process,
-            is_serving: self.anycast.is_serving || self.anycast.continues,
+            process: &self.process,
+            is_serving: self.is_serving || self.continues,
             drain: drain.as_ref(),
             is_covered: is_resuming || config.sites.iter().filter(is_other).any(takes_queries),
-            blind: self.senses.self_check.blind().map(|blind| blind.description.as_str()),
-            gap: self.knowledge().and_then(Knowledge::gap),
-            alone: self.sites.as_ref().and_then(Sites::cut_off).filter(|_| !is_resuming),
+            blind: situation.senses.self_check.blind().map(|blind| blind.description.as_str()),
+            gap: situation.storage.knowledge().and_then(Knowledge::gap),
+            alone: situation.sites.and_then(Sites::cut_off).filter(|_| !is_resuming),
         };
         let obstacle = facts.obstacle();
-        let since = match self.anycast.calm {
+        let since = match self.calm {
             Calm::No => Some(now.mono),
             Calm::Since(since) => Some(since),
             Calm::LongEnough => None,
         };
-        self.anycast.calm = match since {
+        self.calm = match since {
             _ if obstacle.is_some() => Calm::No,
             Some(since) if now.mono.since(since) < config.dns_options.announce_after => Calm::Since(since),
             _ => Calm::LongEnough,
         };
-        let has_settled = matches!(self.anycast.calm, Calm::LongEnough);
-        self.anycast.current = obstacle.unwrap_or_else(|| unobstructed(has_settled));
+        let has_settled = matches!(self.calm, Calm::LongEnough);
+        self.current = obstacle.unwrap_or_else(|| unobstructed(has_settled));
     }
 
     /// The state of a site, or words after its name that say why it is not known.
-    fn cause_at(&self, site: &str) -> Result<Cause, &'static str> {
-        match &self.sites {
-            _ if site == self.setup.config.site.name => Ok(self.anycast.current.cause),
+    fn cause_at(&self, setup: &Setup, storage: &Storage, site: &str) -> Result<Cause, &'static str> {
+        match &storage.sites {
+            _ if site == setup.config.site.name => Ok(self.current.cause),
             None => Err("shares no store with this site"),
             Some(sites) => match sites.report_of(site) {
                 Some(report) => report.anycast.ok_or("runs a release that does not report its state"),
@@ -94,14 +97,20 @@ impl Daemon {
     }
 
     /// Puts stored orders into force, and ends drains that have expired.
-    fn follow_site_orders(&mut self, now: Now) {
-        let is_first = self.anycast.known.is_none();
-        let mut before = self.anycast.known.take().unwrap_or_default();
+    pub(crate) fn follow_site_orders(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        events: &mut Vec<Event>,
+        now: Now,
+    ) {
+        let is_first = self.known.is_none();
+        let mut before = self.known.take().unwrap_or_default();
         let (mut known, mut news) = (BTreeMap::new(), Vec::new());
-        for site in &self.setup.config.sites {
-            let stored = match &self.sites {
+        for site in &setup.config.sites {
+            let stored = match &storage.sites {
                 Some(sites) => sites.written_order_for(site),
-                None => self.anycast.embedded.get(site).cloned(),
+                None => self.embedded.get(site).cloned(),
             };
             let Some(order) = stored else { continue };
             let mut ends = match before.remove(site).filter(|(before, _)| *before == order) {
@@ -116,34 +125,118 @@ impl Daemon {
             }
             known.insert(site.clone(), (order, ends));
         }
-        self.anycast.known = Some(known);
+        self.known = Some(known);
         // The previous process has reported what was stored before the start.
         for (site, expires, owner, reason) in news.into_iter().filter(|_| !is_first) {
             let what = if expires.is_some() { SitesEvent::Drained } else { SitesEvent::Released };
             let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
             let words = format!("{}{by}: {reason}", describe_order(&site, expires));
-            self.events.push(Event::Sites { what, words });
-            if self.storeless.is_none() {
-                self.outbox.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
+            events.push(Event::Sites { what, words });
+            if storage.storeless.is_none() {
+                storage.outbox.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
             }
         }
     }
 
     /// A site's drain, also if it is not written yet. The guard must see the order that came just before.
-    fn ordered_drain(&self, site: &str, now: Now) -> Option<SiteDrain> {
-        let order = match &self.sites {
+    fn ordered_drain(&self, storage: &Storage, site: &str, now: Now) -> Option<SiteDrain> {
+        let order = match &storage.sites {
             Some(sites) => sites.newest_order_for(site)?,
-            None => self.anycast.embedded.get(site)?.clone(),
+            None => self.embedded.get(site)?.clone(),
         };
-        let is_in_force = match self.anycast.known.as_ref().and_then(|known| known.get(site)) {
+        let is_in_force = match self.known.as_ref().and_then(|known| known.get(site)) {
             Some((known, ends)) if *known == order => ends.is_some(),
             _ => order.expires > Some(now.wall),
         };
         order.drain_of(site).filter(|_| is_in_force)
     }
 
-    pub(crate) fn check_site_name(&self, site: &str) -> Result<(), Refused> {
-        let config = &self.setup.config;
+    /// Objects unless another site is known to be announced normally.
+    fn against_draining_site(
+        &self,
+        setup: &Setup,
+        storage: &Storage,
+        site: &str,
+        now: Now,
+    ) -> Option<Objection> {
+        let mut states = Vec::new();
+        for other in setup.config.sites.iter().filter(|other| *other != site) {
+            let state = match self.cause_at(setup, storage, other) {
+                _ if self.ordered_drain(storage, other, now).is_some() => Cause::Drained.describe(),
+                Ok(Cause::Serving) => return None,
+                Ok(cause) => cause.describe(),
+                Err(why) => why,
+            };
+            states.push(format!("{other} {state}"));
+        }
+        let states = if states.is_empty() { "there is no other site".to_owned() } else { states.join("; ") };
+        let why = format!("{site} may be the last site that is announced: {states}");
+        Some(Objection::new(Obstacle::Guard(Guard::Last), why))
+    }
+
+    /// Checks an order to drain a site. Returns what to store, and the reply.
+    pub(crate) fn drain_site(
+        &self,
+        situation: Situation<'_>,
+        site: &str,
+        expires: Timestamp,
+        order: Order,
+        now: Now,
+    ) -> Result<(SiteOrder, String), Refused> {
+        situation.storage.check_site_name(situation.setup, site)?;
+        expiry(expires, now)?;
+        let report = situation.sites.and_then(|sites| sites.report_of(site));
+        if report.is_some_and(|report| report.anycast.is_none()) {
+            return Err(RefusedKind::Conflict.because(format!(
+                "{site} runs a release that is too old to be drained, so nothing was done: upgrade it, or stop its BGP speaker"
+            )));
+        }
+        let even_if_last = order.what.overrides(Guard::Last);
+        // The flag has an effect even if the guard does not object, so the journal always has it.
+        let reason = match self.against_draining_site(situation.setup, situation.storage, site, now) {
+            None if even_if_last => format!("{} ({})", order.reason, Guard::Last.flag()),
+            objection => situation.pass(&order.what, Vec::from_iter(objection), &order.reason, now)?,
+        };
+        let drain = SiteOrder { owner: order.owner, reason, expires: Some(expires), even_if_last };
+        let effect = match self.cause_at(situation.setup, situation.storage, site) {
+            Err(_) => "it is disconnected, so it is not withdrawn before it reaches the shared store",
+            Ok(_) if even_if_last => "it stays withdrawn even if no other site is announced",
+            Ok(_) => "it returns as a last resort if no other site is announced",
+        };
+        Ok((drain, format!("site {site} is drained until {}; {effect}", moment(expires))))
+    }
+
+    /// Ends the drain of a site, and returns the answer for the operator.
+    pub(crate) fn release_site(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        site: &str,
+        order: Order,
+        now: Now,
+    ) -> Result<String, Refused> {
+        storage.check_site_name(setup, site)?;
+        let drain = self.ordered_drain(storage, site, now);
+        let drain = drain.ok_or_else(|| format!("nothing to release: site {site} is not drained"))?;
+        let Order { owner, reason, .. } = order;
+        self.store_site_order(storage, site, SiteOrder { owner, reason, expires: None, even_if_last: false });
+        Ok(format!("site {site} is released; it was drained: {drain}"))
+    }
+
+    pub(crate) fn store_site_order(&mut self, storage: &mut Storage, site: &str, order: SiteOrder) {
+        match &mut storage.sites {
+            Some(sites) => sites.share_order_for(site, &order),
+            None => {
+                storage.outbox.put(StateKey::SiteDrain(site), &order);
+                self.embedded.insert(site.to_owned(), order);
+            }
+        }
+    }
+}
+
+impl Storage {
+    pub(crate) fn check_site_name(&self, setup: &Setup, site: &str) -> Result<(), Refused> {
+        let config = &setup.config;
         if !config.sites.iter().any(|known| known == site) {
             return Err(RefusedKind::NotFound.because(no_such(
                 "site",
@@ -156,77 +249,6 @@ impl Daemon {
             false => {
                 Err(RefusedKind::Invalid
                     .because(format!("the sites share no store: give this order at {site}")))
-            }
-        }
-    }
-
-    /// Objects unless another site is known to be announced normally.
-    fn against_draining_site(&self, site: &str, now: Now) -> Option<Objection> {
-        let mut states = Vec::new();
-        for other in self.setup.config.sites.iter().filter(|other| *other != site) {
-            let state = match self.cause_at(other) {
-                _ if self.ordered_drain(other, now).is_some() => Cause::Drained.describe(),
-                Ok(Cause::Serving) => return None,
-                Ok(cause) => cause.describe(),
-                Err(why) => why,
-            };
-            states.push(format!("{other} {state}"));
-        }
-        let states = if states.is_empty() { "there is no other site".to_owned() } else { states.join("; ") };
-        let why = format!("{site} may be the last site that is announced: {states}");
-        Some(Objection::new(Obstacle::Guard(Guard::Last), why))
-    }
-
-    /// Drains a site, and returns the answer for the operator.
-    pub(crate) fn drain_site(
-        &mut self,
-        site: &str,
-        expires: Timestamp,
-        order: Order,
-        now: Now,
-    ) -> Result<String, Refused> {
-        self.check_site_name(site)?;
-        expiry(expires, now)?;
-        let report = self.sites.as_ref().and_then(|sites| sites.report_of(site));
-        if report.is_some_and(|report| report.anycast.is_none()) {
-            return Err(RefusedKind::Conflict.because(format!(
-                "{site} runs a release that is too old to be drained, so nothing was done: upgrade it, or stop its BGP speaker"
-            )));
-        }
-        let even_if_last = order.what.overrides(Guard::Last);
-        // The flag has an effect even if the guard does not object, so the journal always has it.
-        let reason = match self.against_draining_site(site, now) {
-            None if even_if_last => format!("{} ({})", order.reason, Guard::Last.flag()),
-            objection => self.view().pass(&order.what, Vec::from_iter(objection), &order.reason, now)?,
-        };
-        self.store_site_order(
-            site,
-            SiteOrder { owner: order.owner, reason, expires: Some(expires), even_if_last },
-        );
-        let effect = match self.cause_at(site) {
-            Err(_) => "it is disconnected, so it is not withdrawn before it reaches the shared store",
-            Ok(_) if even_if_last => "it stays withdrawn even if no other site is announced",
-            Ok(_) => "it returns as a last resort if no other site is announced",
-        };
-        Ok(format!("site {site} is drained until {}; {effect}", moment(expires)))
-    }
-
-    /// Ends the drain of a site, and returns the answer for the operator.
-    pub(crate) fn release_site(&mut self, site: &str, order: Order, now: Now) -> Result<String, Refused> {
-        self.check_site_name(site)?;
-        let drain = self.ordered_drain(site, now);
-        let drain = drain.ok_or_else(|| format!("nothing to release: site {site} is not drained"))?;
-        let Order { owner, reason, .. } = order;
-        self.store_site_order(site, SiteOrder { owner, reason, expires: None, even_if_last: false });
-        Ok(format!("site {site} is released; it was drained: {drain}"))
-    }
-
-    fn store_site_order(&mut self, site: &str, order: SiteOrder) {
-        match &mut self.sites {
-            Some(sites) => sites.share_order_for(site, &order),
-            None => {
-                self.outbox.put(StateKey::SiteDrain(site), &order);
-                self.anycast.embedded.insert(site.to_owned(), order);
             }
         }
     }

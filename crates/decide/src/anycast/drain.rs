@@ -49,7 +49,7 @@ impl fmt::Display for SiteDrain {
 }
 
 /// A drain or its end, for the log and the history.
-pub(crate) fn describe_order(site: &str, expires: Option<Timestamp>) -> String {
+pub fn describe_order(site: &str, expires: Option<Timestamp>) -> String {
     match expires {
         Some(expires) => format!("drain site {site} until {}", moment(expires)),
         None => format!("end the drain of site {site}"),

@@ -13,4 +13,5 @@ mod state;
 pub use advice::{Advice, Announcement, Cause, ProcessState};
 pub use drain::SiteDrain;
 pub(crate) use drain::SiteOrder;
+pub use drain::describe_order;
 pub(crate) use state::Anycast;

@@ -23,7 +23,7 @@ pub(super) enum Calm {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Anycast {
+pub struct Anycast {
     pub current: Announcement,
     pub process: ProcessState,
     pub is_serving: bool,

@@ -4,21 +4,19 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Now, ServiceId};
 use pointsman_config::SwitchedBy;
+use pointsman_order::{EvenIf, OrderKind, suggested};
+use pointsman_routing::{HomeCondition, names_of};
 
 use super::{Homes, Move, awaits_leader, shared_entry};
-use crate::command::suggested;
-use crate::dial_book::names_of;
-use crate::state_view::StateView;
-use crate::traffic::HomeCondition;
+use crate::state_view::Situation;
 use crate::view::StayingService;
-use crate::{EvenIf, OrderKind};
 
 /// The most services that the status lists. Each needs the plan of a workflow.
 const LISTED_MAX: usize = 20;
 
 impl Homes {
     /// The first services that do not follow their policy.
-    pub(crate) fn views(&self, view: StateView<'_>, now: Now) -> Vec<StayingService> {
+    pub fn views(&self, view: Situation<'_>, now: Now) -> Vec<StayingService> {
         let config = &*view.setup.config;
         let views = self.open_moves(view).take(LISTED_MAX).map(|(id, asked)| StayingService {
             service: config.services.name(id).to_string(),
@@ -34,7 +32,7 @@ impl Homes {
     }
 
     /// By DNS name, the services that a changed policy cannot move freely.
-    pub(crate) fn conditions(&self, view: StateView<'_>, now: Now) -> BTreeMap<String, HomeCondition> {
+    pub(crate) fn conditions(&self, view: Situation<'_>, now: Now) -> BTreeMap<String, HomeCondition> {
         let config = &*view.setup.config;
         let mut conditions = BTreeMap::new();
         // Thousands of services may have the same databases and no checks of their own.
@@ -72,7 +70,7 @@ impl Homes {
 }
 
 /// The workflow that makes a move, or else the dial.
-fn order_for(view: StateView<'_>, id: ServiceId, Move { from, to, .. }: &Move, now: Now) -> OrderKind {
+fn order_for(view: Situation<'_>, id: ServiceId, Move { from, to, .. }: &Move, now: Now) -> OrderKind {
     let config = &*view.setup.config;
     let leaves = from.gains(to).find_map(|name| config.regions.id(name));
     let workflows = view.setup.workflows.iter().filter(|workflow| workflow.services().contains(&id));

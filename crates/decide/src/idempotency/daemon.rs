@@ -1,23 +1,31 @@
 //! Answers repeated orders, and stores the answers to new ones.
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_order::{Accepted, AcceptedKind, Order, OrderKind, OrderRequest, Refused, RefusedKind, Reply};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
-use pointsman_workflow::{Receipt, Record, Subject};
+use pointsman_workflow::{Engine, Receipt, Record, Subject};
 
 use super::{Answered, Claim, FirstAnswer, displaced};
+use crate::idempotency::Answers;
 use crate::journal::Values;
-use crate::reply::{Accepted, AcceptedKind, Pending, Refused, RefusedKind, Reply};
-use crate::{Daemon, Order, OrderKind, OrderRequest};
+use crate::reply::{Pending, Replies};
+use crate::storage::Storage;
 
 /// The reply of the workflow engine to an order that concerns no execution.
 const DONE: &str = "done";
 
-impl Daemon {
+impl Storage {
     /// The claim of an order to its key; `None` if it has no key.
     ///
     /// # Errors
     /// The key could not prevent a second execution of this order.
-    pub(crate) fn claim(&self, request: &OrderRequest, now: Now) -> Result<Option<Claim>, Refused> {
+    pub(crate) fn claim(
+        &self,
+        setup: &Setup,
+        request: &OrderRequest,
+        now: Now,
+    ) -> Result<Option<Claim>, Refused> {
         let OrderRequest { order, idempotency_key: Some(key), received } = request else { return Ok(None) };
         if !order.what.takes_idempotency_key() {
             return Err(
@@ -28,7 +36,7 @@ impl Daemon {
             order.what,
             OrderKind::Run { .. } | OrderKind::Drill { .. } | OrderKind::EndDrill { .. }
         );
-        if starts && self.sites.is_none() && self.setup.config.sites.len() > 1 {
+        if starts && self.sites.is_none() && setup.config.sites.len() > 1 {
             return Err(RefusedKind::Invalid.because(
                 "the sites share no store, so an idempotency key cannot prevent another site from starting \
                         the workflow again: give the order without a key, and at one site only",
@@ -38,16 +46,29 @@ impl Daemon {
     }
 
     /// The claim of an order without a key; `None` if no site would repeat the order.
-    pub(crate) fn generate_claim(&mut self, order: &Order, now: Now) -> Option<Claim> {
+    pub(crate) fn generate_claim(
+        &self,
+        setup: &Setup,
+        rng: &mut fastrand::Rng,
+        order: &Order,
+        now: Now,
+    ) -> Option<Claim> {
         (self.sites.is_some() && order.what.takes_idempotency_key())
-            .then(|| Claim::generated(&self.setup.config.site.name, self.rng.u64(..), order, now.wall))
+            .then(|| Claim::generated(&setup.config.site.name, rng.u64(..), order, now.wall))
     }
 
+    fn shared_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
+        self.sites.as_ref()?.answered(&claim.key).filter(|answered| !answered.is_expired(now))
+    }
+}
+
+impl Answers {
     /// Whether a request that was just answered has done nothing, because another request has used its key.
     ///
     /// Only the stored answer can tell: two sites can receive the same order before either knows of the other.
-    pub(crate) fn was_repetition(&self, claim: &Claim, now: Now) -> bool {
-        self.first_answer(claim, now.wall).is_some_and(|first| first.received != claim.received)
+    pub(crate) fn was_repetition(&self, setup: &Setup, storage: &Storage, claim: &Claim, now: Now) -> bool {
+        self.first_answer(setup, storage, claim, now.wall)
+            .is_some_and(|first| first.received != claim.received)
     }
 
     /// The result of an order that was given at this site, if it repeats an earlier one.
@@ -56,32 +77,37 @@ impl Daemon {
     /// The key was used for another order.
     pub(crate) fn repeated(
         &self,
+        setup: &Setup,
+        engine: &Engine,
+        storage: &Storage,
         claim: &Claim,
         what: &OrderKind,
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
-        match self.local_answer(claim, now.wall) {
+        match self.local_answer(setup, storage, claim, now.wall) {
             Some(answered) => {
                 let is_local =
-                    self.setup.config.sites.len() > 1 && self.shared_answer(claim, now.wall).is_none();
+                    setup.config.sites.len() > 1 && storage.shared_answer(claim, now.wall).is_none();
                 let kind = if is_local { AcceptedKind::Local } else { AcceptedKind::Stored };
-                self.answer_again(claim, answered, kind, what).map(Some)
+                answer_again(engine, storage, claim, answered, kind, what).map(Some)
             }
-            None => self.repeated_at_any_site(claim, what, now),
+            None => self.repeated_at_any_site(engine, storage, claim, what, now),
         }
     }
 
     /// Like [`Self::repeated`], but ignores what this site has carried out without the shared store.
     pub(crate) fn repeated_at_any_site(
         &self,
+        engine: &Engine,
+        storage: &Storage,
         claim: &Claim,
         what: &OrderKind,
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
-        if let Some(answered) = self.shared_answer(claim, now.wall) {
-            return self.answer_again(claim, answered, AcceptedKind::Stored, what).map(Some);
+        if let Some(answered) = storage.shared_answer(claim, now.wall) {
+            return answer_again(engine, storage, claim, answered, AcceptedKind::Stored, what).map(Some);
         }
-        let waiting = self.answers.waiting.iter().find(|(_, first)| first.key == claim.key);
+        let waiting = self.waiting.iter().find(|(_, first)| first.key == claim.key);
         let Some((receipt, first)) = waiting else { return Ok(None) };
         claim.check_repeats(&first.fingerprint)?;
         Ok(Some(Pending::Engine(*receipt)))
@@ -91,97 +117,69 @@ impl Daemon {
     ///
     /// # Errors
     /// The key was used for another order.
-    pub(crate) fn is_repeated(&self, claim: &Claim, now: Now) -> Result<bool, Refused> {
-        let first = self.first_answer(claim, now.wall);
+    pub(crate) fn is_repeated(
+        &self,
+        setup: &Setup,
+        storage: &Storage,
+        claim: &Claim,
+        now: Now,
+    ) -> Result<bool, Refused> {
+        let first = self.first_answer(setup, storage, claim, now.wall);
         first.map_or(Ok(false), |first| claim.check_repeats(&first.fingerprint).map(|()| true))
     }
 
-    fn first_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
-        self.local_answer(claim, now).or_else(|| self.shared_answer(claim, now))
+    fn first_answer(
+        &self,
+        setup: &Setup,
+        storage: &Storage,
+        claim: &Claim,
+        now: Timestamp,
+    ) -> Option<Answered> {
+        self.local_answer(setup, storage, claim, now).or_else(|| storage.shared_answer(claim, now))
     }
 
-    fn local_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
-        let stored = self.answers.local.get(&claim.key).filter(|answered| !answered.is_expired(now));
+    fn local_answer(
+        &self,
+        setup: &Setup,
+        storage: &Storage,
+        claim: &Claim,
+        now: Timestamp,
+    ) -> Option<Answered> {
+        let stored = self.local.get(&claim.key).filter(|answered| !answered.is_expired(now));
         stored.cloned().or_else(|| {
             // This site has lost leadership before it could write the answer.
-            let (owed, site) = (self.sites.as_ref()?.owed_claim(&claim.key)?, &self.setup.config.site.name);
+            let (owed, site) = (storage.sites.as_ref()?.owed_claim(&claim.key)?, &setup.config.site.name);
             let message = format!("the order applies only at {site}; the next leader gets it");
             Some(owed.answered(FirstAnswer::Message(message), now))
         })
     }
 
-    fn shared_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
-        self.sites.as_ref()?.answered(&claim.key).filter(|answered| !answered.is_expired(now))
-    }
-
-    fn answer_again(
-        &self,
-        claim: &Claim,
-        first: Answered,
-        kind: AcceptedKind,
-        what: &OrderKind,
-    ) -> Result<Pending, Refused> {
-        claim.check_repeats(&first.fingerprint)?;
-        let reply = match first.answer {
-            // The first order may not be written yet, so this answer waits for the store too.
-            FirstAnswer::Message(message) => {
-                let accepted = Accepted { kind, ..Accepted::stored(message) };
-                return Ok(Pending::Write(accepted, self.ticket(what).of_repetition()));
-            }
-            FirstAnswer::Reply(reply) => reply,
-            FirstAnswer::Started { workflow, tag, after } => {
-                let id = self.engine.started_after(after, &workflow, &tag);
-                let gone = || {
-                    format!(
-                        "the order has started `{workflow}` already, and that execution is no longer stored"
-                    )
-                };
-                id.ok_or_else(gone)?.to_string()
-            }
-        };
-        Ok(Pending::Nothing(Ok(Accepted::stored(reply))))
-    }
-
-    /// Remembers the result of an order that was just carried out.
-    pub(crate) fn keep_result(&mut self, claim: &Claim, what: &OrderKind, result: &Pending, now: Now) {
-        match result {
-            // Only a leader is asked for a generated key. Without room, the order's time alone prevents a repetition.
-            Pending::Write(..) if !(claim.is_chosen() || (self.decides() && self.has_room_for_answer())) => {}
-            Pending::Write(accepted, _) => {
-                self.keep_answer(claim, FirstAnswer::message(&accepted.message), now.wall);
-                self.tie_to_effect(&claim.key, what, now);
-            }
-            Pending::Engine(receipt) => drop(self.answers.waiting.insert(*receipt, claim.clone())),
-            Pending::Leader(_) | Pending::Nothing(_) => {}
-        }
-    }
-
-    fn keep_answer(&mut self, claim: &Claim, answer: FirstAnswer, now: Timestamp) {
+    fn keep_answer(&mut self, storage: &mut Storage, claim: &Claim, answer: FirstAnswer, now: Timestamp) {
         let answered = claim.answered(answer, now);
         let (prefix, limit) = claim.pool();
-        if let Some(sites) = self.sites.as_mut().filter(|sites| sites.leads()) {
+        if let Some(sites) = storage.sites.as_mut().filter(|sites| sites.leads()) {
             for old in displaced(&sites.all_answered(prefix), limit, now) {
                 sites.share_answered(&old, None);
             }
             return sites.share_answered(&claim.key, Some(&answered));
         }
-        for old in displaced(&self.answers.local, limit, now) {
-            self.answers.local.remove(&old);
-            self.outbox.remove(old);
+        for old in displaced(&self.local, limit, now) {
+            self.local.remove(&old);
+            storage.outbox.remove(old);
         }
-        self.outbox.put(&claim.key, &answered);
-        self.answers.local.insert(claim.key.clone(), answered);
+        storage.outbox.put(&claim.key, &answered);
+        self.local.insert(claim.key.clone(), answered);
     }
 
     /// The answers that must be written together with the engine's next records.
-    pub(crate) fn answers_in_batch(&self, now: Now) -> Values {
-        let answers = self.engine.receipts_in_batch().filter_map(|(receipt, record)| {
-            let claim = self.answers.waiting.get(&receipt)?;
+    pub(crate) fn answers_in_batch(&self, engine: &Engine, storage: &Storage, now: Now) -> Values {
+        let answers = engine.receipts_in_batch().filter_map(|(receipt, record)| {
+            let claim = self.waiting.get(&receipt)?;
             let answer = match record {
                 Record::Started(started) => FirstAnswer::Started {
                     workflow: started.plan.workflow.clone(),
                     tag: started.tag.clone(),
-                    after: self.head,
+                    after: storage.head,
                 },
                 Record::Order(pointsman_workflow::Order {
                     of: Subject::Execution(id) | Subject::Stage { execution: id, .. },
@@ -189,26 +187,85 @@ impl Daemon {
                 }) => FirstAnswer::Reply(id.to_string()),
                 _ => FirstAnswer::Reply(DONE.to_owned()),
             };
-            let key =
-                if self.sites.is_some() { StateKey::Other(&claim.key).shared() } else { claim.key.clone() };
+            let key = if storage.sites.is_some() {
+                StateKey::Other(&claim.key).shared()
+            } else {
+                claim.key.clone()
+            };
             Some((key, Some(serde_json::json!(claim.answered(answer, now.wall)))))
         });
         answers.collect()
     }
 
     /// Replies to an order that the engine has journaled, and to its repetitions.
-    pub(crate) fn reply_stored(&mut self, receipt: Receipt, execution: Option<String>, now: Now) {
+    pub(crate) fn reply_stored(
+        &mut self,
+        replies: &mut Replies,
+        storage: &mut Storage,
+        receipt: Receipt,
+        execution: Option<String>,
+        now: Now,
+    ) {
         // Scripts and callers of webhooks parse this reply.
         let reply = execution.unwrap_or_else(|| DONE.to_owned());
-        if let Some(claim) = self.answers.waiting.remove(&receipt) {
-            self.keep_answer(&claim, FirstAnswer::Reply(reply.clone()), now.wall);
+        if let Some(claim) = self.waiting.remove(&receipt) {
+            self.keep_answer(storage, &claim, FirstAnswer::Reply(reply.clone()), now.wall);
         }
-        self.reply(receipt, &Ok(Accepted::stored(reply)));
+        self.reply(replies, receipt, &Ok(Accepted::stored(reply)));
     }
 
     /// Replies to an order that has waited for the engine, and to its repetitions.
-    pub(crate) fn reply(&mut self, receipt: Receipt, reply: &Reply) {
-        self.answers.waiting.remove(&receipt);
-        self.replies.end_engine_wait(receipt, reply);
+    pub(crate) fn reply(&mut self, replies: &mut Replies, receipt: Receipt, reply: &Reply) {
+        self.waiting.remove(&receipt);
+        replies.end_engine_wait(receipt, reply);
     }
+
+    /// Keeps an order's result for its repetitions. Returns whether it must be written together with the order's effect.
+    pub(crate) fn note_result(
+        &mut self,
+        storage: &mut Storage,
+        claim: &Claim,
+        result: &Pending,
+        now: Now,
+    ) -> bool {
+        match result {
+            // Only a leader is asked for a generated key. Without room, the order's time alone prevents a repetition.
+            Pending::Write(..)
+                if !(claim.is_chosen() || (storage.decides() && storage.has_room_for_answer())) => {}
+            Pending::Write(accepted, _) => {
+                self.keep_answer(storage, claim, FirstAnswer::message(&accepted.message), now.wall);
+                return true;
+            }
+            Pending::Engine(receipt) => drop(self.waiting.insert(*receipt, claim.clone())),
+            Pending::Leader(_) | Pending::Nothing(_) => {}
+        }
+        false
+    }
+}
+
+fn answer_again(
+    engine: &Engine,
+    storage: &Storage,
+    claim: &Claim,
+    first: Answered,
+    kind: AcceptedKind,
+    what: &OrderKind,
+) -> Result<Pending, Refused> {
+    claim.check_repeats(&first.fingerprint)?;
+    let reply = match first.answer {
+        // The first order may not be written yet, so this answer waits for the store too.
+        FirstAnswer::Message(message) => {
+            let accepted = Accepted { kind, ..Accepted::stored(message) };
+            return Ok(Pending::Write(accepted, storage.ticket(what).of_repetition()));
+        }
+        FirstAnswer::Reply(reply) => reply,
+        FirstAnswer::Started { workflow, tag, after } => {
+            let id = engine.started_after(after, &workflow, &tag);
+            let gone = || {
+                format!("the order has started `{workflow}` already, and that execution is no longer stored")
+            };
+            id.ok_or_else(gone)?.to_string()
+        }
+    };
+    Ok(Pending::Nothing(Ok(Accepted::stored(reply))))
 }

@@ -5,6 +5,7 @@ mod number;
 mod readings;
 mod view;
 
+pub(crate) use drain::DrainInputs;
 pub(crate) use drain::Drains;
 pub use drain::{Drain, DrainCause, DrainEnd, Ended, Progress, stored_drain};
 pub use number::show_load;

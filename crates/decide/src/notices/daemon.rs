@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Now, Token, is_span_unit, stable_hash};
 use pointsman_config::Channel;
+use pointsman_routing::Setup;
 use pointsman_workflow::{
     Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, NotifyOp, Op, OrderVerb, Outcome,
     Receiver, State, spans,
@@ -12,25 +13,37 @@ use pointsman_workflow::{
 use super::{
     ANNOUNCED, Announcement, CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, STATE, SentNotice, TRACE,
 };
-use crate::Daemon;
+use crate::notices::Notices;
+use crate::oversight::Oversight;
+use crate::seen::Nodes;
+use crate::state_view::Situation;
+use crate::storage::Storage;
 
-impl Daemon {
+impl Notices {
     /// Like [`super::Notices::notify`], but the message is stored until every channel has it, so that the next process or the
     /// next leader site sends it if this one does not.
-    pub(crate) fn announce(&mut self, incident: &str, state: &str, message: &str, settled: bool) {
-        if !self.setup.config.channels.is_empty() {
-            self.notices.notify(incident, state, message, settled);
-            self.notices.announced.insert(incident.to_owned());
+    pub(crate) fn announce(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        incident: &str,
+        state: &str,
+        message: &str,
+        settled: bool,
+    ) {
+        if !setup.config.channels.is_empty() {
+            self.notify(incident, state, message, settled);
+            self.announced.insert(incident.to_owned());
             let announcement = Announcement { state: state.to_owned(), message: message.to_owned(), settled };
-            self.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+            storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
         }
     }
 
     /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
     /// after a flip, or had a question that was sent. The trace collector gets every execution.
-    pub(crate) fn note_ends(&mut self, ended: &[ExecutionView]) {
-        self.notices.stale = true;
-        let config = &self.setup.config;
+    pub(crate) fn note_ends(&mut self, setup: &Setup, storage: &mut Storage, ended: &[ExecutionView]) {
+        self.stale = true;
+        let config = &setup.config;
         let channels: BTreeSet<String> = config.channels.keys().cloned().collect();
         let others =
             config.channels.iter().filter(|(_, channel)| !matches!(channel, Channel::Pagerduty { .. }));
@@ -38,21 +51,19 @@ impl Daemon {
         let (traced, anybody) = (config.traces.is_some(), config.traces.is_some() || !channels.is_empty());
         for view in ended.iter().filter(|_| anybody) {
             let id = &view.id.0;
-            let asked =
-                self.notices.pending.iter().any(|((execution, ..), it)| execution == id && it.under_way);
+            let asked = self.pending.iter().any(|((execution, ..), it)| execution == id && it.under_way);
             // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
             let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
             let moved = view.moves.iter().any(|moved| moved.done.is_some());
             let concerns_people = view.state == State::Failed
                 || (moved && !notified && matches!(view.cause, Cause::Flip { .. }))
                 || asked
-                || self.notices.delivered.contains_key(id);
+                || self.delivered.contains_key(id);
             let resolves = notified && without_incidents != channels;
             if concerns_people || resolves || traced {
-                let told = self.notices.delivered.entry(id.clone()).or_default();
+                let told = self.delivered.entry(id.clone()).or_default();
                 // A question that timed out may have arrived, so its incident must be resolved too.
-                let attempted =
-                    self.notices.pending.iter().filter(|((of, ..), it)| of == id && it.attempts > 0);
+                let attempted = self.pending.iter().filter(|((of, ..), it)| of == id && it.attempts > 0);
                 for ((_, subject, _), _) in attempted {
                     told.entry(subject.clone()).or_default();
                 }
@@ -63,30 +74,152 @@ impl Daemon {
                     );
                 }
                 let told = told.clone();
-                self.remember(format!("{KEY}{id}"), Some(&told));
+                storage.remember(format!("{KEY}{id}"), Some(&told));
             }
         }
     }
 
-    /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
-    pub(crate) fn take_notices(&mut self, now: Now) -> Vec<Call> {
-        if self.stopping || self.outbox.is_held() {
-            return Vec::new();
+    pub(crate) fn notice_ended(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        rng: &mut fastrand::Rng,
+        call: &Call,
+        outcome: &Outcome,
+        now: Now,
+    ) {
+        let Op::Notify(op) = &call.op else { return };
+        let (execution, about) = (&call.execution.0, &call.stage);
+        let which = (execution.clone(), about.clone(), op.channel.clone());
+        let Some(pending) = self.pending.get_mut(&which) else { return };
+        let taken = matches!(outcome, Outcome::Applied { .. });
+        let said = (execution.clone(), about.clone());
+        let is_said = self.messages.contains_key(&said);
+        let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
+        if !taken && !given_up {
+            pending.under_way = false;
+            pending.until = now.mono + RETRY.wait(pending.attempts, rng);
+            return;
         }
-        if std::mem::take(&mut self.notices.stale) {
-            self.gather_notices(now);
+        self.pending.remove(&which);
+        let told = self.delivered.entry(execution.clone()).or_default();
+        told.entry(about.clone()).or_default().insert(op.channel.clone());
+        let channels = &setup.config.channels;
+        let key = format!("{KEY}{execution}");
+        if is_said {
+            if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
+                self.messages.remove(&said);
+                self.delivered.remove(execution);
+                if self.announced.remove(execution) {
+                    storage.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
+                }
+            }
+            return;
         }
-        let epoch = self.epoch;
-        let config = &self.setup.config;
-        let due = self.notices.pending.iter_mut().filter(|(_, it)| !it.under_way && it.until <= now.mono);
+        let traced = setup.config.traces.is_none() || told.contains_key(TRACE);
+        match traced
+            && told.get(OVER).is_some_and(|told| channels.keys().all(|channel| told.contains(channel)))
+        {
+            // No more messages about this execution will follow.
+            true => {
+                self.delivered.remove(execution);
+                storage.remember(&key, None::<&()>);
+            }
+            false => {
+                let told = told.clone();
+                storage.remember(&key, Some(&told));
+            }
+        }
+    }
+
+    /// Computes every message that a channel must still get.
+    /// Returns the state keys that are no longer needed.
+    pub(crate) fn gather_notices(
+        &mut self,
+        situation: Situation<'_>,
+        nodes: &Nodes,
+        oversight: &Oversight,
+        now: Now,
+    ) -> Vec<String> {
+        let mut obsolete = Vec::new();
+        let channels: Vec<String> = situation.setup.config.channels.keys().cloned().collect();
+        let collector = situation.setup.config.traces.is_some();
+        let mut traces: Vec<(String, String)> = Vec::new();
+        let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
+        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
+        let leads = situation.storage.decides();
+        let mut waiting =
+            if channels.is_empty() || !leads { Vec::new() } else { situation.engine.waiting(now) };
+        oversight.add_headlines(situation, nodes, &mut waiting);
+        let console = situation.setup.config.console_url.as_deref();
+        for view in &waiting {
+            let ask = |decision: &Decision| {
+                (view.id.0.clone(), subject(decision), (question(view, decision, console), false))
+            };
+            wanted.extend(view.decisions.iter().map(ask));
+        }
+        let said = &self.messages;
+        let own = said.iter().filter(|((of, _), _)| leads || !self.announced.contains(of));
+        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
+        let told: Vec<String> =
+            self.delivered.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+        let disarmed = situation.arming.disarmed().filter(|_| leads);
+        if let Some(why) = &disarmed {
+            let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
+            wanted.push((STATE.to_owned(), about, (why.clone(), false)));
+        }
+        for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
+            match oversight
+                .execution(situation, nodes, &execution, now)
+                .filter(|_| collector || !channels.is_empty())
+            {
+                Some(view) if view.ended.is_some() => {
+                    if collector {
+                        let site = &situation.setup.config.site.name;
+                        traces.push((execution.clone(), spans(&view, site).to_string()));
+                    }
+                    let settled = view.state != State::Failed;
+                    wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
+                }
+                Some(_) => {}
+                None => {
+                    self.delivered.remove(&execution);
+                    obsolete.push(format!("{KEY}{execution}"));
+                }
+            }
+        }
+        let stands: BTreeSet<(&str, &str)> = wanted
+            .iter()
+            .map(|(of, about, _)| (of.as_str(), about.as_str()))
+            .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
+            .collect();
+        self.pending.retain(|(execution, about, channel), _| {
+            stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
+        });
+        for (execution, spans) in &traces {
+            self.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
+        }
+        for (execution, about, (text, settled)) in &wanted {
+            for channel in &channels {
+                self.want(execution, about, channel, (text, *settled), now.mono);
+            }
+        }
+        obsolete
+    }
+
+    /// The messages to send now.
+    pub(crate) fn take_due(&mut self, setup: &Setup, storage: &Storage, now: Now) -> Vec<Call> {
+        let epoch = storage.epoch;
+        let config = &setup.config;
+        let due = self.pending.iter_mut().filter(|(_, it)| !it.under_way && it.until <= now.mono);
         let calls = due.filter_map(|((execution, about, channel), pending)| {
             let to = match about.as_str() {
                 TRACE => Receiver::Traces { traces: Collector::from(config.traces.as_ref()?) },
                 _ => Receiver::from(config.channels.get(channel)?),
             };
             (pending.under_way, pending.attempts) = (true, pending.attempts + 1);
-            let (incident, resolves) =
-                incidents(about, pending.settled, self.notices.delivered.get(execution));
+            let (incident, resolves) = incidents(about, pending.settled, self.delivered.get(execution));
             Some(Call {
                 execution: ExecutionId(execution.clone()),
                 stage: about.clone(),
@@ -109,115 +242,6 @@ impl Daemon {
             })
         });
         calls.collect()
-    }
-
-    /// Records whether a channel has accepted a message.
-    pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
-        let Op::Notify(op) = &call.op else { return };
-        let (execution, about) = (&call.execution.0, &call.stage);
-        let which = (execution.clone(), about.clone(), op.channel.clone());
-        let Some(pending) = self.notices.pending.get_mut(&which) else { return };
-        let taken = matches!(outcome, Outcome::Applied { .. });
-        let said = (execution.clone(), about.clone());
-        let is_said = self.notices.messages.contains_key(&said);
-        let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
-        if !taken && !given_up {
-            pending.under_way = false;
-            pending.until = now.mono + RETRY.wait(pending.attempts, &mut self.rng);
-            return;
-        }
-        self.notices.pending.remove(&which);
-        let told = self.notices.delivered.entry(execution.clone()).or_default();
-        told.entry(about.clone()).or_default().insert(op.channel.clone());
-        let channels = &self.setup.config.channels;
-        let key = format!("{KEY}{execution}");
-        if is_said {
-            if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
-                self.notices.messages.remove(&said);
-                self.notices.delivered.remove(execution);
-                if self.notices.announced.remove(execution) {
-                    self.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
-                }
-            }
-            return;
-        }
-        let traced = self.setup.config.traces.is_none() || told.contains_key(TRACE);
-        match traced
-            && told.get(OVER).is_some_and(|told| channels.keys().all(|channel| told.contains(channel)))
-        {
-            // No more messages about this execution will follow.
-            true => {
-                self.notices.delivered.remove(execution);
-                self.remember(&key, None::<&()>);
-            }
-            false => {
-                let told = told.clone();
-                self.remember(&key, Some(&told));
-            }
-        }
-    }
-
-    /// Computes every message that a channel must still get.
-    fn gather_notices(&mut self, now: Now) {
-        let channels: Vec<String> = self.setup.config.channels.keys().cloned().collect();
-        let collector = self.setup.config.traces.is_some();
-        let mut traces: Vec<(String, String)> = Vec::new();
-        let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
-        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
-        let leads = self.decides();
-        let mut waiting = if channels.is_empty() || !leads { Vec::new() } else { self.engine.waiting(now) };
-        self.add_headlines(&mut waiting);
-        let console = self.setup.config.console_url.as_deref();
-        for view in &waiting {
-            let ask = |decision: &Decision| {
-                (view.id.0.clone(), subject(decision), (question(view, decision, console), false))
-            };
-            wanted.extend(view.decisions.iter().map(ask));
-        }
-        let said = &self.notices.messages;
-        let own = said.iter().filter(|((of, _), _)| leads || !self.notices.announced.contains(of));
-        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
-        let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
-        let told: Vec<String> =
-            self.notices.delivered.keys().filter(|about| leads && !is_said(about)).cloned().collect();
-        let disarmed = self.disarmed().filter(|_| leads);
-        if let Some(why) = &disarmed {
-            let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
-            wanted.push((STATE.to_owned(), about, (why.clone(), false)));
-        }
-        for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
-            match self.execution(&execution, now).filter(|_| collector || !channels.is_empty()) {
-                Some(view) if view.ended.is_some() => {
-                    if collector {
-                        let site = &self.setup.config.site.name;
-                        traces.push((execution.clone(), spans(&view, site).to_string()));
-                    }
-                    let settled = view.state != State::Failed;
-                    wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
-                }
-                Some(_) => {}
-                None => {
-                    self.notices.delivered.remove(&execution);
-                    self.outbox.remove(format!("{KEY}{execution}"));
-                }
-            }
-        }
-        let stands: BTreeSet<(&str, &str)> = wanted
-            .iter()
-            .map(|(of, about, _)| (of.as_str(), about.as_str()))
-            .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
-            .collect();
-        self.notices.pending.retain(|(execution, about, channel), _| {
-            stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
-        });
-        for (execution, spans) in &traces {
-            self.notices.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
-        }
-        for (execution, about, (text, settled)) in &wanted {
-            for channel in &channels {
-                self.notices.want(execution, about, channel, (text, *settled), now.mono);
-            }
-        }
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_order::OrderKind;
 use serde::{Deserialize, Serialize};
 
 use super::Problem;
-use crate::OrderKind;
 
 /// How long a problem must be absent before its alert ends.
 const RESOLVED_AFTER: Duration = Duration::from_secs(3);
@@ -122,7 +122,7 @@ struct Tracked {
 
 /// An alert has begun or ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum AlertChange {
+pub(crate) enum AlertChange {
     Raised(AlertKind),
     Resolved(AlertKind),
 }

@@ -4,18 +4,25 @@ use pointsman_base::Now;
 use pointsman_promotion::{OpenPromotion, WriterHistory};
 use pointsman_workflow::DatabaseRole;
 
-use crate::Daemon;
+use crate::oversight::Oversight;
+use crate::state_view::Situation;
 
-impl Daemon {
+impl Oversight {
     /// What is recorded about the writer of a cluster.
-    pub fn writer_history(&self, cluster: &str, now: Now) -> WriterHistory {
-        let history = &self.oversight.history;
-        let current = history.last(&self.engine, cluster);
+    pub fn writer_history(&self, situation: Situation<'_>, cluster: &str, now: Now) -> WriterHistory {
+        let history = &self.history;
+        let current = history.last(situation.engine, cluster);
         let promotion = current.or_else(|| history.stored(cluster)).cloned();
         let superseded = current.is_none() && promotion.is_some();
-        WriterHistory { promotion, superseded, open: self.open_promotions(cluster, now).unwrap_or_default() }
+        WriterHistory {
+            promotion,
+            superseded,
+            open: situation.open_promotions(cluster, now).unwrap_or_default(),
+        }
     }
+}
 
+impl Situation<'_> {
     fn open_promotions(&self, cluster: &str, now: Now) -> Option<Vec<OpenPromotion>> {
         let id = self.engine.holder(cluster)?.id;
         let (plan, view) = (self.engine.plan(id)?, self.engine.execution(&id.0, now)?);

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, ServiceId};
 use pointsman_cluster::{DatabaseFacts, NodeView, Round};
+use pointsman_routing::Setup;
 use pointsman_workflow::{DatabaseOp, DatabaseRole, NodeRole, Owed, OwedFence, Promotion, databases};
 
 use super::alerts::Alerts;
 use super::replication::{Replication, facts};
 use super::{Assessment, Successor};
-use crate::{Setup, seen};
+use crate::seen;
 
 /// Time before a second obligation is opened for a server that still accepts writes. It doubles up to the maximum.
 const REOPEN_AFTER: Duration = Duration::from_secs(30);

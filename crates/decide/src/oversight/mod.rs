@@ -27,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub(crate) use self::returned::add_rejoins;
 pub use alerts::{AlertKind, AlertView};
 pub(super) use history::KEY as PROMOTION_KEY;
 pub(super) use losses::KEY as LOSS_KEY;
@@ -79,7 +80,7 @@ impl DatabaseEvent {
 
 /// The state of the watch over all databases.
 #[derive(Debug)]
-pub(super) struct Oversight {
+pub struct Oversight {
     databases: BTreeMap<String, Database>,
     /// Clusters with a round that has not been assessed.
     probed: BTreeSet<String>,

@@ -5,13 +5,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use pointsman_base::Now;
+use pointsman_order::{EvenIf, Guard, OrderKind, command};
 use pointsman_workflow::{DatabaseRole, ExecutionId, Gate, Moved, NodeRole, OrderVerb, Plan, Subject};
 
 use super::database::Database;
 use super::{AlertKind, AlertView, Problem, Route, describe};
 use crate::admit::Initiator;
 use crate::objection::{Obstacle, overriding_all};
-use crate::{Daemon, EvenIf, Guard, OrderKind, command};
+use crate::planner::Planner;
+use crate::state_view::Situation;
 
 /// Maximum number of workflows that are tried for one move.
 const WORKFLOWS_MAX: usize = 8;
@@ -33,19 +35,20 @@ impl Remedy {
     }
 }
 
-impl Daemon {
+impl Planner<'_> {
     /// All alerts about databases that are raised.
     pub fn database_alerts(&self, now: Now) -> Vec<AlertView> {
-        let each = self.watched_databases().flat_map(|cluster| AlertKind::ALL.map(|kind| (cluster, kind)));
+        let each =
+            self.oversight.watched_databases().flat_map(|cluster| AlertKind::ALL.map(|kind| (cluster, kind)));
         each.filter_map(|(cluster, kind)| self.database_alert(cluster, kind, now)).collect()
     }
 
-    pub(super) fn database_alert(&self, cluster: &str, kind: AlertKind, now: Now) -> Option<AlertView> {
+    pub(crate) fn database_alert(&self, cluster: &str, kind: AlertKind, now: Now) -> Option<AlertView> {
         let database = self.oversight.databases.get(cluster)?;
         let (problem, since) = database.alerts.raised(kind)?;
         let (what, order) = match database.alerts.is_present(kind) {
             true => {
-                let last = self.oversight.history.last(&self.engine, cluster);
+                let last = self.oversight.history.last(self.situation.engine, cluster);
                 let Remedy { advice, order } = self.remedy(database, problem, now);
                 (
                     format!("{} {advice}", describe::problem(database, problem, last)),
@@ -61,10 +64,12 @@ impl Daemon {
     fn remedy(&self, database: &Database, problem: &Problem, now: Now) -> Remedy {
         let cluster = &database.scope.op.cluster;
         let promoted =
-            self.oversight.history.last(&self.engine, cluster).map(|last| database.successor(last));
+            self.oversight.history.last(self.situation.engine, cluster).map(|last| database.successor(last));
         let promoted = promoted.map(|successor| successor.servers).unwrap_or_default();
-        let last_writer =
-            self.view().writer_of(database.scope.id).map(|id| &**self.setup.config.regions.name(id));
+        let last_writer = self
+            .situation
+            .writer_of(database.scope.id)
+            .map(|id| &**self.situation.setup.config.regions.name(id));
         let region = |server: usize| database.region_of(server);
         // Of several writers the promoted one stays, or else the one that was the writer before.
         let rank = |at: &usize| (promoted.contains(at), Some(region(*at)) == last_writer, Reverse(*at));
@@ -73,7 +78,7 @@ impl Daemon {
                 // A replaced server may have accepted writes last, between its return and its fence.
                 let successor = promoted.iter().find(|at| database.probed()[**at].role != NodeRole::Standby);
                 let last_writer = successor.map(|at| region(*at)).or(last_writer);
-                let Some(to) = self.next_writer(database, last_writer) else {
+                let Some(to) = self.situation.next_writer(database, last_writer) else {
                     return Remedy::none(
                         "No standby can take over: start or repair the last writer.".to_owned(),
                     );
@@ -83,8 +88,8 @@ impl Daemon {
             Problem::SeveralWriters(servers) => {
                 let to = servers.iter().copied().max_by_key(rank).unwrap_or_default();
                 let other = servers.iter().copied().find(|at| *at != to);
-                let is_owed = |at| self.engine.owes_fence(cluster, &database.scope.op.nodes[at]);
-                let advice = match other.filter(|at| is_owed(*at) && self.view().gate() == Gate::Open) {
+                let is_owed = |at| self.situation.engine.owes_fence(cluster, &database.scope.op.nodes[at]);
+                let advice = match other.filter(|at| is_owed(*at) && self.situation.gate() == Gate::Open) {
                     Some(other) => {
                         format!("Pointsman is fencing {}. If that fails:", database.name_of(other))
                     }
@@ -105,7 +110,7 @@ impl Daemon {
                     || (!database.alerts.is_present(AlertKind::ReplacedWriter)
                         && database.having(NodeRole::Fenced).next().is_none()
                         && Some(database.probed()[to].progress.0) == newest);
-                let dial = self.dial_to(routes, region(to), now).filter(|_| is_trusted);
+                let dial = self.situation.dial_to(routes, region(to), now).filter(|_| is_trusted);
                 let run =
                     || self.move_to(database, problem, routes.first().map(|it| &*it.region), region(to), now);
                 let is_one = routes.iter().all(|route| route.service == routes[0].service);
@@ -132,7 +137,7 @@ impl Daemon {
             Problem::UnfencedServers(servers) => {
                 let owed = servers
                     .iter()
-                    .find_map(|at| self.engine.fence_owed(cluster, &database.scope.op.nodes[*at]));
+                    .find_map(|at| self.situation.engine.fence_owed(cluster, &database.scope.op.nodes[*at]));
                 let advice = "Once you have made sure that it cannot accept writes:".to_owned();
                 return Remedy { advice, order: owed.map(|id| Box::new(OrderKind::resolve(id))) };
             }
@@ -143,6 +148,95 @@ impl Daemon {
         }
     }
 
+    /// The order that makes a region the only writer and sends the clients there.
+    ///
+    /// # Errors
+    /// What must be done first.
+    fn move_to(
+        &self,
+        database: &Database,
+        problem: &Problem,
+        from: Option<&str>,
+        to: &str,
+        now: Now,
+    ) -> Result<OrderKind, Remedy> {
+        if self.situation.off.is_some() {
+            return Err(Remedy::order(
+                "Automation is off. First turn it on:".to_owned(),
+                OrderKind::AutomationOn,
+            ));
+        }
+        if self.situation.arming.disarmed().is_some() {
+            return Err(Remedy::order(
+                "Role changes are disarmed. First arm them:".to_owned(),
+                OrderKind::Adopt,
+            ));
+        }
+        let cluster = &database.scope.op.cluster;
+        if let Some(holder) = self.situation.engine.holder(cluster) {
+            if holder.is_for_return && holder.may_be_cancelled {
+                let of = Subject::Execution(holder.id.clone());
+                let cancel = OrderKind::Steer {
+                    of,
+                    word: OrderVerb::Cancel,
+                    question: None,
+                    even_if: EvenIf::default(),
+                };
+                let advice = format!("{} is open and holds the database. First cancel it:", holder.id);
+                return Err(Remedy::order(advice, cancel));
+            }
+            return Err(self.situation.steer_open(holder.id, cluster, problem, now));
+        }
+        let quarantined = |id| {
+            let advice =
+                format!("{to} is quarantined until it is fenced. If it must become the writer, first:");
+            Remedy::order(advice, OrderKind::resolve(id))
+        };
+        let cannot = |why: String| Remedy::none(format!("No workflow can move the writer to {to}: {why}."));
+        let plan = self.plan_towards(database, from, to, now).map_err(cannot)?;
+        let objections = self.situation.admit(&plan, Initiator::Inquiry, now);
+        if let Some(refusal) =
+            objections.iter().find(|it| matches!(it.kind, Obstacle::Closed | Obstacle::Busy))
+        {
+            return Err(cannot(refusal.why.clone()));
+        }
+        let run = OrderKind::Run {
+            workflow: plan.workflow,
+            activate: Some(plan.activate),
+            deactivate: plan.deactivate,
+            parameters: BTreeMap::new(),
+            even_if: EvenIf::default(),
+        };
+        overriding_all(run, objections).map_err(quarantined)
+    }
+
+    /// Of the plans that promote a region, the one with the fewest objections.
+    fn plan_towards(
+        &self,
+        database: &Database,
+        from: Option<&str>,
+        to: &str,
+        now: Now,
+    ) -> Result<Plan, String> {
+        let op = &database.scope.op;
+        let mut others = from.into_iter().chain(op.nodes.iter().map(|node| &*node.region));
+        let from = others.find(|from| *from != to).ok_or("the database has no other region")?;
+        let promotes = |plan: &Plan| {
+            let mut ops = plan.stages.iter().filter_map(|stage| stage.op.database());
+            ops.any(|own| own.cluster == op.cluster && own.role == DatabaseRole::Writer && own.region == to)
+        };
+        let workflows = database.scope.workflows.iter().take(WORKFLOWS_MAX);
+        let plans = workflows
+            .map(|at| self.plan(&self.situation.setup.workflows[*at].name, Some(to), from, &BTreeMap::new()));
+        let best = plans
+            .flatten()
+            .filter(promotes)
+            .min_by_key(|plan| self.situation.admit(plan, Initiator::Inquiry, now).len());
+        best.ok_or_else(|| format!("none moves it there from {from}"))
+    }
+}
+
+impl Situation<'_> {
     /// The server that should become the writer of a cluster without one: the standby in another region that has most
     /// of the log, or else one in the last writer's region. A standby cannot take over from a fenced primary whose
     /// timeline it has not followed, or whose remaining log it does not receive, so then it is that primary.
@@ -177,95 +271,8 @@ impl Daemon {
         config.regions.id(region).filter(|id| regions.contains(id) && !self.engine.owes(region))?;
         let shares = BTreeMap::from([(region.to_owned(), 100)]);
         let dial = OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() };
-        let objections = self.view().against(&dial, now);
+        let objections = self.against(&dial, now);
         overriding_all(dial, objections).ok().filter(|dial| !dial.overrides(Guard::Standby))
-    }
-
-    /// The order that makes a region the only writer and sends the clients there.
-    ///
-    /// # Errors
-    /// What must be done first.
-    fn move_to(
-        &self,
-        database: &Database,
-        problem: &Problem,
-        from: Option<&str>,
-        to: &str,
-        now: Now,
-    ) -> Result<OrderKind, Remedy> {
-        if self.off.is_some() {
-            return Err(Remedy::order(
-                "Automation is off. First turn it on:".to_owned(),
-                OrderKind::AutomationOn,
-            ));
-        }
-        if self.disarmed().is_some() {
-            return Err(Remedy::order(
-                "Role changes are disarmed. First arm them:".to_owned(),
-                OrderKind::Adopt,
-            ));
-        }
-        let cluster = &database.scope.op.cluster;
-        if let Some(holder) = self.engine.holder(cluster) {
-            if holder.is_for_return && holder.may_be_cancelled {
-                let of = Subject::Execution(holder.id.clone());
-                let cancel = OrderKind::Steer {
-                    of,
-                    word: OrderVerb::Cancel,
-                    question: None,
-                    even_if: EvenIf::default(),
-                };
-                let advice = format!("{} is open and holds the database. First cancel it:", holder.id);
-                return Err(Remedy::order(advice, cancel));
-            }
-            return Err(self.steer_open(holder.id, cluster, problem, now));
-        }
-        let quarantined = |id| {
-            let advice =
-                format!("{to} is quarantined until it is fenced. If it must become the writer, first:");
-            Remedy::order(advice, OrderKind::resolve(id))
-        };
-        let cannot = |why: String| Remedy::none(format!("No workflow can move the writer to {to}: {why}."));
-        let plan = self.plan_towards(database, from, to, now).map_err(cannot)?;
-        let objections = self.view().admit(&plan, Initiator::Inquiry, now);
-        if let Some(refusal) =
-            objections.iter().find(|it| matches!(it.kind, Obstacle::Closed | Obstacle::Busy))
-        {
-            return Err(cannot(refusal.why.clone()));
-        }
-        let run = OrderKind::Run {
-            workflow: plan.workflow,
-            activate: Some(plan.activate),
-            deactivate: plan.deactivate,
-            parameters: BTreeMap::new(),
-            even_if: EvenIf::default(),
-        };
-        overriding_all(run, objections).map_err(quarantined)
-    }
-
-    /// Of the plans that promote a region, the one with the fewest objections.
-    fn plan_towards(
-        &self,
-        database: &Database,
-        from: Option<&str>,
-        to: &str,
-        now: Now,
-    ) -> Result<Plan, String> {
-        let op = &database.scope.op;
-        let mut others = from.into_iter().chain(op.nodes.iter().map(|node| &*node.region));
-        let from = others.find(|from| *from != to).ok_or("the database has no other region")?;
-        let promotes = |plan: &Plan| {
-            let mut ops = plan.stages.iter().filter_map(|stage| stage.op.database());
-            ops.any(|own| own.cluster == op.cluster && own.role == DatabaseRole::Writer && own.region == to)
-        };
-        let workflows = database.scope.workflows.iter().take(WORKFLOWS_MAX);
-        let plans =
-            workflows.map(|at| self.plan(&self.setup.workflows[*at].name, Some(to), from, &BTreeMap::new()));
-        let best = plans
-            .flatten()
-            .filter(promotes)
-            .min_by_key(|plan| self.view().admit(plan, Initiator::Inquiry, now).len());
-        best.ok_or_else(|| format!("none moves it there from {from}"))
     }
 
     /// What to do with the open execution that holds the cluster: continue it if that fixes the problem, else end it.
@@ -294,7 +301,7 @@ impl Daemon {
         };
         let question = decision.question.clone().filter(|_| word.answers_a_question());
         let steer = OrderKind::Steer { of, word, question, even_if: EvenIf::default() };
-        let objections = self.view().against(&steer, now);
+        let objections = self.against(&steer, now);
         Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve))
     }
 }

@@ -14,3 +14,4 @@ mod recorder;
 
 pub use recorder::Maps;
 pub(crate) use recorder::Recorder;
+pub(crate) use recorder::Sources;

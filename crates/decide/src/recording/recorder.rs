@@ -7,14 +7,13 @@ use std::sync::Arc;
 use pointsman_base::{Health, IdSet, Index as _, Now, ServiceId, Timestamp, stable_hash};
 use pointsman_config::SwitchedBy;
 use pointsman_region::{Audience, Known};
+use pointsman_routing::{HealthTracker, Moved, Outside, Setup, Traffic};
 use pointsman_stored::frame::{
     Body, Condition, Decision, Definition, Frame, FrameKind, Numbers, Pick, RecordedDial, Region, Site,
 };
 use pointsman_wire::ShowRdata;
 
 use crate::aliases::Aliases;
-use crate::traffic::Moved;
-use crate::{HealthTracker, Outside, Setup, Traffic};
 
 /// A snapshot follows once the changes since the last one are larger than this, and larger than that snapshot. So a
 /// reader needs few frames, and snapshots take at most about half of the space.
@@ -24,7 +23,7 @@ const FRAME_OCTETS: usize = 128;
 
 /// Everything that is recorded.
 #[derive(Clone, Copy)]
-pub(super) struct Sources<'a> {
+pub(crate) struct Sources<'a> {
     pub setup: &'a Arc<Setup>,
     pub senses: &'a HealthTracker,
     pub traffic: &'a Traffic,
@@ -44,7 +43,7 @@ struct Recorded {
 
 /// Makes the frames of one process.
 #[derive(Debug, Default)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     /// The setup of the last frame; `None` if the next frame starts a recording.
     setup: Option<Arc<Setup>>,
     site: Option<Site>,
@@ -71,7 +70,7 @@ impl Recorder {
         self.decided.extend(&moved.places);
     }
 
-    pub(super) fn note_dialled(&mut self, service: ServiceId) {
+    pub(crate) fn note_dialled(&mut self, service: ServiceId) {
         self.decided.insert(service);
     }
 
@@ -80,7 +79,7 @@ impl Recorder {
     }
 
     /// The frame for what has changed since the last call; `None` if nothing has.
-    pub(super) fn frame(&mut self, from: Sources<'_>) -> Option<Frame> {
+    pub(crate) fn frame(&mut self, from: Sources<'_>) -> Option<Frame> {
         let config = &from.setup.config;
         let is_due = self.change_octets > self.whole_octets.max(CHANGES_OCTETS_MIN);
         let is_reloaded = !self.setup.as_ref().is_some_and(|setup| Arc::ptr_eq(setup, from.setup));

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Now;
+use pointsman_order::{OrderKind, Refused, RefusedKind};
 use pointsman_stored::{STATE, StateKey};
 
 use super::Sites;
 use super::content::read;
 use super::late::subject;
 use crate::idempotency::{Answered, Claim};
-use crate::{Daemon, OrderKind, Refused, RefusedKind};
+use crate::storage::Storage;
 
 /// The most values that must be written together. Etcd takes 128 operations in one request.
 const TIED_MAX: usize = 80;
@@ -41,7 +41,18 @@ impl Sites {
     }
 }
 
-impl Daemon {
+/// The state key that holds the effect of an order.
+pub(crate) fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
+    match what {
+        OrderKind::DrainSite { site, .. } | OrderKind::ReleaseSite { site } => {
+            Some(StateKey::SiteDrain(site))
+        }
+        OrderKind::RollWithout { site } => Some(StateKey::Exempt(site)),
+        _ => subject(what),
+    }
+}
+
+impl Storage {
     /// Whether one write can hold another answer together with its order's effect.
     pub(crate) fn has_room_for_answer(&self) -> bool {
         self.sites.as_ref().is_none_or(|sites| sites.outbox.longest_tie() < TIED_MAX)
@@ -57,18 +68,7 @@ impl Daemon {
     }
 
     /// Makes the leader write an answer together with what its order has changed.
-    pub(crate) fn tie_to_effect(&mut self, key: &str, what: &OrderKind, now: Now) {
-        let subject = match what {
-            OrderKind::DrainSite { site, .. } | OrderKind::ReleaseSite { site } => {
-                Some(StateKey::SiteDrain(site))
-            }
-            OrderKind::RollWithout { site } => Some(StateKey::Exempt(site)),
-            _ => subject(what),
-        };
-        let Some(subject) = subject.filter(|_| self.sites.as_ref().is_some_and(Sites::leads)) else {
-            return;
-        };
-        self.share_state(now);
+    pub(crate) fn tie_to_effect(&mut self, key: &str, subject: StateKey<'_>) {
         let name = subject.to_string();
         let release =
             if let StateKey::Override(region) = subject { Some(StateKey::Release(region)) } else { None };

@@ -7,9 +7,8 @@
 use std::collections::BTreeSet;
 
 use pointsman_config::Mode;
+use pointsman_routing::Setup;
 use serde::{Deserialize, Serialize};
-
-use crate::Setup;
 
 /// The value of `offers/SITE`: what a site can run if it leads.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
 use pointsman_region::Known;
+use pointsman_routing::{ServiceMemory, StoredDial};
 use pointsman_stored::{Head, Key, STATE, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_workflow::{Mark, Replayed};
@@ -22,8 +23,6 @@ use super::journal::replay;
 use super::knowledge::START;
 use super::outcomes::UNRECORDED;
 use super::{CLOCKS, COPY, OWED};
-use crate::ServiceMemory;
-use crate::dial_book::StoredDial;
 use crate::idempotency::GENERATED_PREFIX;
 use crate::updates::ZoneHead;
 

@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 
 use pointsman_base::Now;
 use pointsman_region::Override;
+use pointsman_routing::StoredDial;
 use pointsman_stored::{Changes, Head, Key, StateKey};
 
 use super::content::{Content, head_change, read, text};
 use super::copy_report::{Choice, CopyReport, Counters};
 use super::lineage::Version;
 use crate::arming::{Ahead, Unverified};
-use crate::dial_book::StoredDial;
 use crate::journal::Limit;
 use crate::text::{describe_shares, moment};
 use crate::updates::ZoneHead;

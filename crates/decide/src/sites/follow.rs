@@ -1,12 +1,15 @@
 //! Applies what the leader and the other sites have written.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use pointsman_base::{Now, ServiceId, Timestamp, Token};
+use pointsman_base::{Generation, Now, ServiceId, Timestamp, Token};
+use pointsman_config::Config;
+use pointsman_order::Off;
 use pointsman_region::Override;
+use pointsman_routing::{HealthTracker, Setup, StoredDial, is_unusable, missing_regions};
 use pointsman_stored::{Changes, Key, Leader, SharedEvent, StateKey};
 use pointsman_wire::Name;
+use pointsman_workflow::Engine;
 
 use super::content::{Content, read};
 use super::journal::order_in;
@@ -14,48 +17,16 @@ use super::late::Stamp;
 use super::site_report::SiteReport;
 use super::{COPY, Link, Sites, region_in};
 use crate::Event;
-use crate::daemon::Daemon;
-use crate::dial_book::{StoredDial, is_unusable, missing_regions};
 use crate::homes::StoredHome;
-use crate::order::Off;
+use crate::oversight::Oversight;
+use crate::publisher::Publisher;
 use crate::remark::Remark;
+use crate::storage::Storage;
 use crate::stored_values::check_value;
+use crate::traffic_editor::TrafficEditor;
+use crate::updates::Ledger;
 
-impl Daemon {
-    /// Handles an event of the shared store.
-    pub fn shared(&mut self, event: SharedEvent, now: Now) {
-        self.watch_clock(now);
-        let Some(sites) = &mut self.sites else { return };
-        sites.is_reading = event == SharedEvent::Reading;
-        match event {
-            SharedEvent::Reading => {}
-            SharedEvent::Joined(content) => self.joined(content, now),
-            SharedEvent::Changed(changes) => self.shared_changed(changes, now),
-            SharedEvent::Elected { epoch, resumed } => {
-                sites.term = Some(epoch);
-                self.begin_to_lead(resumed, now);
-            }
-            SharedEvent::Deposed(why) => self.deposed(&why, now),
-            SharedEvent::Trouble(why) => sites.outbox.trouble(why),
-            SharedEvent::Usage(usage) => sites.usage = Some(usage),
-            SharedEvent::Away(why) => {
-                self.deposed(&why, now);
-                if let Some(sites) = &mut self.sites {
-                    // Old reports would be shown as the current state of the other sites.
-                    sites.peers.reports.clear();
-                    sites.was_away = true;
-                    (sites.link, sites.usage) = (Link::Alone { why }, None);
-                }
-                self.withdraw_orders(|_, _| true, now);
-            }
-        }
-    }
-
-    /// Whether this site carries out orders itself.
-    pub fn decides(&self) -> bool {
-        self.sites.as_ref().is_none_or(Sites::leads)
-    }
-
+impl Storage {
     /// Whether the shared store has been read. Also true if there is no shared store.
     pub fn has_joined(&self) -> bool {
         self.sites.as_ref().is_none_or(|sites| sites.alone().is_none() && !sites.awaits_first_copy())
@@ -67,96 +38,71 @@ impl Daemon {
         self.sites.as_ref().is_some_and(|sites| sites.alone().is_some())
     }
 
-    fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
-        self.deposed("this site has to read the shared store again", now);
-        let Some(sites) = &mut self.sites else { return };
-        (sites.link, sites.leader, sites.last_report) = (Link::Follows, None, None);
-        sites.peers.applied.clear();
-        sites.peers.offers.clear();
-        sites.peers.served_keys.clear();
-        sites.outcomes.note_rejoined();
-        sites.orders.forget_mail();
-        sites.clocks.measure(now.mono);
-        let known = sites.peers.reports.keys().chain(&self.setup.config.sites);
-        let gone: Vec<String> =
-            known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
-        gone.iter().for_each(|site| drop(sites.reported(site, None, now.wall)));
-        let (durable, rest): (Vec<_>, Vec<_>) =
-            content.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
-        sites.compare_with(Content::of(durable), now.mono);
-        // Readings of clocks that were in the store already are of unknown age.
-        let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
-        let tables = sites.peers.tables.clone();
-        self.apply_site_keys(rest.map(|(key, text)| (key, Some(text))).collect(), now);
-        if let Some(sites) = &mut self.sites {
-            sites.drop_outdated_spill(tables);
-        }
-        self.review_store(true, now);
-    }
-
-    fn shared_changed(&mut self, changes: Changes, now: Now) {
-        let Some(sites) = &mut self.sites else { return };
-        let (durable, rest): (Changes, Changes) =
-            changes.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
-        let is_filling = |(key, _): &(String, _)| Key::parse(key) == Key::State(StateKey::Filling);
-        if sites.recovery.is_none() && durable.iter().any(is_filling) {
-            sites.compare_with(sites.copy.clone(), now.mono);
-        }
-        match &mut sites.recovery {
-            Some(recovery) => recovery.store.apply(&durable),
-            None => self.apply_shared(&durable, now),
-        }
-        let orders = self.apply_site_keys(rest, now);
-        self.review_store(false, now);
-        if self.sites.as_ref().is_some_and(Sites::leads) {
-            orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
+    /// Shows the executions that another site runs.
+    pub(crate) fn follow_engine(&self, engine: &mut Engine, events: &mut Vec<Event>, now: Now) {
+        let Some(sites) = &self.sites else { return };
+        match sites.copy.engine(u64::MAX, now) {
+            Ok(replayed) => *engine = replayed,
+            Err(reason) => events.push(Event::Store { healthy: false, reason }),
         }
     }
 
-    /// Processes the keys that are not durable. Returns the new orders among them.
-    fn apply_site_keys(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
-        let mut orders = Vec::new();
-        for (key, text) in changes {
-            let Some(sites) = &mut self.sites else { break };
-            match Key::parse(&key) {
-                Key::Leader => {
-                    sites.leader = text.as_deref().and_then(read).map(|leader: Leader| leader.site)
+    /// The owner and the reason of an order's end that this site knows only from the store. `token`: that of a dial.
+    fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
+        let key = subject.to_string();
+        let stamp =
+            self.sites.as_ref().and_then(|sites| sites.current().get::<Stamp>(StateKey::Ordered(&key)));
+        match stamp.filter(|stamp| stamp.token == token) {
+            Some(Stamp { owner, ended_because: Some(reason), .. }) => (Some(owner), reason),
+            _ => (Some("another site".to_owned()), "released at that site, or expired".to_owned()),
+        }
+    }
+
+    /// Applies a key that a site has written. Returns the key and its text if it is an order.
+    pub(crate) fn apply_site_key(
+        &mut self,
+        setup: &Setup,
+        senses: &mut HealthTracker,
+        events: &mut Vec<Event>,
+        key: String,
+        text: Option<String>,
+        now: Now,
+    ) -> Option<(String, String)> {
+        let sites = self.sites.as_mut()?;
+        match Key::parse(&key) {
+            Key::Leader => sites.leader = text.as_deref().and_then(read).map(|leader: Leader| leader.site),
+            Key::Report(site) => {
+                let config = &setup.config;
+                let lost = sites.reported(site, text.as_deref(), now.wall);
+                for region in lost.iter().filter_map(|name| config.regions.id(name)) {
+                    senses.suspect_region(config, region, now.mono);
                 }
-                Key::Report(site) => {
-                    let config = &self.setup.config;
-                    let lost = sites.reported(site, text.as_deref(), now.wall);
-                    for region in lost.iter().filter_map(|name| config.regions.id(name)) {
-                        self.senses.suspect_region(config, region, now.mono);
-                    }
-                }
-                Key::Applied(site) if site != sites.name => {
-                    update(&mut sites.peers.applied, site, text.as_deref())
-                }
-                Key::Signing(site) => update(&mut sites.peers.served_keys, site, text.as_deref()),
-                Key::Outcome => sites.outcomes.note_stored(key, text.as_deref()),
-                Key::Offers(site) => update(&mut sites.peers.offers, site, text.as_deref()),
-                Key::Clock(site) if site != sites.name => {
-                    self.record_clock_reading(site, text.as_deref(), now)
-                }
-                Key::Answer(site) if site == sites.name => {
-                    self.record_leader_reply(&key, text.as_deref(), now)
-                }
-                kind @ (Key::Order(_) | Key::Answer(_)) => {
-                    if matches!(kind, Key::Order(_)) {
-                        orders.extend(text.clone().map(|text| (key.clone(), text)));
-                    }
-                    let epoch = sites.head().map_or(0, |head| head.epoch);
-                    sites.orders.note_mail(key, text, epoch);
-                }
-                _ => {}
             }
+            Key::Applied(site) if site != sites.name => {
+                update(&mut sites.peers.applied, site, text.as_deref())
+            }
+            Key::Signing(site) => update(&mut sites.peers.served_keys, site, text.as_deref()),
+            Key::Outcome => sites.outcomes.note_stored(key, text.as_deref()),
+            Key::Offers(site) => update(&mut sites.peers.offers, site, text.as_deref()),
+            Key::Clock(site) if site != sites.name => {
+                self.record_clock_reading(events, site, text.as_deref(), now)
+            }
+
+            kind @ (Key::Order(_) | Key::Answer(_)) => {
+                let order =
+                    text.clone().filter(|_| matches!(kind, Key::Order(_))).map(|text| (key.clone(), text));
+                let epoch = sites.head().map_or(0, |head| head.epoch);
+                sites.orders.note_mail(key, text, epoch);
+                return order;
+            }
+            _ => {}
         }
-        orders
+        None
     }
 
-    /// Applies changes of the durable keys to this site's copy, and to what is in force here.
-    pub(super) fn apply_shared(&mut self, changes: &Changes, now: Now) {
-        let Some(sites) = self.sites.as_mut().filter(|_| !changes.is_empty()) else { return };
+    /// Applies changes to this site's copy. Returns whether they complete its own write as the leader.
+    pub(crate) fn update_copy(&mut self, updates: &mut Ledger, changes: &Changes) -> bool {
+        let Some(sites) = self.sites.as_mut().filter(|_| !changes.is_empty()) else { return false };
         for (key, text) in changes {
             self.outbox.set(format!("{COPY}{key}"), text.as_ref());
             if let Some((at, order)) = text.as_deref().and_then(|text| order_in(key, text))
@@ -173,63 +119,55 @@ impl Daemon {
             (self.epoch, self.head) = (head.epoch, head.next.saturating_sub(1));
         }
         if !leads {
-            sites.follow_updates(&mut self.updates, changes);
+            sites.follow_updates(updates, changes);
         }
-        for (key, _) in changes {
-            match Key::parse(key) {
-                // The leader too publishes a version only once it is written.
-                Key::State(key @ StateKey::Zone(_)) => self.take_over(key, now),
-                Key::State(key) if !leads => self.take_over(key, now),
-                _ => {}
-            }
-        }
-        if is_written {
-            self.shared_written(now);
-        }
-        let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
-        if !leads && changes.iter().any(concerns_engine) {
-            self.follow_engine(now);
-        }
+        is_written
     }
+}
 
+impl TrafficEditor<'_> {
     /// Replaces what is in force here by what the copy has, apart from the orders that this site still owes.
-    pub(super) fn resync(&mut self, now: Now) {
-        let config = Arc::clone(&self.setup.config);
-        let Some(sites) = self.sites.as_mut().filter(|sites| sites.head().is_some()) else { return };
+    pub(crate) fn resync(&mut self, oversight: &mut Oversight, publisher: &mut Publisher, now: Now) {
+        let config = &*self.setup.config;
+        let Some(sites) = self.storage.sites.as_mut().filter(|sites| sites.head().is_some()) else { return };
         sites.reread_dials();
         for region in config.regions.names() {
-            self.take_over(StateKey::Override(region), now);
-            self.take_over(StateKey::Health(region), now);
+            self.take_over(oversight, publisher, StateKey::Override(region), now);
+            self.take_over(oversight, publisher, StateKey::Health(region), now);
         }
         config.services.ids().for_each(|service| self.take_over_dial(service));
-        self.take_over(StateKey::Automation, now);
+        self.take_over(oversight, publisher, StateKey::Automation, now);
     }
 
     /// Applies the shared state to the regions and services of a new configuration.
-    pub(crate) fn resync_after_reload(&mut self, now: Now) {
-        let config = Arc::clone(&self.setup.config);
-        let Some(sites) = &mut self.sites else { return };
+    pub(crate) fn resync_after_reload(
+        &mut self,
+        oversight: &mut Oversight,
+        publisher: &mut Publisher,
+        now: Now,
+    ) {
+        let config = &*self.setup.config;
+        let Some(sites) = &mut self.storage.sites else { return };
         if std::mem::take(&mut sites.reloaded) && sites.head().is_some() {
             let stored = |region: &&str| sites.current().text(StateKey::Override(region)).is_some();
             let regions: Vec<&str> = config.regions.names().filter(stored).collect();
-            regions.into_iter().for_each(|region| self.take_over(StateKey::Override(region), now));
+            regions
+                .into_iter()
+                .for_each(|region| self.take_over(oversight, publisher, StateKey::Override(region), now));
             config.services.ids().for_each(|service| self.take_over_dial(service));
         }
     }
 
-    /// Shows the executions that another site runs.
-    pub(crate) fn follow_engine(&mut self, now: Now) {
-        let Some(sites) = &self.sites else { return };
-        match sites.copy.engine(u64::MAX, now) {
-            Ok(engine) => self.engine = engine,
-            Err(reason) => self.events.push(Event::Store { healthy: false, reason }),
-        }
-    }
-
     /// Puts one value of the shared state into force.
-    pub(super) fn take_over(&mut self, key: StateKey<'_>, now: Now) {
-        let config = Arc::clone(&self.setup.config);
-        let Some(sites) = self.sites.as_mut().filter(|sites| !sites.holds_back(key)) else { return };
+    pub(crate) fn take_over(
+        &mut self,
+        oversight: &mut Oversight,
+        publisher: &mut Publisher,
+        key: StateKey<'_>,
+        now: Now,
+    ) {
+        let config = &*self.setup.config;
+        let Some(sites) = self.storage.sites.as_mut().filter(|sites| !sites.holds_back(key)) else { return };
         let text = sites.current().text(key).map(str::to_owned);
         let text = text.as_deref();
         match key {
@@ -251,9 +189,9 @@ impl Daemon {
                     sites.regions[region] = region_in(&sites.copy, name);
                 }
             }
-            StateKey::Zone(_) => self.publisher.zones.share(key.to_string(), sites.copy.get(key)),
+            StateKey::Zone(_) => publisher.zones.share(key.to_string(), sites.copy.get(key)),
             StateKey::Automation => self.take_over_automation(text.and_then(read)),
-            StateKey::Other(key) => self.oversight.follow(key, text),
+            StateKey::Other(key) => oversight.follow(key, text),
             _ => {}
         }
     }
@@ -263,7 +201,7 @@ impl Daemon {
         if self.traffic.override_of(id) == stored.as_ref() {
             return;
         }
-        self.outbox.set(StateKey::Override(name), stored.as_ref());
+        self.storage.outbox.set(StateKey::Override(name), stored.as_ref());
         let region = name.to_owned();
         match stored {
             Some(stored) => {
@@ -274,33 +212,34 @@ impl Daemon {
             }
             None => {
                 let word = self.traffic.end_override(id).map(|word| word.kind.as_str().to_owned());
-                let (owner, reason) = self.ended_by(StateKey::Override(name), None);
+                let (owner, reason) = self.storage.ended_by(StateKey::Override(name), None);
                 self.events.push(Event::Released { region, word, owner, reason });
             }
         }
     }
 
     fn take_over_dial(&mut self, id: ServiceId) {
-        let config = Arc::clone(&self.setup.config);
+        let config = &*self.setup.config;
         let name = config.services.name(id);
-        let Some(sites) = self.sites.as_mut().filter(|sites| !sites.holds_back(StateKey::Dial(name))) else {
+        let Some(sites) = self.storage.sites.as_mut().filter(|sites| !sites.holds_back(StateKey::Dial(name)))
+        else {
             return;
         };
-        let StoredDial { dial, left, .. } = sites.dials.applying_to(&config, id).cloned().unwrap_or_default();
+        let StoredDial { dial, left, .. } = sites.dials.applying_to(config, id).cloned().unwrap_or_default();
         match dial
             .as_ref()
-            .map(|dial| missing_regions(&config, id, dial))
+            .map(|dial| missing_regions(config, id, dial))
             .filter(|missing| !missing.is_empty())
         {
             Some(missing) => sites.unable.insert(name.to_string(), missing),
             None => sites.unable.remove(&**name),
         };
         // Without any usable share the service would return to the first region of its policy.
-        if dial.as_ref().is_some_and(|dial| is_unusable(&config, id, dial)) {
+        if dial.as_ref().is_some_and(|dial| is_unusable(config, id, dial)) {
             return;
         }
         let before = self.traffic.dial(id).cloned();
-        if !self.traffic.take_over(&config, id, dial.clone(), left) {
+        if !self.traffic.take_over(config, id, dial.clone(), left) {
             return;
         }
         self.keep_service(id);
@@ -316,7 +255,7 @@ impl Daemon {
             }
             (Some(_), None) => {
                 let token = self.traffic.ordered(id).0.map(|dial| dial.token);
-                let (by, reason) = self.ended_by(StateKey::Dial(name), token);
+                let (by, reason) = self.storage.ended_by(StateKey::Dial(name), token);
                 self.events.push(Event::DialReleased { service, by, reason });
             }
             _ => {}
@@ -324,27 +263,16 @@ impl Daemon {
     }
 
     fn take_over_automation(&mut self, off: Option<Off>) {
-        if off == self.off {
+        if off == *self.off {
             return;
         }
-        self.outbox.set(StateKey::Automation, off.as_ref());
+        self.storage.outbox.set(StateKey::Automation, off.as_ref());
         let (owner, reason) = match &off {
             Some(off) => (Some(off.owner.clone()), off.reason.clone()),
-            None => self.ended_by(StateKey::Automation, None),
+            None => self.storage.ended_by(StateKey::Automation, None),
         };
         self.events.push(Event::Automation { enabled: off.is_none(), owner, reason });
-        self.off = off;
-    }
-
-    /// The owner and the reason of an order's end that this site knows only from the store. `token`: that of a dial.
-    fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
-        let key = subject.to_string();
-        let stamp =
-            self.sites.as_ref().and_then(|sites| sites.current().get::<Stamp>(StateKey::Ordered(&key)));
-        match stamp.filter(|stamp| stamp.token == token) {
-            Some(Stamp { owner, ended_because: Some(reason), .. }) => (Some(owner), reason),
-            _ => (Some("another site".to_owned()), "released at that site, or expired".to_owned()),
-        }
+        *self.off = off;
     }
 }
 
@@ -405,6 +333,65 @@ impl Sites {
         self.peers.reports.insert(site.to_owned(), report);
         self.peers.away.remove(site);
         lost
+    }
+
+    /// Records what an event says about the connection.
+    pub(crate) fn note_event(&mut self, event: &SharedEvent) {
+        self.is_reading = *event == SharedEvent::Reading;
+        match *event {
+            SharedEvent::Elected { epoch, .. } => self.term = Some(epoch),
+            SharedEvent::Usage(usage) => self.usage = Some(usage),
+            _ => {}
+        }
+    }
+
+    /// Notes that the store cannot be reached.
+    pub(crate) fn lose_store(&mut self, why: String) {
+        // Old reports would be shown as the current state of the other self.
+        self.peers.reports.clear();
+        self.was_away = true;
+        (self.link, self.usage) = (Link::Alone { why }, None);
+    }
+
+    /// Begins again with the store's whole content. Returns the keys that are bound to leases.
+    pub(crate) fn join(&mut self, config: &Config, content: BTreeMap<String, String>, now: Now) -> Changes {
+        (self.link, self.leader, self.last_report) = (Link::Follows, None, None);
+        self.peers.applied.clear();
+        self.peers.offers.clear();
+        self.peers.served_keys.clear();
+        self.outcomes.note_rejoined();
+        self.orders.forget_mail();
+        self.clocks.measure(now.mono);
+        let known = self.peers.reports.keys().chain(&config.sites);
+        let gone: Vec<String> =
+            known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
+        gone.iter().for_each(|site| drop(self.reported(site, None, now.wall)));
+        let (durable, rest): (Vec<_>, Vec<_>) =
+            content.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        self.compare_with(Content::of(durable), now.mono);
+        // Readings of clocks that were in the store already are of unknown age.
+        let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
+        rest.map(|(key, text)| (key, Some(text))).collect()
+    }
+
+    /// The table of each site's last report.
+    pub(crate) fn peer_tables(&self) -> BTreeMap<String, Generation> {
+        self.peers.tables.clone()
+    }
+
+    /// Returns the changes for this site's copy, and those of keys that are bound to leases.
+    pub(crate) fn sort_changes(&mut self, changes: Changes, now: Now) -> (Changes, Changes) {
+        let (durable, rest): (Changes, Changes) =
+            changes.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        let is_filling = |(key, _): &(String, _)| Key::parse(key) == Key::State(StateKey::Filling);
+        if self.recovery.is_none() && durable.iter().any(is_filling) {
+            self.compare_with(self.copy.clone(), now.mono);
+        }
+        match &mut self.recovery {
+            Some(recovery) => recovery.store.apply(&durable),
+            None => return (durable, rest),
+        }
+        (Changes::new(), rest)
     }
 }
 

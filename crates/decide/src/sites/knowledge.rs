@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use pointsman_order::{OrderKind, Refused, RefusedKind};
 use pointsman_stored::{Head, StateKey};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,6 @@ use serde_json::Value;
 
 use super::content::Content;
 use crate::arming::{Disarmed, Unverified};
-use crate::{OrderKind, Refused, RefusedKind};
 
 /// Local state key of [`Start`]. It tells an emptied site from one that has run without etcd, also after a restart.
 pub(super) const START: &str = "shared-start";
@@ -71,7 +71,7 @@ pub enum Gap {
 
 impl Gap {
     /// The order that closes the gap; `None` if it closes automatically, or no order helps.
-    pub(crate) fn remedy(&self) -> Option<OrderKind> {
+    pub fn remedy(&self) -> Option<OrderKind> {
         match self {
             Self::NoCopy => Some(OrderKind::StartEmpty),
             Self::CopyElsewhere => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),

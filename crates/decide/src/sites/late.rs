@@ -7,17 +7,17 @@ use std::fmt;
 
 use jiff::SignedDuration;
 use pointsman_base::{Timestamp, Token};
+use pointsman_order::OrderKind;
 use pointsman_region::Override;
+use pointsman_routing::StoredDial;
 use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{UNCERTAINTY, shifted};
 use super::content::Content;
-use crate::OrderKind;
-use crate::dial_book::StoredDial;
 
 /// The state key that an order on traffic changes; `None` for other orders.
-pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
+pub(crate) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
     match what {
         OrderKind::Override { region, .. } | OrderKind::Release { region } => {
             Some(StateKey::Override(region))
@@ -43,8 +43,8 @@ pub(super) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
 /// Who gave an order, where and when. It is stored under [`StateKey::Ordered`].
 #[derive(Clone, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Stamp {
-    pub(super) owner: String,
-    pub(super) site: String,
+    pub owner: String,
+    pub site: String,
     /// By the clock of that site, as is the order's expiry.
     pub(super) at: Timestamp,
     /// The token that the order gave to a dial.
@@ -91,7 +91,7 @@ impl Revision {
 
 /// How a late order relates to the stored value.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Precedence {
+pub(crate) enum Precedence {
     /// The stored value is this order's.
     Repeated,
     /// The order applies. It names a conflicting order from another site that it replaces.
@@ -101,7 +101,7 @@ pub(super) enum Precedence {
 
 /// Why a late order does not apply.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Defeat {
+pub(crate) enum Defeat {
     Workflow,
     /// Another order was given later: by whom, if that is known.
     Later(Option<Stamp>),

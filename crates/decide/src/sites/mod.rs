@@ -57,6 +57,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_region::RegionState;
+use pointsman_routing::DialBook;
 use pointsman_sign::SharedKeys;
 use pointsman_stored::{Changes, Head, STATE, StateKey, StoreUsage};
 use pointsman_wire::Name;
@@ -71,11 +72,22 @@ use self::knowledge::Assessment;
 use self::orders::Orders;
 use self::outcomes::{Outcomes, UNRECORDED};
 use self::recovery::Recovery;
-use self::site_report::SiteReport;
 use super::Setup;
-use super::dial_book::DialBook;
 use super::journal::Outbox;
 use super::zones::SharedVersion;
+
+pub(crate) use self::answered::tied_subject;
+pub(crate) use self::late::Defeat;
+pub(crate) use self::late::Precedence;
+pub(crate) use self::late::subject;
+pub(crate) use self::orders::Handed;
+pub(crate) use self::orders::LEADER_WAIT;
+pub(crate) use self::orders::UNCONFIRMED;
+pub(crate) use self::orders::clock_of;
+pub(crate) use self::orders::expiry_mut;
+pub(crate) use self::recovery::StoreReview;
+pub(crate) use self::report::SiteReporter;
+pub(crate) use self::site_report::SiteReport;
 
 pub(super) use self::election::trigger_name;
 pub use self::evidence::spare_sites;
@@ -108,7 +120,7 @@ enum Link {
 
 /// What this site knows of the others, and what it shares with them.
 #[derive(Debug)]
-pub(super) struct Sites {
+pub(crate) struct Sites {
     name: String,
     link: Link,
     /// The store has responded, and its content is on the way.

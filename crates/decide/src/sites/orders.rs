@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 use pointsman_base::{Mono, Timestamp};
+use pointsman_order::{Accepted, Order, OrderKind, Refused, Reply};
 use pointsman_stored::{Changes, StateKey};
 use pointsman_workflow::{Identity, OrderVerb};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,10 @@ use super::content::{Content, read, text};
 use super::late::{Revision, subject};
 use crate::idempotency::Claim;
 use crate::journal::Outbox;
-use crate::{Accepted, Order, OrderKind, Refused, Reply};
+
+pub(crate) use daemon::LEADER_WAIT;
+pub(crate) use daemon::UNCONFIRMED;
+pub(crate) use daemon::clock_of;
 
 /// Identifies the write that will hold an order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,11 +51,11 @@ impl Ticket {
 
 /// An order on its way to the leader.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Handed {
-    order: Order,
+pub(crate) struct Handed {
+    pub order: Order,
     /// When it was given, if it was first applied at its own site alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    alone_since: Option<Timestamp>,
+    pub alone_since: Option<Timestamp>,
     /// What that site knew of the order's subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base: Option<Revision>,
@@ -63,7 +67,7 @@ pub(super) struct Handed {
     identity: Option<Claim>,
     /// When it was given. `None`: by an earlier release, which reads only [`Answer::Text`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    given: Option<Timestamp>,
+    pub given: Option<Timestamp>,
 }
 
 /// The leader's reply in the store.
@@ -102,7 +106,7 @@ impl Handed {
         }
     }
 
-    fn claim(&self) -> Option<&Claim> {
+    pub(crate) fn claim(&self) -> Option<&Claim> {
         self.claim.as_ref().or(self.identity.as_ref())
     }
 
@@ -114,7 +118,7 @@ impl Handed {
         }
     }
 
-    fn read(text: &str) -> Option<Self> {
+    pub(crate) fn read(text: &str) -> Option<Self> {
         read(text).or_else(|| read(text).map(|Strict { strict }| strict))
     }
 }
@@ -202,7 +206,7 @@ impl Orders {
         for handed in self.owed.iter_mut().chain(asking) {
             handed.given = handed.given.map(|at| shifted(at, step));
             handed.alone_since = handed.alone_since.map(|at| shifted(at, step));
-            if let Some(expires) = expiry(&mut handed.order.what) {
+            if let Some(expires) = expiry_mut(&mut handed.order.what) {
                 *expires = shifted(*expires, step);
             }
         }
@@ -237,7 +241,7 @@ fn take_where<V>(map: &mut BTreeMap<String, V>, is_taken: impl Fn(&str, &V) -> b
     keys.iter().filter_map(|key| map.remove_entry(key)).collect()
 }
 
-fn expiry(what: &mut OrderKind) -> Option<&mut Timestamp> {
+pub(crate) fn expiry_mut(what: &mut OrderKind) -> Option<&mut Timestamp> {
     match what {
         OrderKind::Override { expires, .. } | OrderKind::AutomationOff { expires } => Some(expires),
         OrderKind::Dial { expires, .. } => expires.as_mut(),

@@ -20,6 +20,7 @@ use super::content::Content;
 use super::copy_report::CopyReport;
 use super::fill::Fill;
 use super::lineage::Version;
+pub(crate) use daemon::StoreReview;
 
 #[derive(Debug)]
 pub(super) struct Recovery {

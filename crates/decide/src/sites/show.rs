@@ -2,6 +2,7 @@
 
 use pointsman_base::{Now, RegionId, listed, rounded_span};
 use pointsman_config::{Config, Mode};
+use pointsman_routing::Setup;
 use pointsman_stored::{Head, StoreUsage};
 
 use super::Sites;
@@ -9,17 +10,19 @@ use super::election::trigger_name;
 use super::evidence::{assess, spare_sites};
 use super::fill::summary;
 use super::site_report::{Sighting, SiteReport};
+use crate::sites::SiteReporter;
+use crate::storage::Storage;
 use crate::view::SiteView;
 use crate::watch::Watch;
-use crate::{Daemon, Setup};
 
-impl Daemon {
-    /// The state of all sites; empty if they share no store.
-    pub fn site_views(&self) -> Vec<SiteView> {
-        let Some(sites) = &self.sites else { return Vec::new() };
-        sites.views(&self.setup.config, &self.report())
+impl SiteReporter<'_> {
+    pub(crate) fn site_views(&self) -> Vec<SiteView> {
+        let Some(sites) = self.situation.sites else { return Vec::new() };
+        sites.views(&self.situation.setup.config, &self.report())
     }
+}
 
+impl Storage {
     /// The newest write in this site's copy of the shared state; `None` if it has no copy.
     pub fn shared_head(&self) -> Option<Head> {
         self.sites.as_ref()?.head()
@@ -38,7 +41,7 @@ impl Daemon {
     }
 
     /// What the shared store has while the sites are recovering.
-    pub(crate) fn store_summary(&self, now: Now) -> Option<String> {
+    pub fn store_summary(&self, now: Now) -> Option<String> {
         let recovery = self.sites.as_ref()?.recovery.as_ref().filter(|_| self.is_recovering())?;
         Some(summary(&recovery.store, now))
     }

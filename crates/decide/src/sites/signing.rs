@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Now;
 use pointsman_config::Mode;
+use pointsman_order::{Order, Refused, RefusedKind};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
 use super::Sites;
 use super::content::text;
-use crate::{Daemon, Order, Refused, RefusedKind};
+use crate::event::Event;
+use crate::storage::Storage;
 
 /// For each signed zone, a digest of the keys that a site serves.
 pub type ServedKeys = BTreeMap<Name, u64>;
@@ -26,10 +29,8 @@ enum Exemption {
     Ordered,
 }
 
-impl Daemon {
-    /// Records which keys this site serves, for the other sites. They must be keys from the store: a step that only
-    /// this site has made can still be replaced by an earlier one.
-    pub fn serves_keys(&mut self, keys: ServedKeys) {
+impl Storage {
+    pub(crate) fn serves_keys(&mut self, keys: ServedKeys) {
         if let Some(sites) = self.sites.as_mut().filter(|sites| sites.served_keys != keys) {
             sites.own.push((format!("signing/{}", sites.name), Some(text(&keys))));
             sites.served_keys = keys;
@@ -37,8 +38,8 @@ impl Daemon {
     }
 
     /// The other sites that may answer for a zone with other keys than those with this digest.
-    pub fn sites_without_keys(&self, zone: &Name, digest: u64) -> Vec<String> {
-        let config = &self.setup.config;
+    pub fn sites_without_keys(&self, setup: &Setup, zone: &Name, digest: u64) -> Vec<String> {
+        let config = &setup.config;
         let Some(sites) = &self.sites else { return Vec::new() };
         let is_exempt = |site: &String| {
             sites.exemption(site).is_some()
@@ -50,19 +51,25 @@ impl Daemon {
     }
 
     /// Lets rollovers continue without a site. Returns the reply.
-    pub(crate) fn roll_without(&mut self, site: &str, order: Order, now: Now) -> Result<String, Refused> {
+    pub(crate) fn roll_without(
+        &mut self,
+        setup: &Setup,
+        events: &mut Vec<Event>,
+        site: &str,
+        order: Order,
+        now: Now,
+    ) -> Result<String, Refused> {
         let unshared =
             || RefusedKind::Invalid.because("the sites share no keys, so no rollover waits for a site");
-        self.check_site_name(site)?;
-        let sites =
-            self.sites.as_mut().filter(|_| self.setup.config.store.shares_keys()).ok_or_else(unshared)?;
+        self.check_site_name(setup, site)?;
+        let sites = self.sites.as_mut().filter(|_| setup.config.store.shares_keys()).ok_or_else(unshared)?;
         if sites.has_caught_up(site) {
             return Err(RefusedKind::Conflict
                 .because(format!("no rollover waits for {site}: it has the newest keys")));
         }
         sites.share(StateKey::Exempt(site), Some(&Exemption::Ordered));
         let what = format!("key rollovers continue without {site} until it has the newest keys");
-        let what = self.record_waiver(what, order, now);
+        let what = self.record_waiver(events, what, order, now);
         Ok(format!("{what}\nmake sure that no queries reach {site} until then, or validation will fail"))
     }
 }

@@ -4,13 +4,15 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use pointsman_base::{Mono, listed};
+use pointsman_order::Accepted;
+use pointsman_routing::Setup;
 use pointsman_stored::{Changes, Head, Key, STATE, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_wire::Name;
 
 use super::{Sites, Spreading, Ticket};
-use crate::Daemon;
-use crate::reply::{Accepted, Pending};
+use crate::reply::Pending;
+use crate::storage::Storage;
 use crate::updates::Ledger;
 use crate::zones::SharedVersion;
 
@@ -19,17 +21,25 @@ const LEASE_MARGIN: Duration = Duration::from_secs(2);
 /// Maximum number of writes that are remembered for a site that lags.
 const SPREADING_MAX: usize = 4096;
 
-impl Daemon {
+impl Ledger {
     /// The result of an order that is answered once all updates accepted so far are stored and served.
     pub(crate) fn once_served(&self, accepted: Accepted, mut ticket: Ticket) -> Pending {
-        ticket.commits = Some(self.updates.accepted());
+        ticket.commits = Some(self.accepted());
         Pending::Write(accepted, ticket)
     }
+}
 
+impl Storage {
     /// Whether every connected site serves this many commits; `None` while that is awaited.
-    pub(super) fn confirm_updates(&mut self, commits: u64, now: Mono) -> Option<Result<(), String>> {
-        let lease = self.setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
-        let sites = self.sites.as_mut().filter(|_| self.updates.served.commits >= commits)?;
+    pub(super) fn confirm_updates(
+        &mut self,
+        setup: &Setup,
+        updates: &Ledger,
+        commits: u64,
+        now: Mono,
+    ) -> Option<Result<(), String>> {
+        let lease = setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
+        let sites = self.sites.as_mut().filter(|_| updates.served.commits >= commits)?;
         // The newest entry stays, so that a site that connects now is waited for too.
         while sites.spread.len() > 1
             && sites.spread.front().is_some_and(|write| sites.behind(write.head).is_empty())

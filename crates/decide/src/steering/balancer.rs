@@ -19,7 +19,7 @@ pub(crate) const KEY: &str = "steering/load";
 
 /// What a site derives from load.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Balancer {
+pub struct Balancer {
     pub(super) stored: Stored,
     pub(super) peaks: Peaks,
     /// The regions that were answered at the last conclusion.

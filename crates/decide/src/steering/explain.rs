@@ -4,24 +4,26 @@ use std::time::Duration;
 
 use pointsman_base::{Index as _, Mono, Now, Prefix, RegionId, ServiceId, listed, rounded_up_span};
 use pointsman_region::{Pick, Portion, Reason, Rule};
+use pointsman_routing::{Setup, Traffic};
 use pointsman_table::rank_of;
 
 use super::SteeringView;
-use crate::Daemon;
-use crate::load::show_load;
+use crate::load::{Readings, show_load};
+use crate::state_view::Situation;
+use crate::steering::Balancer;
 
-impl Daemon {
+impl Balancer {
     /// The steering of each region, in their order; empty if no service has a ramp, a floor or spill.
-    pub fn steering_views(&self) -> Vec<SteeringView> {
-        let config = &self.setup.config;
+    pub fn steering_views(&self, setup: &Setup, traffic: &Traffic) -> Vec<SteeringView> {
+        let config = &setup.config;
         let steered = config.services.iter().filter(|(_, service)| service.steering.moves_clients());
-        let mut steered = steered.map(|(id, _)| self.traffic.steer(config, id)).peekable();
+        let mut steered = steered.map(|(id, _)| traffic.steer(config, id)).peekable();
         if steered.peek().is_none() {
             return Vec::new();
         }
         let views = config.regions.names().map(|region| SteeringView {
-            keep: self.balancer.spill().keep(region).fraction(),
-            frozen: self.balancer.spill().is_frozen(region),
+            keep: self.spill().keep(region).fraction(),
+            frozen: self.spill().is_frozen(region),
             ramps: 0,
             readmissions: 0,
         });
@@ -38,10 +40,18 @@ impl Daemon {
     }
 
     /// Adds the numbers of ramp and spill to the reasons of a service's regions.
-    pub(crate) fn explain_steering(&self, id: ServiceId, reasons: &mut [Reason], now: Now) {
-        let config = &self.setup.config;
-        let (service, steer) = (&config.services[id], self.traffic.steer(config, id));
-        let outcomes = self.traffic.choice(id).into_iter().flat_map(|choice| &choice.outcomes);
+    pub fn explain_steering(
+        &self,
+        setup: &Setup,
+        readings: &Readings,
+        traffic: &Traffic,
+        id: ServiceId,
+        reasons: &mut [Reason],
+        now: Now,
+    ) {
+        let config = &setup.config;
+        let (service, steer) = (&config.services[id], traffic.steer(config, id));
+        let outcomes = traffic.choice(id).into_iter().flat_map(|choice| &choice.outcomes);
         let mut rules = outcomes.map(|outcome| outcome.rule);
         if !service.steering.moves_clients()
             || !rules.any(|rule| matches!(rule, Rule::Policy { dialled: false, .. }))
@@ -63,13 +73,39 @@ impl Daemon {
                 } else {
                     String::new()
                 };
-                reason.words += &format!("; {keeps}{}", self.describe_load(*region, now.mono));
+                reason.words +=
+                    &format!("; {keeps}{}", self.describe_load(setup, readings, *region, now.mono));
             }
         }
     }
 
+    pub(super) fn describe_load(
+        &self,
+        setup: &Setup,
+        readings: &Readings,
+        region: RegionId,
+        now: Mono,
+    ) -> String {
+        let config = &setup.config;
+        let settings = &config.regions[region];
+        let load = match (readings.fresh(config, region, now), settings.capacity, &settings.load) {
+            (Some(reading), Some(capacity), Some(load)) => {
+                let (value, target) =
+                    (show_load(reading.value), show_load(load.target * f64::from(capacity)));
+                format!("its load is {value} of {capacity}, with a target of {target}")
+            }
+            _ => "its load is not known".to_owned(),
+        };
+        match self.sources.get(&**config.regions.name(region)) {
+            Some(site) => format!("{load}; the site {site} sets its keep"),
+            None => load,
+        }
+    }
+}
+
+impl Situation<'_> {
     /// Which part of a ramp or of spill a client is in; `None` if neither divides its class.
-    pub(crate) fn explain_rank(&self, id: ServiceId, client: &Prefix) -> Option<String> {
+    pub fn explain_rank(&self, id: ServiceId, client: &Prefix) -> Option<String> {
         let class = self.setup.audiences[id.position()].class_of(client).number;
         let Pick::Ranked(parts) = &self.traffic.choice(id)?.outcome(class)?.pick else { return None };
         let rank = rank_of(client);
@@ -83,22 +119,5 @@ impl Daemon {
             "its network has rank {rank} of {all}; ranks {start} to {last} get {}",
             listed(&regions)
         ))
-    }
-
-    pub(super) fn describe_load(&self, region: RegionId, now: Mono) -> String {
-        let config = &self.setup.config;
-        let settings = &config.regions[region];
-        let load = match (self.readings.fresh(config, region, now), settings.capacity, &settings.load) {
-            (Some(reading), Some(capacity), Some(load)) => {
-                let (value, target) =
-                    (show_load(reading.value), show_load(load.target * f64::from(capacity)));
-                format!("its load is {value} of {capacity}, with a target of {target}")
-            }
-            _ => "its load is not known".to_owned(),
-        };
-        match self.balancer.sources.get(&**config.regions.name(region)) {
-            Some(site) => format!("{load}; the site {site} sets its keep"),
-            None => load,
-        }
     }
 }

@@ -12,8 +12,7 @@ use pointsman_config::SwitchedBy;
 use pointsman_region::{
     Audience, Choice, Eligibility, Grade, Membership, Pick, Portion, Rule, Scene, Steer, Tree, choose,
 };
-
-use crate::{Setup, Traffic};
+use pointsman_routing::{Setup, Traffic};
 
 /// The part of a region's load that goes to one other region.
 #[derive(Clone, PartialEq, Debug)]

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Mono, RegionId, listed};
+use pointsman_order::Guard;
 use pointsman_region::{Choice, OverrideKind};
 use pointsman_workflow::{Op, Plan};
 
 use super::LossForecast;
 use super::flows::{Departure, Routes};
-use crate::Guard;
 use crate::load::show_load;
 use crate::objection::{Objection, Obstacle};
-use crate::state_view::StateView;
+use crate::state_view::Situation;
 
-impl StateView<'_> {
+impl Situation<'_> {
     pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {
         let config = &self.setup.config;
         config.regions[region].load.as_ref()?;

@@ -8,13 +8,13 @@ use std::time::Duration;
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
 use pointsman_region::{OutageState, SPILL_ROUND};
+use pointsman_routing::{Setup, Traffic};
 
 use super::balancer::{Balancer, BeforeOutage, Stored};
 use super::flows::{Departure, Routes};
 use super::sharing::{PeerPools, PoolReport};
 use super::spill::{Member, Spill};
 use crate::load::Readings;
-use crate::{Setup, Traffic};
 
 /// What keeps are decided from.
 #[derive(Clone, Copy)]

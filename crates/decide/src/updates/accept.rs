@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Now, from_base64, listed};
 use pointsman_config::ZoneFile;
+use pointsman_routing::{Setup, Traffic};
 use pointsman_table::{Found, Image};
 use pointsman_transfer::Serial;
 use pointsman_update::{Format, Known, Request, Rrset, Sender, UpdatedSet, ZoneUpdates, refused};
@@ -14,7 +15,9 @@ use pointsman_wire::{Name, Rcode, RecordType, ShowName};
 use super::ledger::Ledger;
 use super::stored::SetKey;
 use crate::Event;
-use crate::daemon::Daemon;
+use crate::aliases::Aliases;
+use crate::publisher::Publisher;
+use crate::storage::Storage;
 
 /// Maximum size of the updated sets of one zone in the embedded store.
 const EMBEDDED_MAX: Capacity = Capacity { records: 2_000_000, octets: 1 << 30 };
@@ -101,7 +104,18 @@ impl Draft<'_> {
     }
 }
 
-impl Daemon {
+/// What a dynamic update reads and changes.
+pub(crate) struct Updater<'a> {
+    pub(crate) setup: &'a Setup,
+    pub(crate) storage: &'a Storage,
+    pub(crate) publisher: &'a Publisher,
+    pub(crate) aliases: &'a Aliases,
+    pub(crate) traffic: &'a Traffic,
+    pub(crate) updates: &'a mut Ledger,
+    pub(crate) events: &'a mut Vec<Event>,
+}
+
+impl Updater<'_> {
     /// Carries out an update message, given in base 64.
     pub(crate) fn update(
         &mut self,
@@ -110,7 +124,7 @@ impl Daemon {
         sender: &Sender,
         now: Now,
     ) -> Result<(), Refusal> {
-        let (config, image) = (Arc::clone(&self.setup.config), Arc::clone(self.image()));
+        let (config, image) = (Arc::clone(&self.setup.config), Arc::clone(self.publisher.image()));
         let number = Name::parse(zone).ok().and_then(|name| image.zone(name.as_wire()));
         let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
         // The site that took the message has the zone, so the client should try again after the reloads.
@@ -118,12 +132,12 @@ impl Daemon {
             refusal(Rcode::SERVFAIL, format!("the configuration at {} has no zone {zone}", config.site.name))
         })?;
         if let Some(primary) =
-            primary.as_ref().filter(|primary| self.sites.is_none() && **primary != config.site.name)
+            primary.as_ref().filter(|primary| self.storage.sites.is_none() && **primary != config.site.name)
         {
             return Err(refusal(Rcode::REFUSED, format!("site {primary} takes the updates of {apex}")));
         }
         let format = self.format_for_updates().map_err(|why| refusal(Rcode::SERVFAIL, why))?;
-        if self.lacks_orders() {
+        if self.storage.lacks_orders() {
             return Err(refusal(
                 Rcode::SERVFAIL,
                 "the leader site has no shared state; see `pointsman status`",
@@ -224,7 +238,7 @@ impl Daemon {
             RecordType::parse(text.as_bytes()).ok_or_else(|| format!("`{text}` is not a record type"))
         };
         let rtype = rtype.map(known).transpose()?;
-        let (format, image) = (self.format_for_updates()?, Arc::clone(self.image()));
+        let (format, image) = (self.format_for_updates()?, Arc::clone(self.publisher.image()));
         // The updates of a zone that is no longer configured stay stored, and can be removed too.
         let number = image.zone(apex.as_wire()).unwrap_or(u16::MAX);
         let stored = self.updates.newest().get(apex.as_wire()).cloned().unwrap_or_default();
@@ -267,7 +281,7 @@ impl Daemon {
     }
 
     fn commit(&mut self, apex: &Name, draft: &Draft<'_>) {
-        let round = self.sites.as_ref().map_or(&self.outbox, |sites| &sites.outbox).ticket();
+        let round = self.storage.sites.as_ref().map_or(&self.storage.outbox, |sites| &sites.outbox).ticket();
         self.updates.commit(apex, draft.after.clone(), draft.keys(), round);
     }
 
@@ -276,13 +290,13 @@ impl Daemon {
     /// # Errors
     /// Why no update can be stored and served.
     fn format_for_updates(&self) -> Result<Format, String> {
-        if let Some(why) = self.store_trouble().or(self.storeless.as_deref()) {
+        if let Some(why) = self.storage.store_trouble().or(self.storage.storeless.as_deref()) {
             return Err(format!("the update cannot be stored: {why}"));
         }
         if self.updates.waiting() >= WAITING_MAX {
             return Err(format!("overload: {WAITING_MAX} updates are waiting for the store"));
         }
-        let Some(sites) = &self.sites else { return Ok(Format::KeyPerSet) };
+        let Some(sites) = &self.storage.sites else { return Ok(Format::KeyPerSet) };
         if sites.all_read_set_keys(&self.setup.config.sites) {
             return Ok(Format::KeyPerSet);
         }
@@ -301,7 +315,7 @@ impl Daemon {
     /// The highest serial that a zone has had or is about to get.
     fn newest_serial(&self, number: u16, apex: &Name) -> Serial {
         let accepted = self.updates.newest().get(apex.as_wire()).map(|zone| zone.serial);
-        let counted = self.sites.as_ref().and_then(|sites| sites.counted_serial(apex));
+        let counted = self.storage.sites.as_ref().and_then(|sites| sites.counted_serial(apex));
         let serials = self.publisher.zones.serial(number).into_iter().chain(accepted).chain(counted);
         serials.reduce(Serial::newest).unwrap_or_default()
     }
@@ -309,7 +323,7 @@ impl Daemon {
     /// The sets that a service gives at exactly this name, in all of its regions together.
     fn given_at(&self, name: &Name) -> Vec<Rrset> {
         let Some(service) = self.setup.service_named(name) else { return Vec::new() };
-        let service = self.aliases.given(&self.setup, &self.traffic, service).service;
+        let service = self.aliases.given(self.setup, self.traffic, service).service;
         let mut sets: BTreeMap<RecordType, Vec<Vec<u8>>> = BTreeMap::new();
         for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {
             let records = sets.entry(rtype).or_default();
@@ -329,7 +343,7 @@ impl Daemon {
         if !adds_alias && !may_have_targets {
             return None;
         }
-        let before = self.image().with_updates(newest);
+        let before = self.publisher.image().with_updates(newest);
         let mut updates = newest.clone();
         updates.set(apex.as_wire(), Some(draft.after.clone()));
         let after = before.with_updates(&updates);
@@ -348,8 +362,11 @@ impl Daemon {
     /// Refuses changes that make a zone larger than the store allows.
     fn check_limits(&self, draft: &Draft<'_>, apex: &Name) -> Result<(), String> {
         let (before, after) = (draft.before.size(), draft.after.size());
-        let (max, store) =
-            if self.sites.is_some() { (SHARED_MAX, "etcd") } else { (EMBEDDED_MAX, "the embedded store") };
+        let (max, store) = if self.storage.sites.is_some() {
+            (SHARED_MAX, "etcd")
+        } else {
+            (EMBEDDED_MAX, "the embedded store")
+        };
         if after.records > max.records.max(before.records) || after.octets > max.octets.max(before.octets) {
             return Err(format!(
                 "{apex} has reached the limit of {} updated records or {} MiB of data with {store}: delete some, or move \
@@ -358,7 +375,9 @@ impl Daemon {
                 max.octets >> 20
             ));
         }
-        if self.sites.is_none() || Ledger::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX {
+        if self.storage.sites.is_none()
+            || Ledger::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX
+        {
             return Ok(());
         }
         Err(match draft.after.format {

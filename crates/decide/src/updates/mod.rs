@@ -20,6 +20,7 @@ use pointsman_config::Config;
 use pointsman_table::{Image, Signed};
 use pointsman_update::Updates;
 
+pub(crate) use self::accept::Updater;
 pub(super) use self::ledger::Ledger;
 use self::ledger::Progress;
 pub use self::show::{conflicts, overridden, zone_text};
@@ -89,9 +90,9 @@ pub struct Amendment {
 /// The result of an [`Amendment`].
 #[derive(Debug)]
 pub struct Amended {
-    base: Compiled,
-    new: Compiled,
-    progress: Progress,
+    pub(crate) base: Compiled,
+    pub(crate) new: Compiled,
+    pub(crate) progress: Progress,
 }
 
 impl Amendment {

@@ -1,20 +1,23 @@
 //! Evaluates the triggers, starts the workflows that are due, and reports blocked starts.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
-use pointsman_workflow::{Cause, Receipt, Refusal, Wish};
+use pointsman_order::{EvenIf, OrderKind, command};
+use pointsman_routing::Setup;
+use pointsman_workflow::{Cause, Engine, Plan, Receipt, Refusal, Wish};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
+use crate::Event;
 use crate::admit::Initiator;
-use crate::command::command;
-use crate::daemon::Daemon;
 use crate::guard::Stages;
+use crate::notices::Notices;
 use crate::objection::{Objection, Obstacle};
+use crate::planner::Planner;
 use crate::sites::trigger_name;
+use crate::state_view::Situation;
 use crate::trigger::{TriggerState, objection};
-use crate::{EvenIf, Event, OrderKind};
+use crate::watch::Triggers;
 
 /// What will happen when a trigger's hold-down is over.
 enum TriggerForecast {
@@ -32,80 +35,27 @@ enum TriggerForecast {
 /// seldom changes.
 const FORECAST_EVERY: Duration = Duration::from_secs(1);
 
-impl Daemon {
+impl Triggers {
     /// The triggers of one workflow.
     pub(crate) fn watches_of(&self, workflow: usize) -> &[Watch] {
-        let first = self.triggers.watches.partition_point(|watch| watch.workflow < workflow);
-        let after = self.triggers.watches.partition_point(|watch| watch.workflow <= workflow);
-        &self.triggers.watches[first..after]
+        let first = self.watches.partition_point(|watch| watch.workflow < workflow);
+        let after = self.watches.partition_point(|watch| watch.workflow <= workflow);
+        &self.watches[first..after]
     }
 
     /// The names of the triggers that have not started their workflow for the current turn of their region.
-    pub(crate) fn waiting_triggers(&self) -> impl Iterator<Item = String> {
-        self.triggers.watches.iter().filter(|watch| watch.state.waits()).filter_map(|watch| {
-            let (workflow, region) = watch.names(&self.setup);
-            let ran = self.engine.ran(workflow, region).unwrap_or_default();
+    pub(crate) fn waiting_triggers(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = String> {
+        self.watches.iter().filter(|watch| watch.state.waits()).filter_map(|watch| {
+            let (workflow, region) = watch.names(setup);
+            let ran = engine.ran(workflow, region).unwrap_or_default();
             (watch.state.turn()? > ran).then(|| trigger_name(workflow, region))
         })
     }
 
-    /// Steps all triggers and starts the workflows that are due. Returns whether a trigger has begun or ceased to
-    /// wait.
-    pub(crate) fn evaluate_triggers(&mut self, now: Now) -> bool {
-        let mut others_wait = false;
-        let setup = Arc::clone(&self.setup);
-        for position in 0..self.triggers.watches.len() {
-            let before = self.triggers.watches[position].state.clone();
-            let trigger = self.triggers.watches[position].trigger(&setup);
-            // With a shared store, each site's report already excludes a region whose newest results contradict its
-            // known health.
-            let wavers = self.sites.is_none()
-                && (self.senses.may_be_recovering(&setup.config, trigger.region)
-                    || self.senses.may_be_cut_off(trigger.region));
-            let region = self.view().turned(trigger.region).clone();
-            let due = self.triggers.watches[position].state.step(trigger, &region, wavers, now.mono);
-            if self.sites.as_ref().is_some_and(|sites| !sites.leads()) {
-                // The leader starts the workflow, and reports what prevents it.
-                others_wait |= self.triggers.watches[position].state.waits() != before.waits();
-                continue;
-            }
-            if self.triggers.watches[position].state.is_of_turn_0()
-                && let Some(why) = objection(&setup.config, trigger, &region)
-            {
-                self.triggers.watches[position].state.block(why);
-            }
-            let may_start = self.update_forecast(position, due.is_some(), now);
-            if let Some(occasion) =
-                due.filter(|_| may_start && self.triggers.watches[position].starting.is_none())
-            {
-                match self.start(position, occasion, now) {
-                    Ok(receipt) => {
-                        self.triggers.asked.insert(receipt, (position, occasion));
-                        self.triggers.watches[position].starting = Some(receipt);
-                    }
-                    Err(Refusal::AlreadyRan { .. }) => self.triggers.watches[position].state.ran(occasion),
-                    Err(refusal) => self.triggers.watches[position].state.block(refusal.to_string()),
-                }
-            }
-            let watch = &self.triggers.watches[position];
-            others_wait |= watch.state.waits() != before.waits();
-            if watch.state != before {
-                let (state, mut words) = self.describe_watch(watch, now.mono);
-                if words.is_empty() && self.watches_of(watch.workflow).len() > 1 {
-                    words = self.describe_health(trigger.region);
-                }
-                let workflow = setup.workflows[watch.workflow].name.clone();
-                self.events.push(Event::Trigger { workflow, state, words });
-            }
-            self.notify_blocked(position, now);
-        }
-        others_wait
-    }
-
     /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what will prevent the
     /// start. Returns whether the workflow may start.
-    fn update_forecast(&mut self, position: usize, is_due: bool, now: Now) -> bool {
-        let watch = &mut self.triggers.watches[position];
+    fn update_forecast(&mut self, situation: Situation<'_>, position: usize, is_due: bool, now: Now) -> bool {
+        let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
             (watch.asks, watch.not_before) = (false, None);
             return true;
@@ -117,8 +67,8 @@ impl Daemon {
         {
             return may_start;
         }
-        let forecast = self.forecast(&self.triggers.watches[position], turn, now);
-        let watch = &mut self.triggers.watches[position];
+        let forecast = situation.forecast(&self.watches[position], turn, now);
+        let watch = &mut self.watches[position];
         let may_start = matches!(forecast, TriggerForecast::Starts);
         watch.last_forecast = Some((turn, now.mono, may_start));
         watch.not_before = None;
@@ -142,54 +92,10 @@ impl Daemon {
         may_start
     }
 
-    fn forecast(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
-        let (setup, config) = (&self.setup, &self.setup.config);
-        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
-        let (region, name) = (self.view().turned(trigger.region), config.regions.name(trigger.region));
-        // No question is asked about a workflow that has already started, automatically or by an operator.
-        let ran = self.engine.ran(&workflow.name, name);
-        if turn == 0
-            || ran.is_some_and(|ran| ran >= turn)
-            || !region.measured()
-            || objection(config, trigger, region).is_some()
-            || self.engine.runs(&workflow.name)
-            // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
-            || self.store_trouble().is_some()
-        {
-            return TriggerForecast::Starts;
-        }
-        let left = |region| self.view().left_within(workflow, region, trigger.cooldown, now.wall);
-        let Ok(ends) = self.view().ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
-            return TriggerForecast::Starts;
-        };
-        let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
-        if self.view().still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
-            return TriggerForecast::Left(from.to_string());
-        }
-        let why = match self.view().question_for_operator(workflow, trigger, ends, now) {
-            None => return TriggerForecast::Starts,
-            Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
-            Some(objection) => objection.why,
-        };
-        let run = OrderKind::Run {
-            workflow: workflow.name.clone(),
-            activate: Some(to.to_string()),
-            deactivate: from.to_string(),
-            parameters: Default::default(),
-            even_if: EvenIf::default(),
-        };
-        let against =
-            workflow.plan(config, ends).map(|plan| self.view().against_plan(&Stages::of(&plan), now));
-        let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
-        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
-        let run = command(&run, &format!("{from} is {health}"), now.wall);
-        TriggerForecast::Asks(format!("{why}{}; to move anyway: `{run}`", String::from_iter(against)))
-    }
-
     /// Notifies the channels that a start is blocked: at once if only an operator can decide, otherwise after
     /// [`NOTIFY_BLOCKED_AFTER`]. Also notifies them when the block ends.
-    fn notify_blocked(&mut self, position: usize, now: Now) {
-        let watch = &mut self.triggers.watches[position];
+    fn notify_blocked(&mut self, situation: Situation<'_>, notices: &mut Notices, position: usize, now: Now) {
+        let watch = &mut self.watches[position];
         let blocked = match watch.state {
             TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
             TriggerState::Holding { .. } => return,
@@ -203,37 +109,101 @@ impl Daemon {
         {
             return;
         }
-        let (watch, config) = (&self.triggers.watches[position], &self.setup.config);
-        let (state, words) = self.describe_watch(watch, now.mono);
-        let workflow = &self.setup.workflows[watch.workflow].name;
-        let region = config.regions.name(watch.trigger(&self.setup).region);
+        let (watch, config) = (&self.watches[position], &situation.setup.config);
+        let (state, words) = situation.describe_watch(watch, now.mono);
+        let workflow = &situation.setup.workflows[watch.workflow].name;
+        let region = config.regions.name(watch.trigger(situation.setup).region);
         let about = watch.notified_as.clone().unwrap_or_else(|| {
             format!("{workflow}-{}-{}", watch.state.turn().unwrap_or_default(), region.replace('-', "_"))
         });
         let message = match is_over {
             true if words.is_empty() => {
-                let words = self.describe_health(watch.trigger(&self.setup).region);
+                let words = situation.describe_health(watch.trigger(situation.setup).region);
                 format!("{workflow} is no longer blocked: {words}")
             }
             true => format!("{workflow} is no longer blocked: {words}"),
             false => format!("{workflow} cannot start automatically: {words}"),
         };
-        self.notices.notify(&about, &state, &message, is_over);
-        let watch = &mut self.triggers.watches[position];
+        notices.notify(&about, &state, &message, is_over);
+        let watch = &mut self.watches[position];
         (watch.notified_as, watch.blocked) = (Some(about).filter(|_| !is_over), None);
     }
 
-    fn describe_health(&self, region: RegionId) -> String {
-        let health = self.view().turned(region).known_health().unwrap_or(Health::Unknown);
-        format!("{} is {health}", self.setup.config.regions.name(region))
+    /// Advances one trigger. Returns the occasion for which its workflow must start now.
+    pub(crate) fn step(&mut self, situation: Situation<'_>, position: usize, now: Now) -> Option<u64> {
+        let setup = situation.setup;
+        let trigger = self.watches[position].trigger(setup);
+        // With a shared store, each site's report already excludes a region whose newest results contradict its
+        // known health.
+        let wavers = situation.sites.is_none()
+            && (situation.senses.may_be_recovering(&setup.config, trigger.region)
+                || situation.senses.may_be_cut_off(trigger.region));
+        let region = situation.turned(trigger.region).clone();
+        let due = self.watches[position].state.step(trigger, &region, wavers, now.mono);
+        if situation.sites.is_some_and(|sites| !sites.leads()) {
+            // The leader starts the workflow, and reports what prevents it.
+            return None;
+        }
+        if self.watches[position].state.is_of_turn_0()
+            && let Some(why) = objection(&setup.config, trigger, &region)
+        {
+            self.watches[position].state.block(why);
+        }
+        let may_start = self.update_forecast(situation, position, due.is_some(), now);
+        due.filter(|_| may_start && self.watches[position].starting.is_none())
     }
 
-    fn start(&mut self, position: usize, occasion: u64, now: Now) -> Result<Receipt, Refusal> {
-        let setup = Arc::clone(&self.setup);
-        let watch = &self.triggers.watches[position];
-        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(&setup));
-        let (region, name) = (self.view().turned(trigger.region), setup.config.regions.name(trigger.region));
-        if let Some(generation) = self.engine.ran(&workflow.name, name).filter(|ran| *ran >= occasion) {
+    /// Takes the engine's reply to a start.
+    pub(crate) fn note_start(&mut self, position: usize, occasion: u64, started: Result<Receipt, Refusal>) {
+        match started {
+            Ok(receipt) => {
+                self.asked.insert(receipt, (position, occasion));
+                self.watches[position].starting = Some(receipt);
+            }
+            Err(Refusal::AlreadyRan { .. }) => self.watches[position].state.ran(occasion),
+            Err(refusal) => self.watches[position].state.block(refusal.to_string()),
+        }
+    }
+
+    /// Logs a changed trigger, and notifies the channels of a blocked one.
+    pub(crate) fn report_step(
+        &mut self,
+        situation: Situation<'_>,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        position: usize,
+        before: &TriggerState,
+        now: Now,
+    ) {
+        let setup = situation.setup;
+        let watch = &self.watches[position];
+        if watch.state != *before {
+            let (state, mut words) = situation.describe_watch(watch, now.mono);
+            if words.is_empty() && self.watches_of(watch.workflow).len() > 1 {
+                words = situation.describe_health(watch.trigger(setup).region);
+            }
+            let workflow = setup.workflows[watch.workflow].name.clone();
+            events.push(Event::Trigger { workflow, state, words });
+        }
+        self.notify_blocked(situation, notices, position, now);
+    }
+
+    /// The plan with which a trigger's workflow starts, if the guards admit it.
+    pub(crate) fn plan_start(
+        &self,
+        planner: Planner<'_>,
+        position: usize,
+        occasion: u64,
+        now: Now,
+    ) -> Result<(Plan, Cause), Refusal> {
+        let setup = planner.situation.setup;
+        let watch = &self.watches[position];
+        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
+        let (region, name) =
+            (planner.situation.turned(trigger.region), setup.config.regions.name(trigger.region));
+        if let Some(generation) =
+            planner.situation.engine.ran(&workflow.name, name).filter(|ran| *ran >= occasion)
+        {
             return Err(Refusal::AlreadyRan {
                 workflow: workflow.name.clone(),
                 region: name.to_string(),
@@ -242,10 +212,12 @@ impl Daemon {
         }
         // If the region itself is the reason, it does not matter whether there is a target.
         let unfit = |why: String| Refusal::Unfit(objection(&setup.config, trigger, region).unwrap_or(why));
-        let fresh = |region| self.view().left_within(workflow, region, trigger.cooldown, now.wall).is_none();
-        let ends = self.view().ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
-        let plan = self.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
-        let objections = self.view().admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
+        let fresh =
+            |region| planner.situation.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
+        let ends = planner.situation.ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
+        let plan =
+            planner.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
+        let objections = planner.situation.admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
         // The engine refuses a busy workflow itself, and names the execution that is in the way.
         if let Some(first) = objections.into_iter().next().filter(|first| first.kind != Obstacle::Busy) {
             return Err(Refusal::Unfit(first.why));
@@ -257,7 +229,56 @@ impl Daemon {
             generation: occasion,
             why: known.why.to_string(),
         };
-        let gate = self.view().gate();
-        self.engine.start(plan, cause, &gate, &mut self.rng)
+        Ok((plan, cause))
+    }
+}
+
+impl Situation<'_> {
+    fn forecast(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
+        let (setup, config) = (self.setup, &self.setup.config);
+        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
+        let (region, name) = (self.turned(trigger.region), config.regions.name(trigger.region));
+        // No question is asked about a workflow that has already started, automatically or by an operator.
+        let ran = self.engine.ran(&workflow.name, name);
+        if turn == 0
+            || ran.is_some_and(|ran| ran >= turn)
+            || !region.measured()
+            || objection(config, trigger, region).is_some()
+            || self.engine.runs(&workflow.name)
+            // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
+            || self.storage.store_trouble().is_some()
+        {
+            return TriggerForecast::Starts;
+        }
+        let left = |region| self.left_within(workflow, region, trigger.cooldown, now.wall);
+        let Ok(ends) = self.ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
+            return TriggerForecast::Starts;
+        };
+        let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
+        if self.still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
+            return TriggerForecast::Left(from.to_string());
+        }
+        let why = match self.question_for_operator(workflow, trigger, ends, now) {
+            None => return TriggerForecast::Starts,
+            Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
+            Some(objection) => objection.why,
+        };
+        let run = OrderKind::Run {
+            workflow: workflow.name.clone(),
+            activate: Some(to.to_string()),
+            deactivate: from.to_string(),
+            parameters: Default::default(),
+            even_if: EvenIf::default(),
+        };
+        let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
+        let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
+        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
+        let run = command(&run, &format!("{from} is {health}"), now.wall);
+        TriggerForecast::Asks(format!("{why}{}; to move anyway: `{run}`", String::from_iter(against)))
+    }
+
+    fn describe_health(&self, region: RegionId) -> String {
+        let health = self.turned(region).known_health().unwrap_or(Health::Unknown);
+        format!("{} is {health}", self.setup.config.regions.name(region))
     }
 }

@@ -8,15 +8,21 @@
 //! the start itself. So a restart or another leader repeats the hold-down, but never the execution.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use pointsman_base::{Diagnostics, Mono, Now, show_span};
+use pointsman_base::{Mono, Now, show_span};
 use pointsman_config::{Config, ReturnTrigger};
-use pointsman_workflow::{Ends, Plan, Receipt, Refusal, Return, Workflow};
+use pointsman_order::{EvenIf, OrderKind, command};
+use pointsman_routing::{Setup, return_triggers};
+use pointsman_workflow::{Ends, Engine, Plan, Receipt, Refusal, Return, Workflow};
 
 use super::NOTIFY_BLOCKED_AFTER;
+use crate::Event;
+use crate::notices::Notices;
 use crate::oversight::AfterPromotion;
-use crate::{Daemon, EvenIf, Event, OrderKind, Setup, command};
+use crate::planner::Planner;
+use crate::state_view::Situation;
+use crate::storage::Storage;
+use crate::watch::Triggers;
 
 /// The triggers with `returns` of all workflows.
 #[derive(Debug, Default)]
@@ -46,7 +52,7 @@ impl Key {
 
 #[derive(Debug, Default)]
 struct Watch {
-    state: State,
+    state: ReturnState,
     /// The promotion after which the region has returned, and when this process first saw that.
     seen: Option<(u64, Mono)>,
     blocked_since: Option<Mono>,
@@ -55,7 +61,7 @@ struct Watch {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-enum State {
+pub(crate) enum ReturnState {
     #[default]
     Idle,
     /// The hold-down is not over.
@@ -71,7 +77,7 @@ enum State {
     Spent(String),
 }
 
-impl State {
+impl ReturnState {
     fn as_str(&self) -> &'static str {
         match self {
             Self::Idle => "idle",
@@ -99,98 +105,52 @@ impl State {
 impl Returns {
     /// Forgets the triggers that a new configuration does not have.
     pub(super) fn reconfigure(&mut self, setup: &Setup) {
-        let keys: BTreeSet<Key> = triggers(setup).map(|(of, it)| Key::of(of, it, &setup.config)).collect();
+        let keys: BTreeSet<Key> =
+            return_triggers(setup).map(|(of, it)| Key::of(of, it, &setup.config)).collect();
         self.watches.retain(|key, _| keys.contains(key));
     }
 }
 
-fn triggers(setup: &Setup) -> impl Iterator<Item = (&Workflow, &ReturnTrigger)> {
-    let uses = setup.workflows.iter().zip(&setup.config.workflows);
-    uses.flat_map(|(workflow, use_)| use_.returns.iter().map(move |trigger| (workflow, trigger)))
+/// What a trigger for a return needs after a round.
+pub(crate) enum ReturnStep {
+    /// Only its state changes.
+    Becomes(ReturnState),
+    /// The region follows the writer already.
+    Skip(Return),
+    /// Its workflow starts.
+    Start(Box<Plan>, Return),
 }
 
-impl Setup {
-    /// The trigger with `returns` that could have made this plan, whoever has started it.
-    pub(crate) fn return_trigger_of(&self, plan: &Plan) -> Option<&ReturnTrigger> {
-        let mut own = triggers(self).filter(|(workflow, _)| workflow.name == plan.workflow);
-        let (_, trigger) = own.find(|(_, it)| **self.config.regions.name(it.region) == *plan.activate)?;
-        plan.moving_stage().is_none().then_some(trigger)
-    }
-
-    /// Errors for triggers and schedules that depend on the writer of a cluster which no workflow moves. Only moved
-    /// clusters are watched.
-    pub fn starts_without_promotion(&self) -> Diagnostics {
-        let returns = triggers(self).map(|(_, trigger)| ("trigger", trigger.cluster, &trigger.place));
-        let schedules = self.config.workflows.iter().flat_map(|use_| &use_.schedules);
-        let schedules = schedules.filter_map(|it| Some(("schedule", it.if_writer_of?, &it.place)));
-        let mut diagnostics = Diagnostics::default();
-        for (what, cluster, place) in returns.chain(schedules) {
-            if !self.workflows.iter().any(|workflow| workflow.clusters().contains(&cluster)) {
-                let cluster = self.config.clusters.name(cluster);
-                diagnostics
-                    .error(place, format!("this {what} never fires: no workflow moves `{cluster}`"))
-                    .help("add a workflow that has a `database` stage for this cluster");
-            }
-        }
-        diagnostics
-    }
-}
-
-impl Daemon {
-    /// Evaluates the triggers of a cluster after a round of its probes, and starts the workflows that are due.
-    pub(crate) fn evaluate_returns(&mut self, cluster: &str, now: Now) {
-        let setup = Arc::clone(&self.setup);
-        let cluster = setup.config.clusters.id(cluster);
-        for (workflow, trigger) in triggers(&setup).filter(|(_, trigger)| Some(trigger.cluster) == cluster) {
-            let key = Key::of(workflow, trigger, &setup.config);
-            let mut watch = self.triggers.returns.watches.remove(&key).unwrap_or_default();
-            let state = match self.step_return(workflow, trigger, &key, &mut watch.seen, now) {
-                // The execution restarts the server.
-                State::Idle
-                    if watch.state == State::Started && self.engine.runs_for(&workflow.name, &key.region) =>
-                {
-                    State::Started
-                }
-                state => state,
-            };
-            let has_changed = state != watch.state;
-            watch.state = state;
-            if self.decides() {
-                if has_changed {
-                    let (state, words) = (watch.state.as_str().to_owned(), watch.state.describe(&key));
-                    self.events.push(Event::Trigger { workflow: key.workflow.clone(), state, words });
-                }
-                self.notify_blocked_return(&key, &mut watch, now.mono);
-            }
-            self.triggers.returns.watches.insert(key, watch);
-        }
-    }
-
-    fn step_return(
+impl Triggers {
+    pub(crate) fn step_return(
         &mut self,
+        planner: Planner<'_>,
         workflow: &Workflow,
         trigger: &ReturnTrigger,
-        key: &Key,
-        seen: &mut Option<(u64, Mono)>,
         now: Now,
-    ) -> State {
+    ) -> ReturnStep {
+        let key = Key::of(workflow, trigger, &planner.situation.setup.config);
+        let seen = &mut self.returns.watches.entry(key.clone()).or_default().seen;
         let before = seen.take();
-        let (returned, writer, unfenced, is_awaited) =
-            match self.after_promotion(&key.cluster, &key.region, trigger.even_if_stopped) {
-                None => return State::Idle,
-                Some(AfterPromotion::Follows(returned)) => {
-                    self.skip_return(&workflow.name, &returned);
-                    return State::Idle;
-                }
-                Some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited }) => {
-                    (returned, writer, unfenced, is_awaited)
-                }
-            };
+        let (returned, writer, unfenced, is_awaited) = match planner.oversight.after_promotion(
+            planner.situation.engine,
+            &key.cluster,
+            &key.region,
+            trigger.even_if_stopped,
+        ) {
+            None => return ReturnStep::Becomes(ReturnState::Idle),
+            Some(AfterPromotion::Follows(returned)) => {
+                return ReturnStep::Skip(returned);
+            }
+            Some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited }) => {
+                (returned, writer, unfenced, is_awaited)
+            }
+        };
         let before = before.filter(|(promotion, _)| *promotion == returned.promotion);
         let (_, since) = *seen.insert(before.unwrap_or((returned.promotion, now.mono)));
-        if self.engine.has_handled(&workflow.name, &returned) {
-            if self.engine.runs_for(&workflow.name, &key.region) {
-                return State::Started;
+        if planner.situation.engine.has_handled(&workflow.name, &returned) {
+            if planner.situation.engine.runs_for(&workflow.name, &key.region) {
+                return ReturnStep::Becomes(ReturnState::Started);
             }
             let run = OrderKind::Run {
                 workflow: workflow.name.clone(),
@@ -199,106 +159,156 @@ impl Daemon {
                 parameters: BTreeMap::new(),
                 even_if: EvenIf::default(),
             };
-            return State::Spent(command(&run, "rejoin", now.wall));
+            return ReturnStep::Becomes(ReturnState::Spent(command(&run, "rejoin", now.wall)));
         }
         // The leader starts the workflow, and reports what prevents it. While commits wait, a hold-down is an outage.
-        if (now.mono.since(since) < trigger.hold && !is_awaited) || !self.decides() {
-            return State::Holding;
+        if (now.mono.since(since) < trigger.hold && !is_awaited) || !planner.situation.storage.decides() {
+            return ReturnStep::Becomes(ReturnState::Holding);
         }
         if let Some(obligation) = unfenced {
-            return State::Blocked(format!("one of its servers is not fenced yet (obligation {obligation})"));
+            return ReturnStep::Becomes(ReturnState::Blocked(format!(
+                "one of its servers is not fenced yet (obligation {obligation})"
+            )));
         }
-        match self.start_for_return(workflow, trigger, returned, &writer) {
-            Ok(receipt) => {
-                self.triggers.returns.asked.insert(receipt);
-                State::Started
-            }
-            Err(Refusal::Busy { execution, waits: false, .. }) => State::Queued(execution),
-            Err(refusal) => State::Blocked(refusal.to_string()),
-        }
-    }
-
-    fn start_for_return(
-        &mut self,
-        workflow: &Workflow,
-        trigger: &ReturnTrigger,
-        returned: Return,
-        writer: &str,
-    ) -> Result<Receipt, Refusal> {
-        let ends = Ends {
-            activate: trigger.region,
-            deactivate: self.view().region(writer).map_err(|why| Refusal::Unfit(why.message))?,
-        };
-        let plan = workflow.plan(&self.setup.config, ends).map_err(|why| Refusal::Unfit(why.to_string()))?;
-        let (plan, gate) = (self.informed(plan), self.view().gate());
-        let sites = &self.setup.config.sites;
-        self.engine
-            .allow_parallel_returns(self.sites.as_ref().is_none_or(|it| it.all_read_parallel_returns(sites)));
-        self.engine.start_for_return(plan, returned, &gate, &mut self.rng)
-    }
-
-    /// Records that a region follows the writer without the workflow. If an operator stops its replication later, that
-    /// is not a return.
-    fn skip_return(&mut self, workflow: &str, returned: &Return) {
-        if self.decides() && !self.engine.has_handled(workflow, returned) {
-            let mark = returned.mark(workflow);
-            self.remember(mark.key(), Some(&mark.generation));
-            self.engine.has_run(mark);
-        }
-    }
-
-    /// Notifies the channels of a block that has lasted for [`NOTIFY_BLOCKED_AFTER`], and of its end.
-    fn notify_blocked_return(&mut self, key: &Key, watch: &mut Watch, now: Mono) {
-        let (Key { workflow, cluster, region }, state) = (key, watch.state.as_str());
-        if !matches!(watch.state, State::Blocked(_)) {
-            watch.blocked_since = None;
-            if let Some(about) = watch.notified_as.take() {
-                let message =
-                    format!("{workflow} is no longer blocked for the return of {region} to `{cluster}`");
-                self.notices.notify(&about, state, &message, true);
-            }
-        } else if now.since(*watch.blocked_since.get_or_insert(now)) >= NOTIFY_BLOCKED_AFTER
-            && watch.notified_as.is_none()
-        {
-            let promotion = watch.seen.map_or(0, |(promotion, _)| promotion);
-            let about = format!("{workflow}-{promotion}-{}", format!("{region}_{cluster}").replace('-', "_"));
-            let message = format!("{workflow} cannot start automatically: {}", watch.state.describe(key));
-            self.notices.notify(&about, state, &message, false);
-            watch.notified_as = Some(about);
+        match planner.plan_return(workflow, trigger, &writer) {
+            Ok(plan) => ReturnStep::Start(Box::new(plan), returned),
+            Err(refusal) => ReturnStep::Becomes(ReturnState::Blocked(refusal.to_string())),
         }
     }
 
     /// The state of each of a workflow's triggers with `returns`, and a text about it.
-    pub(crate) fn describe_returns(&self, workflow: usize) -> impl Iterator<Item = (String, String)> {
-        let config = &self.setup.config;
+    pub(crate) fn describe_returns(
+        &self,
+        setup: &Setup,
+        workflow: usize,
+    ) -> impl Iterator<Item = (String, String)> {
+        let config = &setup.config;
         config.workflows[workflow].returns.iter().map(move |trigger| {
-            let key = Key::of(&self.setup.workflows[workflow], trigger, config);
-            let state = self.triggers.returns.watches.get(&key).map_or(&State::Idle, |watch| &watch.state);
+            let key = Key::of(&setup.workflows[workflow], trigger, config);
+            let state = self.returns.watches.get(&key).map_or(&ReturnState::Idle, |watch| &watch.state);
             (state.as_str().to_owned(), state.describe(&key))
         })
     }
 
     /// Whether a trigger has started a workflow for the return of a region, or is about to.
     pub(crate) fn is_rejoining(&self, cluster: &str, region: &str) -> bool {
-        self.triggers.returns.watches.iter().any(|(key, watch)| {
+        self.returns.watches.iter().any(|(key, watch)| {
             (key.cluster.as_str(), key.region.as_str()) == (cluster, region)
-                && matches!(watch.state, State::Holding | State::Queued(_) | State::Started)
+                && matches!(watch.state, ReturnState::Holding | ReturnState::Queued(_) | ReturnState::Started)
         })
     }
 
     /// Whether one of a workflow's triggers with `returns` is not idle.
     pub(crate) fn has_active_return(&self, workflow: &str) -> bool {
-        let mut watches = self.triggers.returns.watches.iter();
-        watches.any(|(key, watch)| key.workflow == workflow && watch.state != State::Idle)
+        let mut watches = self.returns.watches.iter();
+        watches.any(|(key, watch)| key.workflow == workflow && watch.state != ReturnState::Idle)
     }
 
+    /// Sets and reports the state of a trigger for a return.
+    pub(crate) fn set_return_state(
+        &mut self,
+        situation: Situation<'_>,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        (workflow, trigger): (&Workflow, &ReturnTrigger),
+        state: ReturnState,
+        now: Now,
+    ) {
+        let key = Key::of(workflow, trigger, &situation.setup.config);
+        let mut watch = self.returns.watches.remove(&key).unwrap_or_default();
+        let state = match state {
+            // The execution restarts the server.
+            ReturnState::Idle
+                if watch.state == ReturnState::Started
+                    && situation.engine.runs_for(&workflow.name, &key.region) =>
+            {
+                ReturnState::Started
+            }
+            state => state,
+        };
+        let has_changed = state != watch.state;
+        watch.state = state;
+        if situation.storage.decides() {
+            if has_changed {
+                let (state, words) = (watch.state.as_str().to_owned(), watch.state.describe(&key));
+                events.push(Event::Trigger { workflow: key.workflow.clone(), state, words });
+            }
+            notify_blocked_return(notices, &key, &mut watch, now.mono);
+        }
+        self.returns.watches.insert(key, watch);
+    }
+
+    /// Takes the engine's reply to a start for a return.
+    pub(crate) fn note_return_start(&mut self, started: Result<Receipt, Refusal>) -> ReturnState {
+        match started {
+            Ok(receipt) => {
+                self.returns.asked.insert(receipt);
+                ReturnState::Started
+            }
+            Err(Refusal::Busy { execution, waits: false, .. }) => ReturnState::Queued(execution),
+            Err(refusal) => ReturnState::Blocked(refusal.to_string()),
+        }
+    }
+}
+
+impl Situation<'_> {
     /// Describes what each of a workflow's triggers with `returns` waits for.
-    pub(crate) fn awaited_returns(&self, workflow: usize) -> impl Iterator<Item = String> {
+    pub fn awaited_returns(&self, workflow: usize) -> impl Iterator<Item = String> {
         let config = &self.setup.config;
         config.workflows[workflow].returns.iter().map(|trigger| {
             let (region, cluster) =
                 (config.regions.name(trigger.region), config.clusters.name(trigger.cluster));
             format!("{region} returns to {cluster} for {}", show_span(trigger.hold))
         })
+    }
+}
+
+impl Planner<'_> {
+    fn plan_return(
+        &self,
+        workflow: &Workflow,
+        trigger: &ReturnTrigger,
+
+        writer: &str,
+    ) -> Result<Plan, Refusal> {
+        let ends = Ends {
+            activate: trigger.region,
+            deactivate: self.situation.region(writer).map_err(|why| Refusal::Unfit(why.message))?,
+        };
+        let plan = workflow
+            .plan(&self.situation.setup.config, ends)
+            .map_err(|why| Refusal::Unfit(why.to_string()))?;
+        Ok(self.informed(plan))
+    }
+}
+
+/// Records that a region follows the writer without the workflow. If an operator stops its replication later, that
+/// is not a return.
+pub(crate) fn skip_return(engine: &mut Engine, storage: &mut Storage, workflow: &str, returned: &Return) {
+    if storage.decides() && !engine.has_handled(workflow, returned) {
+        let mark = returned.mark(workflow);
+        storage.remember(mark.key(), Some(&mark.generation));
+        engine.has_run(mark);
+    }
+}
+
+/// Notifies the channels of a block that has lasted for [`NOTIFY_BLOCKED_AFTER`], and of its end.
+fn notify_blocked_return(notices: &mut Notices, key: &Key, watch: &mut Watch, now: Mono) {
+    let (Key { workflow, cluster, region }, state) = (key, watch.state.as_str());
+    if !matches!(watch.state, ReturnState::Blocked(_)) {
+        watch.blocked_since = None;
+        if let Some(about) = watch.notified_as.take() {
+            let message =
+                format!("{workflow} is no longer blocked for the return of {region} to `{cluster}`");
+            notices.notify(&about, state, &message, true);
+        }
+    } else if now.since(*watch.blocked_since.get_or_insert(now)) >= NOTIFY_BLOCKED_AFTER
+        && watch.notified_as.is_none()
+    {
+        let promotion = watch.seen.map_or(0, |(promotion, _)| promotion);
+        let about = format!("{workflow}-{promotion}-{}", format!("{region}_{cluster}").replace('-', "_"));
+        let message = format!("{workflow} cannot start automatically: {}", watch.state.describe(key));
+        notices.notify(&about, state, &message, false);
+        watch.notified_as = Some(about);
     }
 }

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use pointsman_base::{ClusterId, GroupId, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
+use pointsman_routing::{Setup, Traffic};
 use pointsman_stored::StateKey;
 use pointsman_workflow::Workflow;
 
 use super::Writer;
-use crate::daemon::Daemon;
-use crate::state_view::StateView;
+use crate::state_view::Situation;
+use crate::storage::Storage;
+use crate::traffic_editor::TrafficEditor;
+use crate::writer::Writers;
 
 /// The role of a region's server in its cluster. Of several servers the highest role counts, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Role {
+pub(crate) enum Role {
     Standby,
     Silent,
     Fenced,
@@ -32,36 +35,44 @@ impl Role {
     }
 }
 
-impl Daemon {
+impl Writers {
     /// Processes the promotions since the last conclusion.
-    pub(crate) fn note_promotions(&mut self, now: Now) {
-        for (cluster, region) in std::mem::take(&mut self.writers.promoted) {
-            self.note_writer(&cluster, &region, now);
-            self.writers.unasked.insert(cluster, now.mono);
+    pub(crate) fn note_promotions(&mut self, storage: &mut Storage, now: Now) {
+        for (cluster, region) in std::mem::take(&mut self.promoted) {
+            self.note_writer(storage, &cluster, &region, now);
+            self.unasked.insert(cluster, now.mono);
         }
     }
 
     /// Records where the writer of a cluster is, if exactly one server writes. `began`: when its newest round began.
-    pub(crate) fn locate_writer(&mut self, cluster: ClusterId, began: Mono, now: Now) {
-        let name = &**self.setup.config.clusters.name(cluster);
+    pub(crate) fn locate_writer(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        cluster: ClusterId,
+        roles: BTreeMap<RegionId, Role>,
+        began: Mono,
+        now: Now,
+    ) {
+        let name = &**setup.config.clusters.name(cluster);
         // A round that began before a promotion may still show the old writer.
-        if self.writers.unasked.get(name).is_some_and(|promoted| began < *promoted) {
+        if self.unasked.get(name).is_some_and(|promoted| began < *promoted) {
             return;
         }
-        self.writers.unasked.remove(name);
-        let roles = self.view().roles(cluster);
+        self.unasked.remove(name);
+
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
         if let (Some((region, _)), None) = (writers.next(), writers.next()) {
-            let config = &self.setup.config;
+            let config = &setup.config;
             let (cluster, region) =
                 (config.clusters.name(cluster).clone(), config.regions.name(region).clone());
-            self.note_writer(&cluster, &region, now);
+            self.note_writer(storage, &cluster, &region, now);
         }
     }
 
     /// Records that the writer of a cluster is in this region.
-    pub(crate) fn note_writer(&mut self, cluster: &str, region: &str, now: Now) {
-        let known = self.writers.known.get(cluster);
+    pub(crate) fn note_writer(&mut self, storage: &mut Storage, cluster: &str, region: &str, now: Now) {
+        let known = self.known.get(cluster);
         if known.is_some_and(|known| known.region == region) {
             return;
         }
@@ -69,40 +80,53 @@ impl Daemon {
         left.extend(known.map(|known| (known.region.clone(), now.wall)));
         left.remove(region);
         let writer = Writer { region: region.to_owned(), left, moved: known.map(|_| now.wall) };
-        self.outbox.put(StateKey::Writer(cluster), &writer);
-        self.writers.known.insert(cluster.to_owned(), writer);
+        storage.outbox.put(StateKey::Writer(cluster), &writer);
+        self.known.insert(cluster.to_owned(), writer);
     }
 
+    /// Whether a service or a writer has left a region so recently that a trigger may not move it back.
+    pub(crate) fn has_cooldown(
+        &self,
+        setup: &Setup,
+        traffic: &Traffic,
+        region: RegionId,
+        now: Timestamp,
+    ) -> bool {
+        let config = &setup.config;
+        let name = &**config.regions.name(region);
+        let triggers = config.workflows.iter().flat_map(|use_| &use_.when);
+        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
+        let services = config.services.ids().filter_map(|service| traffic.left(service, name));
+        let writers = self.known.values().filter_map(|writer| writer.left.get(name).copied());
+        services.chain(writers).any(|left| is_within(left, cooldown, now))
+    }
+}
+
+impl TrafficEditor<'_> {
     /// Ends the cooldown of a region; returns whether there was one.
     pub(crate) fn end_cooldown(&mut self, region: RegionId, now: Timestamp) -> bool {
-        let had_cooldown = self.has_cooldown(region, now);
+        let had_cooldown = self.writers.has_cooldown(self.setup, self.traffic, region, now);
         let name = self.setup.config.regions.name(region).clone();
         for service in self.traffic.end_cooldown(&name) {
             self.keep_service(service);
         }
         for (cluster, writer) in &mut self.writers.known {
             if writer.left.remove(&*name).is_some() {
-                self.outbox.put(StateKey::Writer(cluster), writer);
+                self.storage.outbox.put(StateKey::Writer(cluster), writer);
             }
         }
         had_cooldown
     }
-
-    /// Whether a service or a writer has left a region so recently that a trigger may not move it back.
-    pub(crate) fn has_cooldown(&self, region: RegionId, now: Timestamp) -> bool {
-        let config = &self.setup.config;
-        let name = &**config.regions.name(region);
-        let triggers = config.workflows.iter().flat_map(|use_| &use_.when);
-        let cooldown = triggers.map(|trigger| trigger.cooldown).max().unwrap_or_default();
-        let services = config.services.ids().filter_map(|service| self.traffic.left(service, name));
-        let writers = self.writers.known.values().filter_map(|writer| writer.left.get(name).copied());
-        services.chain(writers).any(|left| is_within(left, cooldown, now))
-    }
 }
 
-impl StateView<'_> {
+impl Situation<'_> {
+    /// Whether workflows may not move back to a region yet.
+    pub fn has_cooldown(&self, region: RegionId, now: Timestamp) -> bool {
+        self.writers.has_cooldown(self.setup, self.traffic, region, now)
+    }
+
     /// The region in which the writer of a cluster was last seen.
-    pub(crate) fn writer_of(&self, cluster: ClusterId) -> Option<RegionId> {
+    pub fn writer_of(&self, cluster: ClusterId) -> Option<RegionId> {
         let config = &self.setup.config;
         config.regions.id(&self.writers.known.get(&**config.clusters.name(cluster))?.region)
     }
@@ -193,7 +217,7 @@ impl StateView<'_> {
     }
 
     /// The role that each region has in a PostgreSQL cluster over regions, as of its newest round.
-    fn roles(&self, cluster: ClusterId) -> BTreeMap<RegionId, Role> {
+    pub(crate) fn roles(&self, cluster: ClusterId) -> BTreeMap<RegionId, Role> {
         let mut roles = BTreeMap::new();
         let Some(group) = self.servers(cluster) else { return roles };
         let Some(round) = &self.senses.groups[group].round else { return roles };

@@ -10,14 +10,16 @@ use fastrand::Rng;
 use pointsman_base::{Mono, Now, SourceText, Timestamp};
 use pointsman_config::{self as config, Environment};
 use pointsman_health::{Finding, Sample};
+use pointsman_order::{Order, OrderKind};
 use pointsman_region::OverrideKind;
+use pointsman_routing::Setup;
 use pointsman_table::{Image, Table, lines};
 use pointsman_transfer::{Records, Serial, ZoneState};
 use pointsman_wire::Name;
 use pointsman_workflow::Engine;
 use serde_json::Value;
 
-use crate::{Daemon, Event, Order, OrderKind, Restored, Setup};
+use crate::{Daemon, Event, Restored};
 
 const COUNTED: &str =
     "serial: increment, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}";
@@ -321,7 +323,7 @@ fn a_zone_that_nobody_may_fetch_keeps_whatever_serial_it_has() {
     primary.reload(|before| version("b", Some(before)));
     assert_eq!(primary.problems(), Vec::<String>::new());
     let next = version("c", Some(&**primary.daemon.setup()));
-    assert_eq!(primary.daemon.stale_zones(&next), Vec::<String>::new());
+    assert_eq!(primary.daemon.publisher().stale_zones(&next), Vec::<String>::new());
 }
 
 /// Secondaries may have the file's serial from another server, without any names of services, so the count starts

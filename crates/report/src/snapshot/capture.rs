@@ -65,12 +65,12 @@ pub(super) struct Exit {
 /// Copies the state that the status page shows.
 pub fn capture(daemon: &Daemon, serving: bool, now: Now) -> Capture {
     let config = &daemon.setup().config;
-    let status = daemon.status_without_services(serving, now);
+    let status = crate::status::status_without_services(&daemon, serving, now);
     let name = |region: RegionId| config.regions.name(region).to_string();
     let overrides =
         config.regions.ids().filter_map(|id| Some((name(id), daemon.traffic().override_of(id)?.clone())));
     let writers = config.clusters.ids().filter_map(|cluster| {
-        Some((config.clusters.name(cluster).to_string(), name(daemon.view().writer_of(cluster)?)))
+        Some((config.clusters.name(cluster).to_string(), name(daemon.situation().writer_of(cluster)?)))
     });
     let waiting = daemon.engine().waiting(now);
     let listed: BTreeSet<_> = waiting.iter().map(|view| view.id.0.as_str()).collect();
@@ -102,7 +102,7 @@ pub fn capture(daemon: &Daemon, serving: bool, now: Now) -> Capture {
         waiting,
         executions,
         open: daemon.engine().len(),
-        obligations: daemon.obligations(now),
+        obligations: daemon.situation().obligations(now),
         ways_out: exits(daemon, &status, now),
         status,
     }
@@ -161,16 +161,16 @@ fn exit(daemon: &Daemon, service: ServiceId, region: RegionId, now: Now) -> Opti
     let workflows = daemon.setup().workflows.iter().enumerate();
     let moving: Vec<_> = workflows.filter(|(_, workflow)| workflow.services().contains(&service)).collect();
     let is_busy = moving.iter().any(|(position, workflow)| {
-        let (trigger, _) = daemon.describe_triggers(*position, now.mono);
+        let (trigger, _) = daemon.triggers().describe_triggers(daemon.situation(), *position, now.mono);
         daemon.engine().has_open(&workflow.name) || matches!(trigger.as_str(), "holding" | "blocked")
     });
     if is_busy {
         return None;
     }
     let mut by_workflow =
-        moving.iter().filter_map(|(_, workflow)| daemon.view().way_by(workflow, region, now).ok());
-    let by_workflow = by_workflow.next().filter(|_| daemon.automation().enabled);
-    by_workflow.or_else(|| daemon.view().way_by_dial(service, region, now).ok())
+        moving.iter().filter_map(|(_, workflow)| daemon.situation().way_by(workflow, region, now).ok());
+    let by_workflow = by_workflow.next().filter(|_| daemon.situation().automation().enabled);
+    by_workflow.or_else(|| daemon.situation().way_by_dial(service, region, now).ok())
 }
 
 /// One service by its own name, and the commands that move it out of unfit regions or end its dial.
@@ -180,5 +180,5 @@ pub fn service_with_commands(daemon: &Daemon, name: &str, now: Now) -> Option<(S
     let stranded = service.regions.iter().filter(|region| is_stranded(daemon, id, **region));
     let exits = stranded.filter_map(|region| exit(daemon, id, *region, now));
     let commands = exits.chain(dial_release(daemon, id)).map(|order| suggested(&order, now.wall)).collect();
-    Some((daemon.explain_service(id, None, now), commands))
+    Some((crate::status::explain_service(&daemon, id, None, now), commands))
 }

@@ -57,7 +57,7 @@ impl Offer {
 }
 
 fn offer(daemon: &Daemon, what: OrderKind, now: Now) -> Option<Offer> {
-    let reach = daemon.reach_of(&what, now).ok()?;
+    let reach = daemon.planner().reach_of(&what, now).ok()?;
     Some(Offer::new(what, reach))
 }
 
@@ -74,7 +74,7 @@ pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
                 even_if: EvenIf::default(),
             };
             let asks = Some(describe_decision(view, decision));
-            offers.push(Offer { asks, ..Offer::new(what, daemon.reach_of_view(view)) });
+            offers.push(Offer { asks, ..Offer::new(what, daemon.situation().reach_of_view(view)) });
         }
     }
     offers
@@ -83,8 +83,8 @@ pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
 /// A drain unless the region is drained, and a release if there is something to end.
 pub(super) fn region_offers(daemon: &Daemon, id: RegionId, view: &RegionView, now: Now) -> Vec<Offer> {
     let drain = drain(view, now.wall).and_then(|drain| offer(daemon, drain, now));
-    let is_bound =
-        matches!(view.duty, Duty::Drained | Duty::Forced | Duty::Held) || daemon.has_cooldown(id, now.wall);
+    let is_bound = matches!(view.duty, Duty::Drained | Duty::Forced | Duty::Held)
+        || daemon.situation().has_cooldown(id, now.wall);
     let release = is_bound.then(|| offer(daemon, OrderKind::Release { region: view.name.clone() }, now));
     drain.map(|drain| Offer { may_expire: true, ..drain }).into_iter().chain(release.flatten()).collect()
 }

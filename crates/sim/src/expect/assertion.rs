@@ -116,7 +116,7 @@ impl Assertion {
                 let is_in_view = |client| {
                     let mut names = service.names.iter().map(|(name, _)| name.to_string());
                     let explain =
-                        |name: String| played.daemon().explain(&name, Some(client), played.simulation.now);
+                        |name: String| pointsman_report::explain(&played.daemon(), &name, Some(client), played.simulation.now);
                     names.any(|name| explain(name).is_some_and(|view| view.policy.is_empty()))
                 };
                 if client.as_ref().is_some_and(is_in_view) {

@@ -185,7 +185,7 @@ fn choice_of(daemon: &Daemon, service: ServiceId) -> Choice {
 }
 
 fn trigger_of(daemon: &Daemon, workflow: usize, now: Mono) -> (WorkflowState, String) {
-    let (label, why) = daemon.describe_triggers(workflow, now);
+    let (label, why) = daemon.triggers().describe_triggers(daemon.situation(), workflow, now);
     let state = match label.as_str() {
         "holding" => WorkflowState::Holding,
         "blocked" => WorkflowState::Blocked,

@@ -138,7 +138,7 @@ pub(crate) fn play(
     let lost = config.regions.ids().filter(|id| losses.contains(&Loss::Region(*id)));
     let lost: Vec<_> = lost.collect();
     let has_load = config.regions.values().any(|region| region.load.is_some()) || !loads.is_empty();
-    let forecast = has_load.then(|| daemon.loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
+    let forecast = has_load.then(|| daemon.situation().loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
     run.history = Some(History::new(&run.simulation, observer));
     run.world.lose(config, losses, zero);
     (0..names.len()).filter(|site| is_lost(names[*site])).for_each(|site| run.simulation.stop(site));

@@ -104,8 +104,8 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
     let wanted = name.clone();
     let found = source.handle.query(move |daemon, running| {
-        let (service, commands) = daemon.service_with_commands(&wanted, running.now)?;
-        Some((daemon.service_offers(&service, running.now), service, commands))
+        let (service, commands) = pointsman_report::snapshot::service_with_commands(daemon, &wanted, running.now)?;
+        Some((pointsman_report::snapshot::service_offers(daemon, &service, running.now), service, commands))
     });
     let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
     let counted =
@@ -160,7 +160,7 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
     let wanted = name.clone();
     let found = source.handle.query(move |daemon, running| {
         let execution = daemon.execution(&wanted, running.now)?;
-        Some((daemon.execution_offers(&execution), execution))
+        Some((pointsman_report::snapshot::execution_offers(daemon, &execution), execution))
     });
     let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {

@@ -78,7 +78,7 @@ impl Source {
         // The task keeps the lock and ends even if this request is abandoned, so that only one copy is made at a time.
         let taking = tokio::spawn(async move {
             let capture =
-                handle.query(|daemon, running| daemon.capture(running.serving, running.now)).await.ok()?;
+                handle.query(|daemon, running| pointsman_report::snapshot::capture(daemon, running.serving, running.now)).await.ok()?;
             let sorting = spawn_blocking(move || {
                 let snapshot = Arc::new(Snapshot::of(capture));
                 *newest = Some((Arc::clone(&snapshot), Clock.mono()));

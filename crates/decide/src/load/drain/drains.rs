@@ -20,7 +20,7 @@ const KEPT_EVERY: Duration = Duration::from_secs(30);
 
 /// Running and recent measurements.
 #[derive(Debug, Default)]
-pub(crate) struct Drains {
+pub struct Drains {
     /// By number, so the oldest comes first.
     all: BTreeMap<u64, Entry>,
     /// The executions that have a dial in force. The value is the region that one leaves, until that is measured.

@@ -7,6 +7,7 @@ mod drains;
 mod measurement;
 mod text;
 
+pub(crate) use daemon::DrainInputs;
 pub(crate) use drains::Drains;
 pub use drains::stored_drain;
 pub use measurement::{Drain, DrainCause, DrainEnd, Ended, Progress};

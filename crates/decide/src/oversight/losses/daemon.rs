@@ -1,50 +1,60 @@
 //! Collects losses from the outcomes of calls, and reports them.
 
 use pointsman_base::Now;
+use pointsman_routing::Setup;
 use pointsman_workflow::{ARCHIVE_GAP, Call, ExecutionView, ONLY_THERE, Op, Outcome};
 
 use super::{DETAIL_MAX, Heard, Notice};
-use crate::oversight::DatabaseEvent;
-use crate::{Daemon, Event};
+use crate::Event;
+use crate::notices::Notices;
+use crate::oversight::{DatabaseEvent, Oversight};
+use crate::storage::Storage;
 
-impl Daemon {
+impl Oversight {
     /// Records the outcome of a call, if it went to a database.
-    pub(crate) fn oversee_outcome(&mut self, call: &Call, outcome: &Outcome) {
+    pub(crate) fn oversee_outcome(&mut self, storage: &Storage, call: &Call, outcome: &Outcome) {
         if let Some(op) = call.op.database().filter(|_| outcome.promoted().is_some()) {
-            self.oversight.called.insert(op.cluster.clone());
+            self.called.insert(op.cluster.clone());
         }
         let Outcome::Applied { detail, outputs, .. } = outcome else { return };
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
-                self.oversight.called.insert(op.cluster.clone());
+                self.called.insert(op.cluster.clone());
             }
             Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
             _ => return,
         }
-        if self.decides() {
+        if storage.decides() {
             let (detail, outputs) = (detail.chars().take(DETAIL_MAX).collect(), outputs.clone());
-            self.oversight.losses.heard.push(Heard { call: call.clone(), detail, outputs });
+            self.losses.heard.push(Heard { call: call.clone(), detail, outputs });
         }
     }
 
-    pub(in crate::oversight) fn report_losses(&mut self, now: Now) {
-        for heard in std::mem::take(&mut self.oversight.losses.heard) {
-            let (op, notices) = match heard.call.op.inner() {
-                Op::Database(op) => (op, self.oversight.losses.take(&heard, op, now.wall)),
+    pub(in crate::oversight) fn report_losses(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        now: Now,
+    ) {
+        for heard in std::mem::take(&mut self.losses.heard) {
+            let (op, losses) = match heard.call.op.inner() {
+                Op::Database(op) => (op, self.losses.take(&heard, op, now.wall)),
                 Op::Rejoin(op) => (&op.database, vec![kept(&heard, &op.database.cluster)]),
                 _ => continue,
             };
-            for Notice { incident, message, harmless } in notices {
-                self.announce(&incident, "loss", &message, harmless);
+            for Notice { incident, message, harmless } in losses {
+                notices.announce(setup, storage, &incident, "loss", &message, harmless);
                 let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
-                self.events.push(Event::Database { cluster, what, words: message });
+                events.push(Event::Database { cluster, what, words: message });
             }
         }
     }
 
     /// Adds the counted losses to the executions that they belong to.
     pub(crate) fn show_losses(&self, views: &mut [ExecutionView]) {
-        self.oversight.losses.add_to(views);
+        self.losses.add_to(views);
     }
 }
 

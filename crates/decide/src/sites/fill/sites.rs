@@ -1,10 +1,10 @@
 //! Starts and continues the fill when it is this site's turn.
 
 use pointsman_base::Now;
+use pointsman_routing::Setup;
 use pointsman_stored::{LeaderWrite, StateKey};
 
 use super::Fill;
-use crate::Setup;
 use crate::arming::Unverified;
 use crate::sites::Sites;
 

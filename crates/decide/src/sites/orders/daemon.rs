@@ -1,40 +1,47 @@
 //! What the site does at which an order is given: it forwards the order, or applies it alone.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp, stable_hash};
+use pointsman_order::{Accepted, Order, OrderKind, Refused, RefusedKind, Reply};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
-use pointsman_workflow::{By, OrderVerb};
+use pointsman_workflow::{By, Engine, OrderVerb};
 
 use super::{Answer, Handed, Ticket, restriction, take_where};
+use crate::Event;
 use crate::idempotency::Claim;
-use crate::reply::{Accepted, Pending, Refused, RefusedKind, Reply};
+use crate::reply::{Pending, Replies};
 use crate::sites::content::read;
 use crate::sites::late::{Revision, Stamp, subject};
 use crate::sites::{OWED, Sites};
-use crate::{Daemon, Event, Order, OrderKind};
+use crate::storage::Storage;
+use crate::updates::Ledger;
 
 /// Follows the result of an order that was read from the store.
-const UNCONFIRMED: &str = "\nthe leader site stored the order, but did not confirm it; `pointsman status` shows what is in force now";
+pub(crate) const UNCONFIRMED: &str = "\nthe leader site stored the order, but did not confirm it; `pointsman status` shows what is in force now";
 
 /// How long an order waits for the leader, in addition to the lease after which a dead leader is replaced.
-const LEADER_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(10);
 
-impl Daemon {
+impl Storage {
     /// Decides which site carries out an order. `None`: this one.
     ///
     /// # Errors
     /// The order needs a store that cannot be used.
     pub(crate) fn hand_over(
         &mut self,
+        setup: &Setup,
+        engine: &Engine,
         order: &Order,
         claim: Option<&Claim>,
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
         if let OrderKind::AdoptCopy { site } = &order.what {
-            return self.choose_copy(site, order, now).map(Some);
+            return self.choose_copy(setup, site, order, now).map(Some);
         }
-        let needs_leader = self.needs_leader(order, claim)?;
+        let needs_leader = self.needs_leader(engine, order, claim)?;
         let Some(sites) = self.sites.as_mut().filter(|_| needs_leader) else { return Ok(None) };
         let handed = Handed::new(order, claim, now.wall, &sites.copy);
         Ok(Some(Pending::Leader(sites.ask(handed, now.mono))))
@@ -44,7 +51,12 @@ impl Daemon {
     ///
     /// # Errors
     /// No site can.
-    pub(crate) fn needs_leader(&self, order: &Order, claim: Option<&Claim>) -> Result<bool, Refused> {
+    pub(crate) fn needs_leader(
+        &self,
+        engine: &Engine,
+        order: &Order,
+        claim: Option<&Claim>,
+    ) -> Result<bool, Refused> {
         let Some(sites) = self.sites.as_ref().filter(|sites| !sites.leads()) else { return Ok(false) };
         if matches!(order.what, OrderKind::DrainSite { .. } | OrderKind::ReleaseSite { .. })
             && let Some(leader) = sites.leader_without_site_drains()
@@ -68,18 +80,10 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
                 (Some(leader), Some((ignored, instead))) => Err(RefusedKind::Unavailable.because(format!(
                     "the leader site {leader} runs a release that is too old to check {ignored}, so nothing was done: upgrade {leader}, or {instead}"
                 ))),
-                (Some(_), None) => self.check_approver(order).map(|()| true),
+                (Some(_), None) => check_approver(engine, order).map(|()| true),
                 (None, _) => Ok(true),
             },
         }
-    }
-
-    /// A leader of an earlier release would count a person again who has already approved with a credential.
-    fn check_approver(&self, order: &Order) -> Result<(), Refused> {
-        let OrderKind::Steer { of, word: OrderVerb::Approve, .. } = &order.what else { return Ok(()) };
-        let by = By { who: order.owner.clone(), why: order.reason.clone() };
-        let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
-        self.engine.check_order(None, approval).map(drop).map_err(Refused::from)
     }
 
     /// Keeps an order that was carried out here until the store has it. Returns why it applies only at this site.
@@ -94,9 +98,7 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
         let sites = self.sites.as_mut().filter(|_| subject(&order.what).is_some())?;
         let handed = Handed { alone_since: Some(given), ..Handed::new(order, claim, given, &sites.copy) };
         if sites.leads() {
-            let site = sites.name.clone();
-            self.stamp(&handed.order, &site, given);
-            let orders = &mut self.sites.as_mut()?.orders;
+            let orders = &mut sites.orders;
             orders.unwritten.extend(ticket.is_owed.then_some((ticket.round, handed)));
             return None;
         }
@@ -114,7 +116,7 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
     }
 
     /// Stores the owed orders.
-    pub(in crate::sites) fn keep_owed(&mut self) {
+    pub(crate) fn keep_owed(&mut self) {
         if let Some(Sites { orders, .. }) = &mut self.sites {
             let unwritten = orders.unwritten.iter().map(|(_, handed)| handed);
             let owed: Vec<&Handed> = orders.owed.iter().chain(unwritten).collect();
@@ -124,7 +126,7 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
     }
 
     /// Hands the owed orders to the leader, if the store can be used.
-    pub(in crate::sites) fn ask_for_owed(&mut self, now: Now) {
+    pub(crate) fn ask_for_owed(&mut self, now: Now) {
         let Some(sites) = self.sites.as_mut().filter(|sites| sites.cut_off().is_none()) else { return };
         for handed in sites.orders.owed.clone() {
             if !sites.orders.asking.values().any(|(asked, _)| *asked == handed) {
@@ -133,73 +135,30 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
         }
     }
 
-    /// Stops waiting for the leader's answers to orders, chosen by their key and the time of the handover.
-    pub(in crate::sites) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(&str, Mono) -> bool, now: Now) {
-        let Some(sites) = &mut self.sites else { return };
-        let withdrawn = take_where(&mut sites.orders.asking, |key, (_, at)| is_withdrawn(key, *at));
-        sites.own.extend(withdrawn.keys().map(|key| (key.clone(), None)));
-        for (key, (handed, _)) in
-            withdrawn.into_iter().filter(|(_, (handed, _))| handed.alone_since.is_none())
-        {
-            let next = self.continue_unanswered(&handed, now).unwrap_or_else(Pending::from);
-            self.replies.end_leader_wait(&key, next);
-        }
-    }
-
-    /// Returns the stored result of an order that no leader has answered. Without one, an order on traffic is applied
-    /// at this site, unless that could replace a later one.
-    fn continue_unanswered(&mut self, handed: &Handed, now: Now) -> Result<Pending, Refused> {
-        let what = &handed.order.what;
-        if let Some(claim) = handed.claim()
-            && let Some(mut first) = self.repeated_at_any_site(claim, what, now)?
-        {
-            if let Pending::Write(accepted, _) = &mut first {
-                accepted.message.push_str(UNCONFIRMED);
-            }
-            return Ok(first);
-        }
-        let stored =
-            self.sites.as_ref().zip(subject(what)).map(|(sites, key)| Revision::of(sites.current(), key));
-        match may_be_owed(what) && stored == handed.base {
-            true => self.order_here(&handed.order, handed.claim(), handed.given.unwrap_or(now.wall), now),
-            false => Err(Refused::outcome_unknown("no leader has answered")),
-        }
-    }
-
-    /// Withdraws the orders that no leader has answered in time or will answer, and hands over again what is owed.
-    pub(in crate::sites) fn withdraw_unanswered(&mut self, now: Now) {
-        let lease = self.setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
-        let Some(sites) = &mut self.sites else { return };
-        let (epoch, orders) = (sites.head().map_or(0, |head| head.epoch), &mut sites.orders);
-        orders.taken.retain(|key, _| orders.asking.contains_key(key));
-        let orphans = take_where(&mut orders.taken, |_, taken| *taken < epoch);
-        self.withdraw_orders(
-            |key, at| orphans.contains_key(key) || now.mono.since(at) >= lease + LEADER_WAIT,
-            now,
-        );
-        self.ask_for_owed(now);
-    }
-
-    /// Processes the leader's answer to an order of this site.
-    pub(in crate::sites) fn record_leader_reply(&mut self, key: &str, text: Option<&str>, now: Now) {
-        let Some((sites, text)) = self.sites.as_mut().zip(text) else { return };
+    /// Takes the leader's reply to an order. Returns the order if this site has applied it alone.
+    pub(crate) fn record_leader_reply(
+        &mut self,
+        replies: &mut Replies,
+        events: &mut Vec<Event>,
+        key: &str,
+        text: Option<&str>,
+    ) -> Option<OrderKind> {
+        let (sites, text) = self.sites.as_mut().zip(text)?;
         sites.own.push((key.to_owned(), None));
         let key = key.replacen("answers/", "orders/", 1);
-        let Some((handed, _)) = sites.orders.asking.remove(&key) else { return };
+        let (handed, _) = sites.orders.asking.remove(&key)?;
         let unreadable = || Err(Refused::outcome_unknown("the leader's answer cannot be read"));
         let reply = read::<Answer>(text).map_or_else(unreadable, Reply::from);
         if handed.alone_since.is_none() {
-            return self.replies.end_leader_wait(&key, Pending::Nothing(reply));
+            replies.end_leader_wait(&key, Pending::Nothing(reply));
+            return None;
         }
         sites.orders.owed.retain(|owed| *owed != handed);
         if let Err(refused) = reply {
-            self.events.push(Event::OrderDropped { reason: refused.message });
+            events.push(Event::OrderDropped { reason: refused.message });
         }
         self.keep_owed();
-        // The stored value was held back for the order.
-        if let Some(subject) = subject(&handed.order.what).filter(|_| !self.decides()) {
-            self.take_over(subject, now);
-        }
+        Some(handed.order.what)
     }
 
     /// The write that will hold an order that is carried out now.
@@ -221,6 +180,8 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
     /// The reply to an order that is in force, once the order is written or cannot be. `None`: not yet.
     pub(crate) fn reply_if_written(
         &mut self,
+        setup: &Setup,
+        updates: &Ledger,
         accepted: &Accepted,
         ticket: Ticket,
         now: Mono,
@@ -228,13 +189,13 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
         let failure = self.storeless.as_deref().or(self.outbox.failing());
         let Some((sites, epoch)) = self.sites.as_ref().zip(ticket.epoch) else {
             let Some(why) = failure else {
-                let is_served = ticket.commits <= Some(self.updates.served.commits);
+                let is_served = ticket.commits <= Some(updates.served.commits);
                 return (is_served && self.outbox.has_written(ticket.round)).then(|| Ok(accepted.clone()));
             };
             return Some(Ok(accepted.clone().not_stored(why)));
         };
         if sites.leads() && epoch == self.epoch {
-            return self.confirm(accepted, ticket, now);
+            return self.confirm(setup, updates, accepted, ticket, now);
         }
         let ended = sites.orders.ended.as_ref().filter(|(ended, ..)| *ended == epoch);
         if ticket.commits.is_none() && ended.is_some_and(|(_, outbox, _)| outbox.has_written(ticket.round)) {
@@ -253,15 +214,31 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
         }
     }
 
-    /// The current time by the clock that an order's expiry was set by.
-    pub(crate) fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -> Now {
-        let Some(sites) = sites.filter(|sites| !sites.orders.owes(subject)) else { return now };
-        let stamp: Option<Stamp> = sites.current().get(StateKey::Ordered(&subject.to_string()));
-        let dial = if let StateKey::Dial(service) = subject { sites.dials.get(service) } else { None };
-        // A workflow may have set the dial since.
-        let token = dial.and_then(|stored| stored.dial.as_ref()).map(|dial| dial.token);
-        stamp.filter(|stamp| stamp.token == token).map_or(now, |stamp| sites.now_at(&stamp.site, now))
+    /// Whether an unanswered order may be applied at this site alone.
+    pub(crate) fn may_apply_alone(&self, handed: &Handed) -> bool {
+        let what = &handed.order.what;
+        let stored =
+            self.sites.as_ref().zip(subject(what)).map(|(sites, key)| Revision::of(sites.current(), key));
+        may_be_owed(what) && stored == handed.base
     }
+}
+
+/// A leader of an earlier release would count a person again who has already approved with a credential.
+fn check_approver(engine: &Engine, order: &Order) -> Result<(), Refused> {
+    let OrderKind::Steer { of, word: OrderVerb::Approve, .. } = &order.what else { return Ok(()) };
+    let by = By { who: order.owner.clone(), why: order.reason.clone() };
+    let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
+    engine.check_order(None, approval).map(drop).map_err(Refused::from)
+}
+
+/// The current time by the clock that an order's expiry was set by.
+pub(crate) fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -> Now {
+    let Some(sites) = sites.filter(|sites| !sites.orders.owes(subject)) else { return now };
+    let stamp: Option<Stamp> = sites.current().get(StateKey::Ordered(&subject.to_string()));
+    let dial = if let StateKey::Dial(service) = subject { sites.dials.get(service) } else { None };
+    // A workflow may have set the dial since.
+    let token = dial.and_then(|stored| stored.dial.as_ref()).map(|dial| dial.token);
+    stamp.filter(|stamp| stamp.token == token).map_or(now, |stamp| sites.now_at(&stamp.site, now))
 }
 
 impl Sites {
@@ -275,8 +252,25 @@ impl Sites {
         key
     }
 
-    pub(super) fn now_at(&self, site: &str, now: Now) -> Now {
+    pub(crate) fn now_at(&self, site: &str, now: Now) -> Now {
         if site == self.name { now } else { self.clocks.now_at(site, now) }
+    }
+
+    /// Takes orders back from the leader.
+    pub(crate) fn withdraw(
+        &mut self,
+        is_withdrawn: impl Fn(&str, Mono) -> bool,
+    ) -> BTreeMap<String, (Handed, Mono)> {
+        let withdrawn = take_where(&mut self.orders.asking, |key, (_, at)| is_withdrawn(key, *at));
+        self.own.extend(withdrawn.keys().map(|key| (key.clone(), None)));
+        withdrawn
+    }
+
+    /// The orders that an earlier leader has taken and not answered.
+    pub(crate) fn take_orphans(&mut self) -> BTreeMap<String, u64> {
+        let (epoch, orders) = (self.head().map_or(0, |head| head.epoch), &mut self.orders);
+        orders.taken.retain(|key, _| orders.asking.contains_key(key));
+        take_where(&mut orders.taken, |_, taken| *taken < epoch)
     }
 }
 

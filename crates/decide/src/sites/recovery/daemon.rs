@@ -5,17 +5,21 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, listed};
 use pointsman_config::Config;
+use pointsman_order::{Accepted, Order, Refused, RefusedKind};
+use pointsman_routing::Setup;
 use pointsman_stored::StateKey;
 
 use super::{Alarm, Recovery, Verdict, verdict};
+use crate::Event;
 use crate::event::SitesEvent;
-use crate::reply::{Accepted, Pending, Refused, RefusedKind};
+use crate::notices::Notices;
+use crate::reply::{Pending, Replies};
 use crate::sites::content::Content;
 use crate::sites::copy_report::{Choice, CopyReport, Counters};
 use crate::sites::fill::summary;
 use crate::sites::lineage::Version;
-use crate::sites::{COPY, Sites};
-use crate::{Daemon, Event, Order};
+use crate::sites::{COPY, Changes, Sites};
+use crate::storage::Storage;
 
 /// How long recovery may last before the channels are asked for a decision. Sites reconnect within seconds.
 const NOTIFY_AFTER: Duration = Duration::from_secs(10);
@@ -119,21 +123,16 @@ impl Sites {
             "etcd has lost shared state (it was restored, wiped or replaced), so each site answers from its own copy; {state}"
         )
     }
-}
 
-impl Daemon {
-    /// Compares the store with this site's copy and with those of other sites, and begins or ends recovery.
-    /// `is_new`: the store's whole content has just been read.
-    pub(in crate::sites) fn review_store(&mut self, is_new: bool, now: Now) {
-        let (config, Some(sites)) = (&self.setup.config, &mut self.sites) else { return };
-        if sites.recovery.is_none() && sites.is_disputed(config, || sites.copy.version()) {
-            sites.compare_with(sites.copy.clone(), now.mono);
+    /// `None` if the store has the content of the copy, and no site disputes it.
+    pub(crate) fn judge_store(&mut self, config: &Config, is_new: bool, now: Now) -> Option<StoreReview> {
+        if self.recovery.is_none() && self.is_disputed(config, || self.copy.version()) {
+            self.compare_with(self.copy.clone(), now.mono);
         }
-        let Some(recovery) = &sites.recovery else { return };
-        let (store, own) = (recovery.store.version(), sites.copy.version());
-        let is_disputed = sites.is_disputed(config, || store.clone());
-        let is_abandoned =
-            sites.filled_by_other().is_some_and(|site| !sites.peers.reports.contains_key(&site));
+        let recovery = self.recovery.as_ref()?;
+        let (store, own) = (recovery.store.version(), self.copy.version());
+        let is_disputed = self.is_disputed(config, || store.clone());
+        let is_abandoned = self.filled_by_other().is_some_and(|site| !self.peers.reports.contains_key(&site));
         let is_alarming = own.is_some() || is_disputed || is_abandoned;
         let (is_taken, is_over) = match (&store, &own) {
             (None, _) => (false, false),
@@ -143,45 +142,25 @@ impl Daemon {
                 (store.includes(own) && (is_new || store != own), is_new && !is_disputed)
             }
         };
-        if is_taken {
-            self.take_store(now);
-        }
-        if is_taken && is_over {
-            self.end_recovery(now);
-        } else if is_alarming {
-            self.raise_alarm(is_taken, now);
-        }
+        Some(StoreReview { is_taken, is_over, is_alarming })
     }
+}
 
-    /// Replaces this site's copy by the store's content.
-    fn take_store(&mut self, now: Now) {
-        self.cease_to_lead("the store has lost shared state", now);
-        let Some(sites) = &mut self.sites else { return };
-        let Some(Recovery { store, .. }) = &sites.recovery else { return };
-        match sites.copy.version().zip(store.version()) {
-            Some((own, store)) if !store.includes(&own) => {
-                let words = format!(
-                    "Site {} has discarded its copy of the shared state, because an operator chose another one. Repeat \
-                     any order or update that is now missing. The copy had: {}",
-                    sites.name,
-                    summary(&sites.copy, now)
-                );
-                self.notices.notify(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
-                self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, words });
-            }
-            Some(_) => {}
-            // What came from the embedded store is not on disk as a copy.
-            None => store.iter().for_each(|(key, text)| self.outbox.put(format!("{COPY}{key}"), text)),
-        }
-        let changes = sites.copy.changes_to(store);
-        self.apply_shared(&changes, now);
-        self.resync(now);
-        self.follow_engine(now);
-    }
+/// The result of comparing the store with this site's copy.
+pub(crate) struct StoreReview {
+    /// The store's content replaces the copy.
+    pub is_taken: bool,
+    /// No site has a newer copy.
+    pub is_over: bool,
+    /// Operators must know if the recovery continues.
+    pub is_alarming: bool,
+}
 
-    fn raise_alarm(&mut self, has_new_copy: bool, now: Now) {
-        let Some(sites) = &mut self.sites else { return };
-        let Some(recovery) = &mut sites.recovery else { return };
+impl Storage {
+    /// Returns whether the alarm is new.
+    pub(crate) fn raise_alarm(&mut self, setup: &Setup, has_new_copy: bool, now: Now) -> bool {
+        let Some(sites) = &mut self.sites else { return false };
+        let Some(recovery) = &mut sites.recovery else { return false };
         let is_first = recovery.alarm.is_none();
         if is_first || has_new_copy {
             let choice = recovery.alarm.as_mut().and_then(|alarm| alarm.report.choice.take());
@@ -192,22 +171,25 @@ impl Daemon {
             let notified = recovery.alarm.as_ref().is_some_and(|alarm| alarm.notified);
             recovery.alarm = Some(Alarm { report, text: String::new(), chosen_at: now.mono, notified });
         }
-        self.update_alarm();
-        if is_first {
-            self.cease_to_lead("the store has lost shared state", now);
-            self.withdraw_orders(|_, _| true, now);
-        }
+        self.update_alarm(setup);
+        is_first
     }
 
-    fn update_alarm(&mut self) {
+    fn update_alarm(&mut self, setup: &Setup) {
         let Some(sites) = &mut self.sites else { return };
-        let text = sites.describe_recovery(&self.setup.config);
+        let text = sites.describe_recovery(&setup.config);
         if let Some(alarm) = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut()) {
             alarm.text = text;
         }
     }
 
-    fn end_recovery(&mut self, now: Now) {
+    pub(crate) fn end_recovery(
+        &mut self,
+        replies: &mut Replies,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        now: Now,
+    ) {
         let Some(sites) = &mut self.sites else { return };
         let Some(Recovery { fill, alarm, .. }) = sites.recovery.take() else { return };
         let writer = sites.leader.as_deref().unwrap_or("another site");
@@ -220,11 +202,11 @@ impl Daemon {
                     false => Err(RefusedKind::Conflict
                         .because(format!("the copy of {writer} was written back instead"))),
                 };
-            self.replies.end_leader_wait(ANSWER, Pending::Nothing(answer));
+            replies.end_leader_wait(ANSWER, Pending::Nothing(answer));
         }
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
-            self.notices.notify(INCIDENT, "restored", &words, true);
-            self.events.push(match fill.and_then(|fill| fill.choice) {
+            notices.notify(INCIDENT, "restored", &words, true);
+            events.push(match fill.and_then(|fill| fill.choice) {
                 Some(Choice { owner, reason, .. }) => {
                     Event::Adopted { epoch: self.epoch, owner, reason, words }
                 }
@@ -235,18 +217,19 @@ impl Daemon {
     }
 
     /// Notifies the channels of a recovery that waits for an operator, and ends a choice that has had no effect.
-    pub(in crate::sites) fn tend_recovery(&mut self, now: Now) {
+    pub(crate) fn tend_recovery(
+        &mut self,
+        setup: &Setup,
+        replies: &mut Replies,
+        notices: &mut Notices,
+        now: Now,
+    ) {
         let Some(sites) = self.sites.as_mut().filter(|sites| sites.recovery.is_some()) else { return };
-        let is_first = sites.copies(&self.setup.config).keys().next() == Some(&sites.name.as_str());
+        let is_first = sites.copies(&setup.config).keys().next() == Some(&sites.name.as_str());
         let Some(Recovery { alarm: Some(alarm), since, store, .. }) = &mut sites.recovery else { return };
         if is_first && !alarm.notified && now.mono.since(*since) >= NOTIFY_AFTER {
             alarm.notified = true;
-            self.notices.notify(
-                INCIDENT,
-                "behind",
-                &format!("No failover can start: {}.", alarm.text),
-                false,
-            );
+            notices.notify(INCIDENT, "behind", &format!("No failover can start: {}.", alarm.text), false);
         }
         if store.get::<String>(StateKey::Filling).is_some_and(|site| sites.leader == Some(site)) {
             alarm.chosen_at = now.mono;
@@ -260,16 +243,22 @@ impl Daemon {
                 _ => format!("its `sites` may not list {}, so give the order at {site}", sites.name),
             };
             let why = format!("{site} has not written its copy back; {obstacle}");
-            self.replies.end_leader_wait(ANSWER, RefusedKind::Unavailable.because(why).into());
+            replies.end_leader_wait(ANSWER, RefusedKind::Unavailable.because(why).into());
         }
-        self.update_alarm();
+        self.update_alarm(setup);
     }
 
     /// Orders a site to write its copy back.
     ///
     /// # Errors
     /// The store is not behind, or the site cannot write its copy.
-    pub(crate) fn choose_copy(&mut self, site: &str, order: &Order, now: Now) -> Result<Pending, Refused> {
+    pub(crate) fn choose_copy(
+        &mut self,
+        setup: &Setup,
+        site: &str,
+        order: &Order,
+        now: Now,
+    ) -> Result<Pending, Refused> {
         let sites = self
             .sites
             .as_mut()
@@ -279,7 +268,7 @@ impl Daemon {
                 RefusedKind::Unavailable.because(format!("the shared store cannot be reached: {why}"))
             );
         }
-        let copies: Vec<String> = sites.copies(&self.setup.config).into_keys().map(str::to_owned).collect();
+        let copies: Vec<String> = sites.copies(&setup.config).into_keys().map(str::to_owned).collect();
         let alarm = sites.recovery.as_mut().and_then(|recovery| recovery.alarm.as_mut());
         let alarm = alarm.ok_or_else(|| {
             "the store has the newest shared state, so there is no copy to choose".to_owned()
@@ -298,5 +287,32 @@ impl Daemon {
             Choice { site: site.to_owned(), owner: order.owner.clone(), reason: order.reason.clone() };
         (alarm.report.choice, alarm.chosen_at) = (Some(choice), now.mono);
         Ok(Pending::Leader(ANSWER.to_owned()))
+    }
+
+    /// Returns the changes that turn this site's copy into the store's content, and reports what they lose.
+    pub(crate) fn discard_copy(
+        &mut self,
+        notices: &mut Notices,
+        events: &mut Vec<Event>,
+        now: Now,
+    ) -> Option<Changes> {
+        let sites = self.sites.as_mut()?;
+        let Recovery { store, .. } = sites.recovery.as_ref()?;
+        match sites.copy.version().zip(store.version()) {
+            Some((own, store)) if !store.includes(&own) => {
+                let words = format!(
+                    "Site {} has discarded its copy of the shared state, because an operator chose another one. Repeat \
+                     any order or update that is now missing. The copy had: {}",
+                    sites.name,
+                    summary(&sites.copy, now)
+                );
+                notices.notify(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
+                events.push(Event::Sites { what: SitesEvent::CopyDiscarded, words });
+            }
+            Some(_) => {}
+            // What came from the embedded store is not on disk as a copy.
+            None => store.iter().for_each(|(key, text)| self.outbox.put(format!("{COPY}{key}"), text)),
+        }
+        Some(sites.copy.changes_to(store))
     }
 }

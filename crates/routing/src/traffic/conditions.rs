@@ -91,15 +91,16 @@ pub struct ServiceCondition {
 /// Where a service that a workflow switches is before its first dial, and where it may go.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HomeCondition {
-    pub(crate) home: Home,
+    /// Where the service is.
+    pub home: Home,
     /// The regions to which a dial would be accepted.
-    pub(crate) allowed: Vec<String>,
+    pub allowed: Vec<String>,
     /// The move that was refused.
-    pub(crate) refused: Option<Home>,
+    pub refused: Option<Home>,
     /// The regions that take no writes, each with the reason.
-    pub(crate) standbys: BTreeMap<String, String>,
+    pub standbys: BTreeMap<String, String>,
     /// Where the leader has the service.
-    pub(crate) shared: Option<Home>,
+    pub shared: Option<Home>,
 }
 
 /// A region, as one service sees it.
@@ -137,7 +138,7 @@ impl Conditions {
     }
 
     /// Describes a service that could neither stay nor move.
-    pub(crate) fn homeless(&self, new: &Setup) -> Option<String> {
+    pub fn homeless(&self, new: &Setup) -> Option<String> {
         let config = &*new.config;
         let mut switched = config.services.iter().filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
         switched.find_map(|(id, service)| {
@@ -190,7 +191,7 @@ impl Conditions {
 
 impl Traffic {
     /// The conditions as of the last step.
-    pub(crate) fn conditions(&self, config: &Config) -> Conditions {
+    pub fn conditions(&self, config: &Config) -> Conditions {
         let mut conditions = Conditions::default();
         let Some(now) = self.stepped else { return conditions };
         for (id, region) in self.eligibility.iter() {
@@ -252,7 +253,7 @@ impl Traffic {
     }
 
     /// Replaces the waits, ramps and floors by those of another daemon.
-    pub(crate) fn assume(&mut self, config: &Config, conditions: &Conditions, now: Mono) {
+    pub fn assume(&mut self, config: &Config, conditions: &Conditions, now: Mono) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].switched_by == SwitchedBy::Health {
                 *state = ServiceState { dial: state.dial.take(), ..conditions.state_of(config, id, now) };

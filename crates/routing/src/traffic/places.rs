@@ -11,19 +11,21 @@ use crate::HealthTracker;
 
 /// What Kubernetes reports against a region, for one service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Shortcoming {
+pub enum Shortcoming {
     /// It is ready only by memory, for this reason.
     Remembered(&'static str),
     /// It has no ready endpoint, for this reason.
     Unready(&'static str),
+    /// The object has no address in the region.
     NoAddress,
 }
 
 /// The shortcomings of all services and regions that have one.
-pub(crate) type Shortcomings = BTreeMap<(ServiceId, RegionId), Shortcoming>;
+pub type Shortcomings = BTreeMap<(ServiceId, RegionId), Shortcoming>;
 
 impl Shortcoming {
-    pub(crate) fn describe(self) -> String {
+/// For operators.
+    pub fn describe(self) -> String {
         match self {
             Self::Remembered(why) => format!("last seen ready, but {why}"),
             Self::Unready(why) => why.to_owned(),

@@ -27,7 +27,7 @@ pub struct OrderRequest {
 
 impl OrderRequest {
     /// The request with an owner and a reason that are safe to show in terminals, logs and notifications.
-    pub(crate) fn legible(&self) -> Self {
+    pub fn legible(&self) -> Self {
         let mut request = self.clone();
         request.order.owner = legible_lines(&self.order.owner).into();
         request.order.reason = legible_lines(&self.order.reason).into();

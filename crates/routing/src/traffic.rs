@@ -21,7 +21,7 @@ pub use self::conditions::{
 };
 pub use self::outlook::Outlook;
 use self::places::own_eligibility;
-pub(crate) use self::places::{Shortcoming, Shortcomings};
+pub use self::places::{Shortcoming, Shortcomings};
 pub use self::service::ServiceMemory;
 use self::service::{Inputs, ServiceState};
 use super::HealthTracker;
@@ -135,7 +135,7 @@ impl Traffic {
 
     /// Applies a new configuration: dials, places and overrides are kept by name. `stored_override` and `memory`: the
     /// stored overrides of regions, and the stored state of services, that the old configuration did not have.
-    pub(crate) fn reconfigured(
+    pub fn reconfigured(
         &self,
         old: &Config,
         new: &Config,
@@ -168,7 +168,7 @@ impl Traffic {
 
     /// Like [`Self::reconfigured`], for a configuration with the same regions. A service with the same policy keeps its
     /// choice, so that only real changes are reported.
-    pub(crate) fn redeclare(
+    pub fn redeclare(
         &mut self,
         old: &Config,
         new: &Config,
@@ -187,18 +187,18 @@ impl Traffic {
     }
 
     /// Sets what Kubernetes reports against regions.
-    pub(crate) fn set_shortcomings(&mut self, shortcomings: Shortcomings) {
+    pub fn set_shortcomings(&mut self, shortcomings: Shortcomings) {
         self.touched |= self.shortcomings != shortcomings;
         self.shortcomings = shortcomings;
     }
 
     /// What Kubernetes reports against a region, for the service of an object.
-    pub(crate) fn shortcoming(&self, service: ServiceId, region: RegionId) -> Option<Shortcoming> {
+    pub fn shortcoming(&self, service: ServiceId, region: RegionId) -> Option<Shortcoming> {
         self.shortcomings.get(&(service, region)).copied()
     }
 
     /// Records that clients are classified differently, after new geolocation data was loaded.
-    pub(crate) fn relocated(&mut self, config: &Config) {
+    pub fn relocated(&mut self, config: &Config) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].policy.asks_where() {
                 state.reclassify(state.answered());
@@ -308,7 +308,7 @@ impl Traffic {
     }
 
     /// What decides whether a region may serve; `None` before the first step.
-    pub(crate) fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
+    pub fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
         (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
     }
 
@@ -329,12 +329,12 @@ impl Traffic {
     }
 
     /// The regions that secondary servers get for a service while it answers none, because no region is fit.
-    pub(crate) fn last_resort(&self, service: ServiceId) -> &[RegionId] {
+    pub fn last_resort(&self, service: ServiceId) -> &[RegionId] {
         &self.services[service].last_resort
     }
 
     /// The time of the last step.
-    pub(crate) fn stepped(&self) -> Option<Now> {
+    pub fn stepped(&self) -> Option<Now> {
         self.stepped
     }
 
@@ -344,17 +344,17 @@ impl Traffic {
     }
 
     /// Stays the same while the regions between which spill can move clients do, until the next reload.
-    pub(crate) fn layout(&self) -> u64 {
+    pub fn layout(&self) -> u64 {
         self.layout
     }
 
     /// Whether any service spills.
-    pub(crate) fn spills(&self) -> bool {
+    pub fn spills(&self) -> bool {
         self.spills
     }
 
     /// Sets how many clients each region takes in services that spill. Returns whether that has changed.
-    pub(crate) fn set_allowances(&mut self, allowances: Vec<Allowance>) -> bool {
+    pub fn set_allowances(&mut self, allowances: Vec<Allowance>) -> bool {
         self.is_rebalanced |= self.allowances != allowances;
         self.allowances = allowances;
         self.is_rebalanced
@@ -366,12 +366,12 @@ impl Traffic {
     }
 
     /// What a service's choice is made from.
-    pub(crate) fn scene<'a>(&'a self, config: &'a Config, service: ServiceId, now: Mono) -> Scene<'a> {
+    pub fn scene<'a>(&'a self, config: &'a Config, service: ServiceId, now: Mono) -> Scene<'a> {
         self.services[service].scene(config, self.eligibility_in(service), self.steer(config, service), now)
     }
 
     /// The regions that any service which follows health answers.
-    pub(crate) fn answered(&self, config: &Config) -> IdSet<RegionId> {
+    pub fn answered(&self, config: &Config) -> IdSet<RegionId> {
         let mut answered = IdSet::default();
         let following =
             self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
@@ -383,7 +383,7 @@ impl Traffic {
 
     /// Whether a region's latest outage is forgiven by all services that spill there, or else by all that follow its
     /// health.
-    pub(crate) fn outage(&self, config: &Config, region: RegionId) -> OutageState {
+    pub fn outage(&self, config: &Config, region: RegionId) -> OutageState {
         let worst = |spills: bool| {
             let services = config.services.iter().filter(|(_, it)| {
                 it.steering.spill == spills
@@ -408,7 +408,7 @@ impl Traffic {
     }
 
     /// The current dial of a service, if its token is higher than this one.
-    pub(crate) fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
+    pub fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
         self.services[service].dial.as_ref().filter(|before| before.token > token)
     }
 
@@ -416,7 +416,7 @@ impl Traffic {
     ///
     /// # Errors
     /// The current dial, if its token is higher than that of the new one.
-    pub(crate) fn set_dial(
+    pub fn set_dial(
         &mut self,
         config: &Config,
         service: ServiceId,
@@ -442,7 +442,7 @@ impl Traffic {
     }
 
     /// The regions that have lost their place in a service.
-    pub(crate) fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
+    pub fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
         self.services[service].out()
     }
 
@@ -480,23 +480,23 @@ impl Traffic {
     }
 
     /// What was ordered for a service: its dial, and the regions that it was dialled away from.
-    pub(crate) fn ordered(&self, service: ServiceId) -> (Option<&Dial>, &BTreeMap<String, Timestamp>) {
+    pub fn ordered(&self, service: ServiceId) -> (Option<&Dial>, &BTreeMap<String, Timestamp>) {
         let state = &self.services[service];
         (state.dial.as_ref(), &state.left)
     }
 
     /// Makes [`Self::take_ordered`] report that everything may have changed.
-    pub(crate) fn mark_all_ordered(&mut self) {
+    pub fn mark_all_ordered(&mut self) {
         self.ordered = true;
     }
 
     /// Whether dials or operators' orders may have changed since the last call.
-    pub(crate) fn take_ordered(&mut self) -> bool {
+    pub fn take_ordered(&mut self) -> bool {
         std::mem::take(&mut self.ordered)
     }
 
     /// Whether a service sends clients to a region, as far as its dial decides that.
-    pub(crate) fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
+    pub fn is_dialled_to(&self, config: &Config, service: ServiceId, region: RegionId) -> bool {
         let state = &self.services[service];
         match (config.services[service].switched_by, state.dial()) {
             (SwitchedBy::Workflow, None) if state.lacks_orders => true,
@@ -512,7 +512,7 @@ impl Traffic {
     }
 
     /// Forgets that services were dialled away from a region. Returns those services.
-    pub(crate) fn end_cooldown(&mut self, region: &str) -> Vec<ServiceId> {
+    pub fn end_cooldown(&mut self, region: &str) -> Vec<ServiceId> {
         self.ordered = true;
         self.services.iter_mut().filter_map(|(id, state)| state.left.remove(region).map(|_| id)).collect()
     }
@@ -523,13 +523,13 @@ impl Traffic {
     }
 
     /// Sets the operator's order for a region, in place of an older one.
-    pub(crate) fn set_override(&mut self, region: RegionId, order: Override) {
+    pub fn set_override(&mut self, region: RegionId, order: Override) {
         self.overrides.insert(region, order);
         (self.touched, self.ordered) = (true, true);
     }
 
     /// Removes the operator's order for a region. Services that wait for failback keep waiting.
-    pub(crate) fn end_override(&mut self, region: RegionId) -> Option<Override> {
+    pub fn end_override(&mut self, region: RegionId) -> Option<Override> {
         (self.touched, self.ordered) = (true, true);
         self.overrides.remove(&region)
     }
@@ -542,7 +542,7 @@ impl Traffic {
     }
 
     /// Lets a region return to services without waiting for failback.
-    pub(crate) fn release_places(&mut self, region: RegionId) {
+    pub fn release_places(&mut self, region: RegionId) {
         for (_, state) in self.services.iter_mut() {
             state.roster.release(|other| other == region);
         }
@@ -560,7 +560,7 @@ impl Traffic {
     }
 
     /// Releases the dials that have expired, and returns them.
-    pub(crate) fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
+    pub fn end_dials(&mut self, now: impl Fn(ServiceId) -> Now) -> Vec<(ServiceId, Dial)> {
         if !self.dials_end {
             return Vec::new();
         }
@@ -611,7 +611,7 @@ impl Traffic {
 
     /// Services that follow health and would have no fit region left without this one, even if only for some of their
     /// clients.
-    pub(crate) fn would_empty(
+    pub fn would_empty(
         &self,
         config: &Config,
         audiences: &[Arc<Audience>],
@@ -678,7 +678,7 @@ impl Traffic {
     }
 
     /// One rule of a service's current choice, as text.
-    pub(crate) fn describe_rule(&self, config: &Config, service: ServiceId, rule: Rule, now: Mono) -> String {
+    pub fn describe_rule(&self, config: &Config, service: ServiceId, rule: Rule, now: Mono) -> String {
         describe_rule(&config.services[service], &self.scene(config, service, now), rule)
     }
 

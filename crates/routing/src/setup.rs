@@ -1,10 +1,14 @@
 //! A configuration with all its files read: everything that the daemon is set up to do.
 
+mod declared;
+pub(crate) mod returns;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_base::stable_hash;
 use pointsman_base::{
     Diagnostics, Index as _, SecretRef, ServiceId, SourceSpan, SourceText, Timestamp, rounded_up_span,
     show_span,
@@ -57,7 +61,8 @@ pub struct Setup {
     pub sources: Arc<Sources>,
     /// The Kubernetes objects whose services `config` has.
     pub declared: Declared,
-    pub(super) evaluate_update: Evaluate,
+    /// Evaluates dynamic updates.
+    pub evaluate_update: Evaluate,
     names: HashMap<Name, ServiceId>,
 }
 
@@ -107,6 +112,12 @@ pub fn in_place_of_refused(vacant: bool) -> &'static str {
 }
 
 impl Setup {
+    /// A digest of the configuration and its workflows. Zone files and geo data are not part of it.
+    pub fn fingerprint(&self) -> String {
+        let hashes: String = self.workflows.iter().map(|workflow| workflow.hash.as_str()).collect();
+        format!("{:016x}", stable_hash(format!("{:016x}{hashes}", self.config.digest).as_bytes()))
+    }
+
     /// Where the webhook token of a workflow is kept; `None` if webhooks may not start it.
     pub fn token_to_start(&self, workflow: &str) -> Option<SecretRef> {
         let mut uses = self.workflows.iter().zip(&self.config.workflows);
@@ -190,7 +201,7 @@ impl Setup {
 
     /// The digest of the records in a zone's file, by the zone's position in the configuration: equal records have
     /// equal digests. 0 if the zone has no use for one.
-    pub(super) fn digest(&self, zone: usize) -> u64 {
+    pub fn digest(&self, zone: usize) -> u64 {
         self.digests.get(zone).copied().unwrap_or_default()
     }
 
@@ -352,7 +363,7 @@ fn service_names(config: &Config) -> HashMap<Name, ServiceId> {
 
 /// The digest of the records of a zone's file without its SOA record: the sum of their hashes, so that their order
 /// does not matter.
-pub(super) fn digest(image: &Image, number: u16) -> u64 {
+pub fn digest(image: &Image, number: u16) -> u64 {
     let (mut walk, mut records, mut digest) = (image.contents(number), Vec::new(), 0u64);
     while let Some(node) = walk.next(image) {
         records.clear();

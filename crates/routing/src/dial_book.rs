@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// What is stored about a service's dial.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct StoredDial {
+pub struct StoredDial {
+    /// `None` if the service was never dialled.
     pub dial: Option<Dial>,
     /// Regions that the service was dialled away from, and when.
     #[serde(default)]
@@ -27,14 +28,15 @@ pub(super) struct StoredDial {
 
 /// Stored dials by the name of the service that they were stored for.
 #[derive(Debug, Default)]
-pub(super) struct DialBook {
+pub struct DialBook {
     dials: BTreeMap<String, StoredDial>,
     /// For each DNS name, the services whose entry has had it.
     by_name: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl DialBook {
-    pub(super) fn set(&mut self, service: &str, stored: Option<StoredDial>) {
+/// Replaces or removes the entry of a service.
+    pub fn set(&mut self, service: &str, stored: Option<StoredDial>) {
         let Some(stored) = stored else { return drop(self.dials.remove(service)) };
         for name in &stored.names {
             self.by_name.entry(name.clone()).or_default().insert(service.to_owned());
@@ -42,13 +44,14 @@ impl DialBook {
         self.dials.insert(service.to_owned(), stored);
     }
 
-    pub(super) fn get(&self, service: &str) -> Option<&StoredDial> {
+/// The entry that was stored under this service name.
+    pub fn get(&self, service: &str) -> Option<&StoredDial> {
         self.dials.get(service)
     }
 
     /// The entry that applies to a service: its own, or a newer one that was stored for its DNS names under another
     /// service name.
-    pub(super) fn applying_to(&self, config: &Config, service: ServiceId) -> Option<&StoredDial> {
+    pub fn applying_to(&self, config: &Config, service: ServiceId) -> Option<&StoredDial> {
         let name = &**config.services.name(service);
         let own = self.get(name);
         if self.by_name.is_empty() {
@@ -72,12 +75,12 @@ impl DialBook {
 }
 
 /// The DNS names of a service.
-pub(super) fn names_of(config: &Config, service: ServiceId) -> Vec<String> {
+pub fn names_of(config: &Config, service: ServiceId) -> Vec<String> {
     config.services[service].names.iter().map(|(name, _)| name.to_string()).collect()
 }
 
 /// The regions that a dial sends clients to and that the service's policy lacks.
-pub(super) fn missing_regions(config: &Config, service: ServiceId, dial: &Dial) -> Vec<String> {
+pub fn missing_regions(config: &Config, service: ServiceId, dial: &Dial) -> Vec<String> {
     let policy = &config.services[service].regions;
     let is_missing = |name: &str| !config.regions.id(name).is_some_and(|region| policy.contains(&region));
     let missing = dial.shares.iter().filter(|(name, share)| **share > 0 && is_missing(name));
@@ -85,13 +88,13 @@ pub(super) fn missing_regions(config: &Config, service: ServiceId, dial: &Dial) 
 }
 
 /// Whether the service's policy has none of the regions that a dial sends clients to.
-pub(super) fn is_unusable(config: &Config, service: ServiceId, dial: &Dial) -> bool {
+pub fn is_unusable(config: &Config, service: ServiceId, dial: &Dial) -> bool {
     let used = dial.shares.values().filter(|share| **share > 0).count();
     used > 0 && missing_regions(config, service, dial).len() == used
 }
 
 /// Why a new configuration would move clients away from where a dial sends them; `None` if it moves none.
-pub(super) fn displaced<'a>(
+pub fn displaced<'a>(
     old: &Config,
     new: &Config,
     dial_of: impl Fn(ServiceId) -> Option<&'a Dial>,

@@ -62,7 +62,7 @@ pub struct GroupState {
     /// The newest judgement, and when it was made.
     pub judgement: Option<(Judgement, Now)>,
     /// The round behind that judgement, with each member's response.
-    pub(super) round: Option<Round>,
+    pub round: Option<Round>,
     /// Since when the group cannot be measured; `None` if it can.
     pub unknown_since: Option<Mono>,
     /// The newest result of the read or write that needs a quorum; `None` if the system has none.
@@ -121,7 +121,7 @@ impl GroupState {
     }
 
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
-    pub(super) fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
+    pub fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
         let news = self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());
         news.then(|| endpoints(group))
     }
@@ -210,7 +210,7 @@ impl HealthTracker {
 
     /// Applies a new configuration. Checks, groups and regions with the same name keep their state. `known` and
     /// `placed`: the stored health of regions and places that the old configuration did not have.
-    pub(crate) fn reconfigured(
+    pub fn reconfigured(
         &self,
         old: &Config,
         new: &Config,
@@ -360,7 +360,7 @@ impl HealthTracker {
 
     /// Whether this site itself may be cut off: a target has timed out twice in a row, and it is not yet known whether
     /// that counts. An already failed check outside this region is ignored, because it may never respond again.
-    pub(crate) fn may_be_cut_off(&self, region: RegionId) -> bool {
+    pub fn may_be_cut_off(&self, region: RegionId) -> bool {
         self.self_check.pending().any(|(check, pending)| {
             let counts = self.owners[check] == Some(region) || self.checks[check].verdict() != Verdict::Fail;
             counts && pending > 1
@@ -495,7 +495,7 @@ impl HealthTracker {
     }
 
     /// Whether a region may be recovering: the newest results of one of its failed checks contradict the failure.
-    pub(crate) fn may_be_recovering(&self, config: &Config, region: RegionId) -> bool {
+    pub fn may_be_recovering(&self, config: &Config, region: RegionId) -> bool {
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
         checks.any(|check| {
             let check = &self.checks[check];
@@ -593,6 +593,6 @@ fn places(
 }
 
 /// The name under which a service's place in a region is stored.
-pub(crate) fn place_name(config: &Config, service: ServiceId, region: RegionId) -> String {
+pub fn place_name(config: &Config, service: ServiceId, region: RegionId) -> String {
     format!("{}/{}", config.services.name(service), config.regions.name(region))
 }

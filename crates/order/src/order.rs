@@ -23,7 +23,8 @@ pub struct Order {
 }
 
 impl Order {
-    pub(crate) fn check_signed(&self) -> Result<(), Refused> {
+/// Refuses an order without an owner or a reason.
+    pub fn check_signed(&self) -> Result<(), Refused> {
         match self.reason.trim().is_empty() || self.owner.trim().is_empty() {
             true => Err(RefusedKind::Invalid.because("an order needs an owner and a reason")),
             false => Ok(()),
@@ -257,7 +258,7 @@ impl Guard {
 
 impl OrderKind {
     /// The order that declares an obligation fulfilled.
-    pub(super) fn resolve(obligation: ObligationId) -> Self {
+    pub fn resolve(obligation: ObligationId) -> Self {
         Self::Steer {
             of: Subject::Obligation(obligation),
             word: OrderVerb::Applied,
@@ -272,7 +273,7 @@ impl OrderKind {
     }
 
     /// Whether the order overrides a guard.
-    pub(crate) fn overrides(&self, guard: Guard) -> bool {
+    pub fn overrides(&self, guard: Guard) -> bool {
         self.clone().flag(guard).is_some_and(|flag| *flag)
     }
 
@@ -309,14 +310,17 @@ impl OrderKind {
 
 /// The longest time for which an operator can drain, force or hold a region, or switch automation off: a forgotten
 /// order must end (AWS ARC's zonal shifts end after three days).
-pub(crate) const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
+pub const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
 
 /// An operator's order that prevents workflows from starting and continuing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Off {
-    pub(super) owner: String,
-    pub(super) reason: String,
-    pub(super) expires: Expiry,
+pub struct Off {
+    /// Who has switched automation off.
+    pub owner: String,
+    /// Why.
+    pub reason: String,
+    /// When automation is switched on again.
+    pub expires: Expiry,
 }
 
 #[cfg(test)]

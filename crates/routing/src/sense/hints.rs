@@ -27,7 +27,7 @@ impl HealthTracker {
     }
 
     /// Probes a region early, because another site has seen it fail.
-    pub(crate) fn suspect_region(&mut self, config: &Config, region: RegionId, now: Mono) {
+    pub fn suspect_region(&mut self, config: &Config, region: RegionId, now: Mono) {
         for (_, layer) in
             config.regions[region].layers.iter().filter(|(layer, _)| **layer < Layer::Replication)
         {

@@ -1,0 +1,46 @@
+//! Lends groups of the daemon's fields to its parts. A method would borrow the whole daemon, so that no part could
+//! change its own state meanwhile.
+
+macro_rules! situation {
+    ($daemon:ident) => {
+        crate::Situation {
+            setup: &$daemon.setup,
+            senses: &$daemon.senses,
+            traffic: &$daemon.traffic,
+            readings: &$daemon.readings,
+            engine: &$daemon.engine,
+            writers: &$daemon.writers,
+            arming: &$daemon.arming,
+            outside: &$daemon.outside,
+            storage: &$daemon.storage,
+            sites: $daemon.storage.sites.as_ref(),
+            off: $daemon.off.as_ref(),
+            stopping: $daemon.stopping,
+        }
+    };
+}
+
+macro_rules! planner {
+    ($daemon:ident) => {
+        crate::Planner {
+            situation: situation!($daemon),
+            balancer: &$daemon.balancer,
+            oversight: &$daemon.oversight,
+            positions: &$daemon.positions,
+        }
+    };
+}
+
+macro_rules! traffic_editor {
+    ($daemon:ident) => {
+        crate::traffic_editor::TrafficEditor {
+            setup: &$daemon.setup,
+            outside: &$daemon.outside,
+            traffic: &mut $daemon.traffic,
+            writers: &mut $daemon.writers,
+            off: &mut $daemon.off,
+            storage: &mut $daemon.storage,
+            events: &mut $daemon.events,
+        }
+    };
+}

@@ -1,0 +1,511 @@
+//! Decides once for all inputs since the last conclusion, and reports what happened.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pointsman_base::{Mono, Now, RegionId, ServiceId};
+use pointsman_config::Mode;
+use pointsman_region::Known;
+use pointsman_routing::{Moved, place_name, return_triggers};
+use pointsman_stored::{SharedWork, StateKey};
+use pointsman_workflow::{Call, EngineAction, Op};
+
+use crate::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
+use crate::drill::stop_drills;
+use crate::event::Event;
+use crate::event_sources::report_changes;
+use crate::load::DrainInputs;
+use crate::oversight::{AlertKind, add_rejoins};
+use crate::publisher::Decided;
+use crate::recording::{Recorder, Sources};
+use crate::sites::Sites;
+use crate::steering;
+use crate::updates::INLINE_NAMES_MAX;
+use crate::watch::{ReturnState, ReturnStep, Watch, skip_return};
+
+impl Daemon {
+    /// Decides for all inputs since the last conclusion. The caller carries out the effects first, because clients
+    /// wait for the table, and then calls [`Daemon::aftermath`]. The head of `daemon.rs` gives the whole order of
+    /// calls.
+    pub fn conclude(&mut self, now: Now) -> Effects {
+        let mut effects = Effects::default();
+        self.writers.note_promotions(&mut self.storage, now);
+        self.flips(now);
+        self.tend_sites(now);
+        self.amend_if_quick();
+        self.storage.assess_knowledge(&self.setup, &self.publisher, &self.updates);
+        self.traffic_editor().expire(now);
+        traffic_editor!(self).follow_forgotten(&self.senses, &mut self.arming, &self.nodes, now);
+        let mut moved = Moved::default();
+        for _ in 0..ROUNDS_MAX {
+            self.update_outside();
+            moved.extend(&self.step_traffic(now));
+            if self.judge_moves(now) {
+                moved.extend(&self.step_traffic(now));
+            }
+            if self.balance(now.mono) {
+                moved.extend(&self.step_traffic(now));
+            }
+            let waits = self.evaluate_triggers(now);
+            self.oversee(now);
+            if !self.drive_engine(now, &mut effects) && !waits {
+                break;
+            }
+        }
+        self.triggers.watch_for_stalls(situation!(self), &mut self.notices, &mut self.events, now);
+        self.anycast.follow_site_orders(&self.setup, &mut self.storage, &mut self.events, now);
+        self.anycast.advise(situation!(self), now);
+        self.moved.extend(&moved);
+        // Changed addresses of alias targets have their own event.
+        moved.answers.extend(&self.aliases.take_changed());
+        self.recorder.note_moved(&moved);
+        let Self { setup, traffic, aliases, storage, events, .. } = self;
+        let decided =
+            Decided { setup, traffic, aliases, moved: &moved, lacks_orders: self.outside.lacks_orders };
+        effects.publish = self.publisher.compile(&decided, now, &mut storage.outbox, events);
+        effects.early_probes = self.senses.take_early_probes(&self.setup.config);
+        effects
+    }
+
+    /// Returns what happened since the last aftermath, and what must be written.
+    pub fn aftermath(&mut self, now: Now) -> Aftermath {
+        let moved = std::mem::take(&mut self.moved);
+        for id in moved.places.iter() {
+            self.traffic_editor().keep_service(id);
+        }
+        situation!(self).report_answers(&self.aliases, &self.publisher, &mut self.events, &moved, now);
+        self.report_duties();
+        let Self { setup, senses, traffic, engine, readings, storage, .. } = self;
+        self.drains.measure_drains(&DrainInputs { setup, senses, traffic, engine }, readings, storage, now);
+        self.report_store_health();
+        self.aliases.keep(&mut self.storage.outbox);
+        self.share_state(now);
+        let replies =
+            self.replies.take_replies(&self.setup, &self.updates, &self.answers, &mut self.storage, now);
+        let shared = self.shared_work(now);
+        let events = std::mem::take(&mut self.events);
+        let mut write = None;
+        if self.storage.storeless.is_none() {
+            for record in events.iter().flat_map(Event::records) {
+                self.storage.outbox.fact(now.wall, record);
+            }
+            let has_updates = self.storage.sites.is_none() && self.updates.waiting() > 0;
+            write = self.storage.outbox.next(now.mono, has_updates);
+            if let Some(write) = write.as_mut().filter(|_| self.storage.sites.is_none()) {
+                write.state.extend(self.updates.next_write(self.storage.outbox.writes_until(), None));
+            }
+        }
+        let wake = self.wake(now);
+        let settled = std::mem::take(&mut self.settled);
+        Aftermath { events, write, replies, settled, notices: self.take_notices(now), shared, wake }
+    }
+
+    fn step_traffic(&mut self, now: Now) -> Moved {
+        self.traffic.step(&self.setup.config, &self.setup.audiences, &self.senses, &self.outside, now)
+    }
+
+    fn flips(&mut self, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let (turned, changes) = self.senses.settle(now.mono);
+        report_changes(&self.setup, &self.senses, &mut self.events, changes);
+        if turned {
+            let blind = self.senses.self_check.blind();
+            let words = blind
+                .map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.description.clone());
+            let blind = blind.is_some();
+            self.events.push(Event::Blind { blind, words });
+        }
+        let turns = self.senses.turns(&config, now);
+        for flip in turns.regions {
+            let region = config.regions.name(flip.region).to_string();
+            if flip.from.is_bad() && flip.to.serves() {
+                self.engine.nudge(&region);
+            }
+            if flip.to.is_bad() {
+                stop_drills(&mut self.engine, &region, &format!("turned {}", flip.to.as_str()));
+            }
+            self.events.push(Event::Flip {
+                region,
+                from: flip.from,
+                to: flip.to,
+                generation: flip.generation,
+                why: flip.why,
+            });
+        }
+        for (service, flip) in turns.places {
+            self.events.push(Event::Place {
+                service: config.services.name(service).to_string(),
+                region: config.regions.name(flip.region).to_string(),
+                from: flip.from,
+                to: flip.to,
+                why: flip.why,
+            });
+        }
+        for (place, state) in &self.senses.places {
+            let kept = self.kept_places.entry(*place).or_default();
+            if let Some(known) = state.known().filter(|known| differs(Some(known), kept.as_ref())) {
+                self.storage.outbox.put(StateKey::Place(&place_name(&config, place.0, place.1)), known);
+                *kept = Some(known.clone());
+            }
+        }
+        for region in config.regions.ids() {
+            let known = self.senses.regions[region].known();
+            let differs = differs(known, self.kept[region].as_ref());
+            if let Some(known) = known.filter(|_| differs) {
+                self.storage.outbox.put(StateKey::Region(config.regions.name(region)), known);
+                self.kept[region] = Some(known.clone());
+            }
+        }
+    }
+
+    /// Derives from the engine's state which regions are quarantined, and which services will be dialled.
+    fn update_outside(&mut self) {
+        let config = &self.setup.config;
+        let owes = |region: &RegionId| self.engine.owes(config.regions.name(*region));
+        let mut dialling: BTreeSet<ServiceId> =
+            self.engine.dials_ahead().filter_map(|service| config.services.id(service)).collect();
+        // Services of workflows that are about to start count too, so that clients get a short TTL and ask again
+        // soon.
+        for watch in self.triggers.all().iter().filter(|watch| watch.state.waits()) {
+            let stages = self.setup.workflows[watch.workflow].stages.iter();
+            dialling.extend(stages.flat_map(|stage| stage.spec.services()).copied());
+        }
+        self.outside.quarantined = config.regions.ids().filter(owes).collect();
+        self.outside.dialling = dialling;
+        self.outside.lacks_orders = self.storage.lacks_orders();
+        let shared = |name: &str| self.storage.sites.as_ref()?.home(name);
+        if !self.outside.lacks_orders && self.homes.review(&self.setup, &shared, &mut self.storage.outbox) {
+            self.outside.staying = self.homes.staying();
+        }
+    }
+
+    /// Allows or refuses the moves that changed policies ask for. Returns whether it has judged any.
+    fn judge_moves(&mut self, now: Now) -> bool {
+        let verdicts = self.homes.verdicts(self.situation(), now);
+        for (service, entry) in &verdicts {
+            self.homes.settle(&self.setup.config, *service, entry, &mut self.storage.outbox);
+        }
+        if !verdicts.is_empty() {
+            self.outside.staying = self.homes.staying();
+        }
+        !verdicts.is_empty()
+    }
+
+    /// Advances the engine. Returns whether it has dialled a service or ended a wait, which requires another round of
+    /// decisions.
+    fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
+        self.pass_facts_to_engine(now);
+        let gate = self.situation().gate();
+        if self.storage.sites.as_ref().is_some_and(|sites| !sites.leads()) {
+            return false;
+        }
+        let mut again = false;
+        for step in self.engine.advance(now, &gate, &mut self.rng) {
+            match step {
+                EngineAction::Append(entries) => {
+                    let answers = self.answers.answers_in_batch(&self.engine, &self.storage, now);
+                    let outbox = self
+                        .storage
+                        .sites
+                        .as_mut()
+                        .map_or(&mut self.storage.outbox, |sites| &mut sites.outbox);
+                    outbox.engine(entries, answers);
+                }
+                EngineAction::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
+                EngineAction::Perform(call) => match &call.op {
+                    Op::Dial(op) => {
+                        let harm = self.situation().worsens(op);
+                        let outcome = self.traffic_editor().perform_dial(&call, op, harm, now);
+                        self.outcome(&call, outcome);
+                        again = true;
+                    }
+                    _ => {
+                        let mut call = *call;
+                        match call.op.inner_mut() {
+                            Op::Database(op) => {
+                                self.positions.inform(op);
+                                op.refusing = self.refusals.lasting(&op.cluster, now.mono);
+                                self.oversight.add_last_promotion(&self.engine, op);
+                                add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));
+                            }
+                            Op::Rejoin(op) => {
+                                self.oversight.add_last_promotion(&self.engine, &mut op.database)
+                            }
+                            _ => {}
+                        }
+                        effects.calls.push(call);
+                    }
+                },
+            }
+        }
+        self.end_steps() || again
+    }
+
+    fn report_duties(&mut self) {
+        let config = &self.setup.config;
+        let duties = self.traffic.duties(config);
+        for (region, to) in duties.iter() {
+            let from = std::mem::replace(&mut self.duties[region], *to);
+            if from != *to {
+                let region = config.regions.name(region).to_string();
+                self.events.push(Event::Duty { region, from, to: *to });
+            }
+        }
+    }
+
+    fn report_store_health(&mut self) {
+        let failing = self.storage.store_trouble().or(self.storage.storeless.as_deref()).map(str::to_owned);
+        if failing.is_some() != self.was_failing {
+            self.was_failing = failing.is_some();
+            let healthy = failing.is_none();
+            self.events.push(Event::Store { healthy, reason: failing.unwrap_or_default() });
+        }
+    }
+
+    fn wake(&self, now: Now) -> Option<Mono> {
+        let due = |watch: &Watch| watch.state.due_in(watch.trigger(&self.setup), now.mono);
+        // A trigger that is due and has not started waits for something other than time.
+        let due = self.triggers.all().iter().filter_map(due).filter(|due| !due.is_zero());
+        let triggers = due.map(|due| now.mono + due);
+        let notices = self.notices.wake().filter(|_| !self.stopping);
+        let engine = self.engine.wake().filter(|_| self.storage.sites.as_ref().is_none_or(Sites::leads));
+        triggers.chain(engine).chain(self.storage.outbox.retry_at()).chain(notices).min()
+    }
+
+    /// Ends the wait after each dial step that has lost one of its two regions. Returns whether there were any.
+    fn end_steps(&mut self) -> bool {
+        let ends =
+            self.engine.steps().filter_map(|step| Some((step.intent, self.situation().step_ends(&step)?)));
+        let ends: Vec<_> = ends.collect();
+        ends.iter().for_each(|(intent, outcome)| self.engine.end_wait(*intent, outcome));
+        !ends.is_empty()
+    }
+
+    /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
+    fn take_notices(&mut self, now: Now) -> Vec<Call> {
+        if self.stopping || self.storage.outbox.is_held() {
+            return Vec::new();
+        }
+        if std::mem::take(&mut self.notices.stale) {
+            for key in self.notices.gather_notices(situation!(self), &self.nodes, &self.oversight, now) {
+                self.storage.outbox.remove(key);
+            }
+        }
+        self.notices.take_due(&self.setup, &self.storage, now)
+    }
+
+    /// Acts on the rounds and outcomes since the last conclusion.
+    fn oversee(&mut self, now: Now) {
+        for cluster in self.oversight.take_probed(now) {
+            self.oversee_database(&cluster, now);
+            self.oversight.update_protection(&mut self.positions, &cluster, now);
+            self.evaluate_returns(&cluster, now);
+        }
+        self.oversight.report_and_store(
+            &self.setup,
+            &mut self.storage,
+            &mut self.notices,
+            &mut self.events,
+            now,
+        );
+    }
+
+    fn oversee_database(&mut self, cluster: &str, now: Now) {
+        let Some(review) = self.oversight.review(self.situation(), &self.triggers, cluster) else { return };
+        let restores = self.storage.decides()
+            && self.oversight.act_on(&mut self.engine, &mut self.events, cluster, &review, now);
+        let Some(changes) = self.oversight.update_alerts(cluster, &review, restores, now) else { return };
+        for change in changes {
+            self.events.push(self.planner().alert_event(cluster, change, now));
+        }
+        if self.storage.decides() && self.setup.config.mode != Mode::Observe {
+            for kind in AlertKind::ALL {
+                if self.oversight.must_notify(&self.engine, &self.notices, cluster, kind)
+                    && let Some(alert) = self.planner().database_alert(cluster, kind, now)
+                {
+                    self.oversight.notify_of(&self.setup, &mut self.storage, &mut self.notices, &alert);
+                }
+            }
+        }
+    }
+
+    /// Records what the last conclusion has changed. Call it after the table is published and before
+    /// [`Daemon::aftermath`], with the time of the conclusion.
+    pub fn record_answers(&mut self, now: Now) {
+        if self.storage.storeless.is_some() {
+            return;
+        }
+        if self.storage.outbox.drop_excess_frames() {
+            self.recorder = Recorder::default();
+        }
+
+        // A new dial can leave the answers as they are.
+        for event in &self.events {
+            if let Event::Dialled { service, .. } | Event::DialReleased { service, .. } = event
+                && let Some(id) = self.setup.config.services.id(service)
+            {
+                self.recorder.note_dialled(id);
+            }
+        }
+        if let Some(frame) = self.recorder.frame(Sources {
+            setup: &self.setup,
+            senses: &self.senses,
+            traffic: &self.traffic,
+            aliases: &self.aliases,
+            outside: &self.outside,
+            now,
+        }) {
+            self.storage.outbox.frame(frame);
+        }
+    }
+
+    /// Hands the engine the facts that its executions wait for.
+    fn pass_facts_to_engine(&mut self, now: Now) {
+        self.arming.record_serving_regions(&self.senses);
+        if self.engine.needs_observations() {
+            let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
+            let seen = self.nodes.seen(
+                &self.setup,
+                &self.senses,
+                &self.traffic,
+                services.iter().map(String::as_str),
+            );
+            self.engine.observe(seen, now.mono);
+        }
+    }
+
+    /// Does what is due between the sites, before the daemon decides on traffic and workflows.
+    fn tend_sites(&mut self, now: Now) {
+        self.storage.watch_clock(now);
+        traffic_editor!(self).resync_after_reload(&mut self.oversight, &mut self.publisher, now);
+        self.withdraw_unanswered(now);
+        self.storage.tend_recovery(&self.setup, &mut self.replies, &mut self.notices, now);
+        let Some(sites) = &self.storage.sites else { return };
+        match sites.cut_off().map(str::to_owned) {
+            Some(why) if sites.leads() => self.cease_to_lead(&why, now),
+            // It has taken the key `leader` in order to write its copy.
+            None if sites.has_term() && !sites.leads() && self.site_reporter().is_eligible() => {
+                self.begin_to_lead(false, now)
+            }
+            _ => {}
+        }
+        if self.storage.decides() {
+            let report = self.site_reporter().report();
+            self.storage.judge_together(&self.setup, report, now);
+        }
+        self.storage.settle_outcomes(&self.setup, &mut self.engine);
+    }
+
+    /// Queues what operators and workflows have ordered since the last time.
+    pub(crate) fn share_state(&mut self, now: Now) {
+        let Some(sites) = self.storage.sites.as_mut().filter(|sites| sites.leads()) else { return };
+        sites.share(StateKey::Automation, self.off.as_ref());
+        self.storage.share_zones_and_homes(&mut self.homes, &self.publisher, &self.updates, now);
+        self.storage.share_traffic(&self.setup, &mut self.traffic, now);
+    }
+
+    /// What the connection to the store has to do now; `None` if the sites share no store.
+    fn shared_work(&mut self, now: Now) -> Option<SharedWork> {
+        if self.storage.sites.as_ref()?.leads() {
+            self.storage.tidy_orders();
+        }
+        let report = self.site_reporter().report();
+        let stands = self.site_reporter().wants_to_lead(&report, now);
+        self.storage.next_shared_work(&self.setup, &mut self.updates, &mut self.rng, report, stands, now)
+    }
+
+    /// Adjusts spill after a step of `Traffic`. Returns whether another step is needed.
+    fn balance(&mut self, now: Mono) -> bool {
+        if !self.balancer.rebalance(situation!(self), &mut self.events, now) {
+            return false;
+        }
+        match self.balancer.state() {
+            Some(state) => self.storage.outbox.put(steering::KEY.to_owned(), &state),
+            None => self.storage.outbox.remove(steering::KEY.to_owned()),
+        }
+        self.traffic.set_allowances(self.balancer.allowances(&self.setup.config))
+    }
+
+    /// Serves the stored updates, if that takes little work.
+    fn amend_if_quick(&mut self) {
+        match self.updates.amendment(&self.setup, &self.publisher, &self.storage) {
+            None => self.updates.served = self.updates.progress(&self.storage),
+            Some(_) if self.publisher.image().lags_by_more_than(INLINE_NAMES_MAX, self.updates.stored()) => {}
+            Some(work) => self.amend(work.compile()),
+        }
+    }
+
+    /// Steps all triggers and starts the workflows that are due. Returns whether a trigger has begun or ceased to
+    /// wait.
+    fn evaluate_triggers(&mut self, now: Now) -> bool {
+        let mut others_wait = false;
+
+        for position in 0..self.triggers.all().len() {
+            let before = self.triggers.all()[position].state.clone();
+
+            if let Some(occasion) = self.triggers.step(situation!(self), position, now) {
+                let gate = self.situation().gate();
+                let planned = self.triggers.plan_start(self.planner(), position, occasion, now);
+                let started =
+                    planned.and_then(|(plan, cause)| self.engine.start(plan, cause, &gate, &mut self.rng));
+                self.triggers.note_start(position, occasion, started);
+            }
+            others_wait |= self.triggers.all()[position].state.waits() != before.waits();
+            if self.storage.decides() {
+                self.triggers.report_step(
+                    situation!(self),
+                    &mut self.notices,
+                    &mut self.events,
+                    position,
+                    &before,
+                    now,
+                );
+            }
+        }
+        others_wait
+    }
+
+    /// Evaluates the triggers of a cluster after a round of its probes, and starts the workflows that are due.
+    fn evaluate_returns(&mut self, cluster: &str, now: Now) {
+        let setup = Arc::clone(&self.setup);
+        let cluster = setup.config.clusters.id(cluster);
+        for (workflow, trigger) in
+            return_triggers(&setup).filter(|(_, trigger)| Some(trigger.cluster) == cluster)
+        {
+            let state = match self.triggers.step_return(planner!(self), workflow, trigger, now) {
+                ReturnStep::Becomes(state) => state,
+                ReturnStep::Skip(returned) => {
+                    skip_return(&mut self.engine, &mut self.storage, &workflow.name, &returned);
+                    ReturnState::Idle
+                }
+                ReturnStep::Start(plan, returned) => {
+                    let gate = self.situation().gate();
+                    let sites = &self.setup.config.sites;
+                    self.engine.allow_parallel_returns(
+                        self.storage.sites.as_ref().is_none_or(|it| it.all_read_parallel_returns(sites)),
+                    );
+                    let started = self.engine.start_for_return(*plan, returned, &gate, &mut self.rng);
+                    self.triggers.note_return_start(started)
+                }
+            };
+            self.triggers.set_return_state(
+                situation!(self),
+                &mut self.notices,
+                &mut self.events,
+                (workflow, trigger),
+                state,
+                now,
+            );
+        }
+    }
+}
+
+/// Whether a region's known health has changed since it was last stored.
+fn differs(known: Option<&Known>, kept: Option<&Known>) -> bool {
+    match (known, kept) {
+        (Some(known), Some(kept)) => {
+            (known.health, known.generation, known.armed) != (kept.health, kept.generation, kept.armed)
+        }
+        (known, kept) => known.is_some() != kept.is_some(),
+    }
+}

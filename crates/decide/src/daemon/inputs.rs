@@ -1,0 +1,543 @@
+//! Passes each input to the parts that it concerns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::Now;
+use pointsman_cluster::Round;
+use pointsman_declared::DeclaredView;
+use pointsman_health::{Hint, LoadSample, Reading, Sample};
+use pointsman_order::Refused;
+use pointsman_sign::ZoneView;
+use pointsman_stored::{Changes, Key, SharedEvent, StateKey};
+use pointsman_table::Signed;
+use pointsman_wire::Name;
+use pointsman_workflow::{
+    By, Call, DatabaseRole, ExecutionView, LateOutcome, Memory, Op, Outcome, OutcomeReceipt, Readiness,
+    Receipt, Refusal,
+};
+use serde::Serialize;
+
+use crate::aliases::{Changed, Lookup};
+use crate::anycast::ProcessState;
+use crate::arming::Arming;
+use crate::daemon::Daemon;
+use crate::declared::apply_readiness;
+use crate::event::Event;
+use crate::event_sources::report_changes;
+use crate::present::Present;
+use crate::sites::{ServedKeys, Sites, StoreReview, subject};
+use crate::steering::Balancer;
+use crate::updates::Amended;
+use crate::view;
+
+impl Daemon {
+    /// Records what the process knows about itself.
+    pub fn note_process(&mut self, process: ProcessState) {
+        self.anycast.note_process(process);
+    }
+
+    /// Stores the advice for the process that continues to serve.
+    pub fn keep_announcement(&mut self) {
+        self.anycast.keep_announcement(&mut self.storage);
+    }
+
+    /// Records that queries have been answered all along, as in an upgrade, so that the advice does not change.
+    pub fn continues_to_serve(&mut self) {
+        self.anycast.continues_to_serve();
+    }
+
+    /// Records that the databases' fencing tokens are about to be read; until then no role is changed. `new`: there was
+    /// no state directory.
+    pub fn begin_reading_fences(&mut self, new: bool, now: Now) {
+        self.arming.begin_reading_fences(&mut self.engine, &mut self.storage, &mut self.notices, new, now);
+    }
+
+    /// Compares the fencing tokens that were read from the databases with the state.
+    pub fn fences_read(&mut self, found: &[Memory], now: Now) {
+        self.arming.fences_read(&mut self.engine, &mut self.storage, &mut self.notices, found, now);
+    }
+
+    /// Keeps the results of testing some workflows, in place of their earlier ones.
+    pub fn note_readiness(&mut self, readiness: Vec<Readiness>) {
+        self.bulletin.note_readiness(readiness, &self.setup);
+    }
+
+    /// Keeps the state of the keys of signed zones.
+    pub fn show_keys(&mut self, zones: Vec<ZoneView>) {
+        self.bulletin.show_keys(zones);
+    }
+
+    /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
+    /// refused. `by`: who asked for it and why, for the history.
+    /// Without `by` nobody has asked for a reload, and the journal gets no entry.
+    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, by: Option<By>, now: Now) {
+        self.bulletin.reloaded(&mut self.storage, zone, trouble, by, now);
+    }
+
+    /// Records the reload that is rolled back unless it is confirmed.
+    pub fn set_unconfirmed(&mut self, unconfirmed: Option<view::Unconfirmed>) {
+        self.bulletin.set_unconfirmed(unconfirmed);
+    }
+
+    /// Journals what this process serves differently from the last one.
+    pub fn changed_at_start(&mut self, words: String, by: By, now: Now) {
+        self.storage.changed_at_start(&self.setup, words, by, now);
+    }
+
+    /// Journals that an operator has confirmed that reload.
+    pub fn reload_confirmed(&mut self, by: By, now: Now) {
+        self.storage.reload_confirmed(by, now);
+    }
+
+    /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
+    pub fn geo_in_trouble(&mut self, why: Option<String>) {
+        self.bulletin.geo_in_trouble(why);
+    }
+
+    /// Processes the result of one check's probe.
+    pub fn sample(&mut self, sample: &Sample, now: Now) {
+        let change = self.senses.sample(sample, now);
+        report_changes(&self.setup, &self.senses, &mut self.events, change);
+    }
+
+    /// Asks for early probes of a target that may have failed.
+    pub fn hint(&mut self, hint: Hint, now: Now) {
+        self.senses.hint(&self.setup.config, hint, now.mono);
+    }
+
+    /// Records the load of a region. The next regular conclusion uses it.
+    pub fn load(&mut self, sample: LoadSample, now: Now) {
+        self.readings.record(&self.setup.config, sample, now.mono);
+    }
+
+    /// Whether results since the last conclusion may change what was decided. If not, the next conclusion can wait
+    /// for the next tick or another input.
+    pub fn has_news(&self) -> bool {
+        self.senses.has_news()
+    }
+
+    /// Processes one round of a group of voters.
+    pub fn round(&mut self, round: Round, now: Now) {
+        let config = Arc::clone(&self.setup.config);
+        let (group, began) = (round.group, now.mono - round.took);
+        self.positions.round(&config, &round, now);
+        self.refusals.round(&config, &round, now.mono);
+        // A blind site would wrongly record all nodes as unreachable.
+        if self.senses.self_check.blind().is_none()
+            && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
+        {
+            self.storage.outbox.put(key, nodes);
+        }
+        self.oversight.oversee_round(&self.setup, &self.senses, &mut self.engine, &round, now);
+        let changes = self.senses.round(&config, &round, now);
+        self.senses.groups[group].round = Some(round);
+        report_changes(&self.setup, &self.senses, &mut self.events, changes);
+        let cluster = config.groups[group].cluster;
+        let roles = self.situation().roles(cluster);
+        self.writers.locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
+        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
+            self.storage.outbox.put(StateKey::Group(config.groups.name(group)), &well);
+        }
+    }
+
+    /// Records the outcome of a call to an agent.
+    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
+        if let Op::Database(op) = call.op.inner()
+            && op.role == DatabaseRole::Writer
+            && (matches!(outcome, Outcome::Applied { .. }) || outcome.promoted().is_some())
+        {
+            self.writers.promoted(&op.cluster, &op.region);
+        }
+        self.oversight.oversee_outcome(&self.storage, call, &outcome);
+        if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
+            self.arming.reread_fences(&mut self.engine, &mut self.notices);
+        }
+        if let Some(sites) = &mut self.storage.sites
+            && let Some(late) = LateOutcome::of(call, &outcome)
+        {
+            sites.keep_outcome(late);
+        }
+        self.engine.outcome(call, outcome)
+    }
+
+    /// The last write is durable; its first record has the index `first`.
+    pub fn stored(&mut self, first: u64, now: Now) {
+        let Some(written) = self.storage.outbox.stored() else { return };
+        if self.storage.sites.is_none() {
+            self.updates.written();
+            self.storage.head = self.storage.head.max((first + written.entries).saturating_sub(1));
+        }
+        if written.engine {
+            self.engine_stored(first, written.settled, now);
+        }
+    }
+
+    /// The workflow engine's last records are durable; the first of them has the index `first`.
+    fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
+        self.notices.note_ends(&self.setup, &mut self.storage, &settled);
+        self.traffic_editor().release_drills(&settled, now);
+        self.traffic_editor().forget_drills(&settled, now);
+        self.settled.extend(settled);
+        match self.engine.stored(first, now.mono) {
+            Ok(done) => {
+                for done in done {
+                    if !self.triggers.settle(done.receipt, Ok(())) {
+                        self.answers.reply_stored(
+                            &mut self.replies,
+                            &mut self.storage,
+                            done.receipt,
+                            done.execution.map(|id| id.to_string()),
+                            now,
+                        );
+                    }
+                }
+            }
+            Err(fault) => self.events.push(Event::Store { healthy: false, reason: fault.to_string() }),
+        }
+    }
+
+    /// The last write has failed, and nothing of it is durable.
+    pub fn store_failed(&mut self, why: &str, now: Now) {
+        let Some(written) = self.storage.outbox.failed(why, now.mono) else { return };
+        if written.engine {
+            for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
+                self.refused(receipt, &Refusal::NotStored(why.to_owned()));
+            }
+        }
+    }
+
+    pub(crate) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
+        if !self.triggers.settle(receipt, Err(refusal)) {
+            self.answers.reply(&mut self.replies, receipt, &Err(refusal.clone().into()));
+        }
+    }
+
+    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
+    /// clears the error.
+    pub fn store_in_trouble(&mut self, why: Option<String>) {
+        self.storage.outbox.trouble(why);
+    }
+
+    /// Marks this process as the successor of another one, which may still have to resume from the store. Until
+    /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
+    pub fn succeeds(&mut self) {
+        self.storage.outbox.hold();
+        // Even if there are none: the clusters are watched only after the handover.
+        self.has_inherited_objects = true;
+    }
+
+    /// Records that the previous process has ended, so that this process owns the store.
+    pub fn established(&mut self) {
+        self.storage.outbox.release();
+    }
+
+    /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
+    /// next configuration.
+    pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
+        for lookup in lookups {
+            let target = self.setup.config.describe_target(&lookup.target);
+            if let Some(Changed { state, addresses, reason, only_addresses }) =
+                self.aliases.take(&self.publisher.image, lookup, now)
+            {
+                self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
+            }
+        }
+        self.outside.nameless = self.aliases.gone();
+    }
+
+    /// Stores a value that the caller needs at the next start.
+    pub fn keep(&mut self, key: &str, value: &impl Serialize) {
+        self.storage.outbox.put(key.to_owned(), value);
+    }
+
+    /// Stores the log positions of database writers, if that is due; `all`: at once.
+    pub fn keep_writers(&mut self, all: bool, now: Now) {
+        self.positions.keep(all, now, &mut self.storage.outbox);
+    }
+
+    /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
+    /// the signatures were made are signed here.
+    pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
+        if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.publisher.image())) {
+            Arc::make_mut(signed).follow(self.publisher.image(), &self.setup.config.services);
+        }
+        self.publisher.sign(signed);
+    }
+
+    /// Records whether this site serves DNS, for the other sites and for BGP speakers.
+    pub fn serves(&mut self, serving: bool) {
+        self.anycast.is_serving = serving;
+        if let Some(sites) = &mut self.storage.sites {
+            sites.serving = serving;
+        }
+    }
+
+    /// The process is about to end: nothing new is started from now on.
+    pub fn stop(&mut self) {
+        self.stopping = true;
+        self.publisher.zones.seal(&mut self.storage.outbox);
+    }
+
+    /// Applies the readiness in a ledger. No service is compiled.
+    pub fn set_ledger(&mut self, ledger: Arc<pointsman_declared::Ledger>) {
+        if !Arc::ptr_eq(&self.objects, &ledger) {
+            self.objects = ledger;
+            apply_readiness(&self.setup, &mut self.traffic, &self.objects);
+        }
+    }
+
+    /// Keeps the state of the watches.
+    pub fn show_declared(&mut self, view: DeclaredView) {
+        self.bulletin.show_declared(view);
+    }
+
+    /// Records whether a channel has accepted a message.
+    pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
+        self.notices.notice_ended(&self.setup, &mut self.storage, &mut self.rng, call, outcome, now);
+    }
+
+    /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have advanced while its
+    /// checks settled. `loads`: by region.
+    pub fn assume(&mut self, present: &Present, loads: &BTreeMap<String, f64>, now: Now) {
+        let config = &self.setup.config;
+        if let Some(conditions) = &present.conditions {
+            self.traffic.assume(config, conditions, now.mono);
+        }
+        self.balancer = Balancer::restored(&present.state).without_rounds();
+        self.traffic.set_allowances(self.balancer.allowances(config));
+        for (region, &value) in loads.iter().filter_map(|(name, load)| Some((config.regions.id(name)?, load)))
+        {
+            let result = Ok(Reading { value, age: Duration::ZERO });
+            self.readings.record(config, LoadSample { region, result }, now.mono);
+        }
+    }
+
+    /// Records that the last frame is still valid, which limits what is unknown after a crash.
+    pub fn record_alive(&mut self, now: Now) {
+        self.recorder.record_alive(&mut self.storage, now);
+    }
+
+    /// Handles an event of the shared store.
+    pub fn shared(&mut self, event: SharedEvent, now: Now) {
+        self.storage.watch_clock(now);
+        let Some(sites) = &mut self.storage.sites else { return };
+        sites.note_event(&event);
+        match event {
+            SharedEvent::Reading | SharedEvent::Usage(_) => {}
+            SharedEvent::Joined(content) => self.joined(content, now),
+            SharedEvent::Changed(changes) => self.shared_changed(changes, now),
+            SharedEvent::Elected { resumed, .. } => self.begin_to_lead(resumed, now),
+            SharedEvent::Deposed(why) => self.deposed(&why, now),
+            SharedEvent::Trouble(why) => sites.outbox.trouble(why),
+
+            SharedEvent::Away(why) => {
+                self.deposed(&why, now);
+                if let Some(sites) = &mut self.storage.sites {
+                    sites.lose_store(why);
+                }
+                self.withdraw_orders(|_, _| true, now);
+            }
+        }
+    }
+
+    fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
+        self.deposed("this site has to read the shared store again", now);
+        let Some(sites) = &mut self.storage.sites else { return };
+        let rest = sites.join(&self.setup.config, content, now);
+        let tables = sites.peer_tables();
+        self.apply_site_keys(rest, now);
+        if let Some(sites) = &mut self.storage.sites {
+            sites.drop_outdated_spill(tables);
+        }
+        self.review_store(true, now);
+    }
+
+    fn shared_changed(&mut self, changes: Changes, now: Now) {
+        let Some(sites) = &mut self.storage.sites else { return };
+        let (durable, rest) = sites.sort_changes(changes, now);
+        self.apply_shared(&durable, now);
+        let orders = self.apply_site_keys(rest, now);
+        self.review_store(false, now);
+        if self.storage.sites.as_ref().is_some_and(Sites::leads) {
+            orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
+        }
+    }
+
+    /// Processes the keys that are not durable. Returns the new orders among them.
+    fn apply_site_keys(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
+        let mut orders = Vec::new();
+        for (key, text) in changes {
+            if Key::parse(&key) != Key::Answer(&self.setup.config.site.name) {
+                orders.extend(self.storage.apply_site_key(
+                    &self.setup,
+                    &mut self.senses,
+                    &mut self.events,
+                    key,
+                    text,
+                    now,
+                ));
+            } else if let Some(owed) =
+                self.storage.record_leader_reply(&mut self.replies, &mut self.events, &key, text.as_deref())
+            {
+                // The stored value was held back for the order.
+                if let Some(subject) = subject(&owed).filter(|_| !self.storage.decides()) {
+                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, subject, now);
+                }
+            }
+        }
+        orders
+    }
+
+    /// Applies changes of the durable keys to this site's copy, and to what is in force here.
+    fn apply_shared(&mut self, changes: &Changes, now: Now) {
+        let is_written = self.storage.update_copy(&mut self.updates, changes);
+        let leads = self.storage.decides();
+        for (key, _) in changes {
+            match Key::parse(key) {
+                // The leader too publishes a version only once it is written.
+                Key::State(key @ StateKey::Zone(_)) => {
+                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, key, now)
+                }
+                Key::State(key) if !leads => {
+                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, key, now)
+                }
+                _ => {}
+            }
+        }
+        if is_written && let Some((first, settled)) = self.storage.shared_written(&mut self.updates, now) {
+            self.engine_stored(first, settled, now);
+        }
+        let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
+        if !leads && changes.iter().any(concerns_engine) {
+            self.storage.follow_engine(&mut self.engine, &mut self.events, now);
+        }
+    }
+
+    /// Records that the state directory is new or unreadable. Call it before the first conclusion.
+    pub fn starts_without_state(&mut self) {
+        self.storage.starts_without_state();
+    }
+
+    /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the leader before was
+    /// an earlier process of this site.
+    pub(crate) fn begin_to_lead(&mut self, resumed: bool, now: Now) {
+        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(owed) = sites.prepare_to_lead() else { return };
+        let logged = self.events.len();
+        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        if !owed.is_empty() {
+            // These orders were not released, so no such event is logged. They are carried out or reported below,
+            // before any answer changes.
+            self.events.truncate(logged);
+        }
+        let Some(state) =
+            self.storage.begin_term(&mut self.engine, &mut self.events, &mut self.rng, resumed, now)
+        else {
+            return;
+        };
+        self.arming = Arming::new(&state, self.storage.head);
+        self.notices.reread(&state);
+        self.oversight.reread(&state);
+        if self.arming.is_unverified() {
+            self.arming.begin_reading_fences(
+                &mut self.engine,
+                &mut self.storage,
+                &mut self.notices,
+                false,
+                now,
+            );
+        }
+        self.traffic.mark_all_ordered();
+        self.carry_out_waiting(owed, now);
+    }
+
+    /// This process has lost the key `leader`.
+    fn deposed(&mut self, why: &str, now: Now) {
+        if let Some(sites) = &mut self.storage.sites {
+            sites.lose_term();
+        }
+        self.cease_to_lead(why, now);
+    }
+
+    /// Stops leading. The next leader does not know what this one has not written.
+    pub(crate) fn cease_to_lead(&mut self, why: &str, now: Now) {
+        if !self.storage.sites.as_ref().is_some_and(Sites::leads) {
+            return;
+        }
+        let refusal = Refusal::NotStored(format!("this site is no longer the leader: {why}"));
+        for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
+            self.triggers.settle(receipt, Err(&refusal));
+            // The last write may have reached the store.
+            self.answers.reply(
+                &mut self.replies,
+                receipt,
+                &Err(Refused::outcome_unknown(&format!("this site has lost leadership ({why})"))),
+            );
+        }
+        self.replies.forget_sites();
+        self.answers.waiting.clear();
+        self.triggers.abandon_starts();
+        let Some(state) = self.storage.end_term(&mut self.updates, &mut self.events, why) else { return };
+        self.notices.stale = true;
+        self.oversight.reread(&state);
+        self.storage.keep_owed();
+        self.storage.ask_for_owed(now);
+        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        self.storage.follow_engine(&mut self.engine, &mut self.events, now);
+    }
+
+    /// Compares the store with this site's copy and with those of other sites, and begins or ends recovery.
+    /// `is_new`: the store's whole content has just been read.
+    fn review_store(&mut self, is_new: bool, now: Now) {
+        let (config, Some(sites)) = (&self.setup.config, &mut self.storage.sites) else { return };
+        let Some(StoreReview { is_taken, is_over, is_alarming }) = sites.judge_store(config, is_new, now)
+        else {
+            return;
+        };
+        if is_taken {
+            self.take_store(now);
+        }
+        if is_taken && is_over {
+            self.storage.end_recovery(&mut self.replies, &mut self.notices, &mut self.events, now);
+        } else if is_alarming && self.storage.raise_alarm(&self.setup, is_taken, now) {
+            self.cease_to_lead("the store has lost shared state", now);
+            self.withdraw_orders(|_, _| true, now);
+        }
+    }
+
+    /// Replaces this site's copy by the store's content.
+    fn take_store(&mut self, now: Now) {
+        self.cease_to_lead("the store has lost shared state", now);
+        let Some(changes) = self.storage.discard_copy(&mut self.notices, &mut self.events, now) else {
+            return;
+        };
+        self.apply_shared(&changes, now);
+        traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
+        self.storage.follow_engine(&mut self.engine, &mut self.events, now);
+    }
+
+    /// Records which keys this site serves, for the other sites. They must be keys from the store: a step that only
+    /// this site has made can still be replaced by an earlier one.
+    pub fn serves_keys(&mut self, keys: ServedKeys) {
+        self.storage.serves_keys(keys);
+    }
+
+    /// Serves the result of an amendment, unless the zones or their signatures were replaced while it was compiled.
+    pub fn amend(&mut self, Amended { base, new, progress }: Amended) {
+        let epoch = |signed: Option<&Arc<Signed>>| signed.map(|signed| signed.epoch());
+        if !Arc::ptr_eq(&base.image, self.publisher.image())
+            || epoch(base.signed.as_ref()) != epoch(self.publisher.signed())
+        {
+            return;
+        }
+        if new.image.aliases_differ(&base.image) {
+            self.aliases.reconfigured(&self.setup, &new.image);
+            self.outside.nameless = self.aliases.gone();
+            self.publisher.forget_answers();
+        }
+        self.publisher.amended(&self.setup, new, self.storage.storeless.is_some(), &mut self.events);
+        self.updates.served = progress;
+    }
+}

@@ -1,0 +1,70 @@
+//! Makes the plans of workflows from what the daemon has measured.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Now, no_such};
+use pointsman_order::{Order, OrderKind, Refused, RefusedKind};
+use pointsman_region::OverrideKind;
+use pointsman_workflow::{Plan, Wish};
+
+use crate::oversight::Oversight;
+use crate::positions::Positions;
+use crate::state_view::Situation;
+use crate::steering::Balancer;
+
+/// The situation, and the measurements that only plans need.
+#[derive(Clone, Copy, Debug)]
+pub struct Planner<'a> {
+    pub(crate) situation: Situation<'a>,
+    pub(crate) balancer: &'a Balancer,
+    pub(crate) oversight: &'a Oversight,
+    pub(crate) positions: &'a Positions,
+}
+
+impl Planner<'_> {
+    /// Applies the guard against overload, which a leader of an earlier release does not have.
+    pub(crate) fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), Refused> {
+        let view = self.situation;
+        let objection = match &order.what {
+            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
+                view.against_overload_by_drain(view.region(region)?, now.mono)
+            }
+            OrderKind::Drill { workflow, activate, deactivate, percent, whole, .. } => {
+                let earnest = self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
+                let plan = if *whole {
+                    earnest
+                } else {
+                    self.situation.drill(&earnest, *percent, Duration::ZERO)?
+                };
+                view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
+            }
+            _ => None,
+        };
+        view.pass(&order.what, objection.into_iter().collect(), &order.reason, now).map(drop)
+    }
+
+    /// The plan of a workflow that moves between two regions.
+    pub(super) fn plan(
+        &self,
+        name: &str,
+        activate: Option<&str>,
+        deactivate: &str,
+        parameters: &BTreeMap<String, String>,
+    ) -> Result<Plan, Refused> {
+        let setup = self.situation.setup;
+        let mut uses = setup.workflows.iter().zip(&setup.config.workflows);
+        let (workflow, use_) = uses.find(|(workflow, _)| workflow.name == name).ok_or_else(|| {
+            let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+            RefusedKind::NotFound.because(no_such("workflow", name, &names))
+        })?;
+        let wish = Wish {
+            activate: activate.map(|name| self.situation.region(name)).transpose()?,
+            deactivate: Some(self.situation.region(deactivate)?),
+        };
+        let workflow = workflow.with(parameters, use_, &setup.config)?;
+        let ends = self.situation.ends(&workflow, wish, &|_| true)?;
+        let plan = workflow.plan(&setup.config, ends).map_err(|why| why.to_string())?;
+        Ok(self.informed(plan))
+    }
+}

@@ -1,0 +1,122 @@
+//! Describes the state of triggers for operators.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pointsman_base::{Mono, show_span};
+use pointsman_routing::Setup;
+
+use crate::state_view::Situation;
+use crate::text::moment;
+use crate::trigger::TriggerState;
+use crate::watch::{Triggers, Watch};
+
+impl Triggers {
+    /// One line for each trigger that waits.
+    pub fn describe_waiting(&self, setup: &Setup) -> impl Iterator<Item = String> {
+        let waiting = self.all().iter().filter(|watch| watch.state.waits());
+        waiting.map(|watch| {
+            format!("A trigger of {} is {}", setup.workflows[watch.workflow].name, watch.state.as_str())
+        })
+    }
+
+    /// Workflows with a trigger that is held or blocked.
+    pub(crate) fn pending(&self, setup: &Setup) -> BTreeSet<String> {
+        let waiting = self.all().iter().filter(|watch| watch.state.waits());
+        waiting.map(|watch| setup.workflows[watch.workflow].name.clone()).collect()
+    }
+
+    /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A failover that this site
+    /// sees stalled counts as blocked, whatever the leader says.
+    pub fn describe_triggers(
+        &self,
+        situation: Situation<'_>,
+        workflow: usize,
+        now: Mono,
+    ) -> (String, String) {
+        let (state, words) = self.describe_leader_triggers(situation, workflow, now);
+        match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
+            Some(watch) if state != "blocked" && (state != "ran" || !situation.has_leader()) => {
+                ("blocked".to_owned(), self.stall_cause(situation, watch, now))
+            }
+            _ => (state, words),
+        }
+    }
+
+    /// The state and description of a workflow's triggers, as the leader sees them.
+    pub(crate) fn describe_leader_triggers(
+        &self,
+        situation: Situation<'_>,
+        workflow: usize,
+        now: Mono,
+    ) -> (String, String) {
+        let use_ = &situation.setup.config.workflows[workflow];
+        let sites = situation.sites.filter(|_| !use_.when.is_empty() || !use_.returns.is_empty());
+        let elsewhere =
+            sites.and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
+        elsewhere.unwrap_or_else(|| self.describe_own_triggers(situation, workflow, now))
+    }
+
+    /// The state and description of this site's own triggers for a workflow.
+    pub(crate) fn describe_own_triggers(
+        &self,
+        situation: Situation<'_>,
+        workflow: usize,
+        now: Mono,
+    ) -> (String, String) {
+        let watches = self.watches_of(workflow).iter().map(|watch| situation.describe_watch(watch, now));
+        let mut watches: Vec<_> = watches.chain(self.describe_returns(situation.setup, workflow)).collect();
+        let pressing = ["blocked", "holding", "ran", "idle"];
+        watches.sort_by_key(|(state, _)| pressing.iter().position(|word| word == state));
+        let Some((state, _)) = watches.first().cloned() else {
+            let use_ = &situation.setup.config.workflows[workflow];
+            let by_hand = use_.schedules.is_empty() && use_.token.is_none();
+            return ("manual".to_owned(), if by_hand { "started by an operator" } else { "" }.to_owned());
+        };
+        let words: Vec<_> =
+            watches.into_iter().map(|(_, words)| words).filter(|words| !words.is_empty()).collect();
+        (state, words.join("; "))
+    }
+}
+
+impl Situation<'_> {
+    /// The state of one trigger, and a text about it.
+    pub(crate) fn describe_watch(&self, watch: &Watch, now: Mono) -> (String, String) {
+        let (trigger, state) = (watch.trigger(self.setup), &watch.state);
+        let region = self.setup.config.regions.name(trigger.region);
+        let words = match state {
+            TriggerState::Idle => String::new(),
+            TriggerState::Left { from, .. } => format!("nothing to move out of {from}"),
+            TriggerState::Holding { .. } if watch.starting.is_some() => {
+                format!("{region} changed health; the workflow is starting")
+            }
+            TriggerState::Holding { .. } if watch.not_before.is_some() => {
+                let at = watch.not_before.map_or(String::new(), moment);
+                format!(
+                    "{region} changed health, but the target region is in its cooldown; the workflow starts at {at}"
+                )
+            }
+            TriggerState::Holding { .. } => {
+                let left = state.due_in(trigger, now).unwrap_or_default();
+                match left.is_zero() {
+                    true => format!(
+                        "{region} changed health; the workflow starts as soon as {region} can be measured"
+                    ),
+                    false => format!(
+                        "{region} changed health; the workflow starts in {}",
+                        show_span(round_up(left))
+                    ),
+                }
+            }
+            TriggerState::Blocked { why, .. } => why.clone(),
+            TriggerState::Ran { .. } => {
+                format!("the workflow has already run for this health change of {region}")
+            }
+        };
+        (state.as_str().to_owned(), words)
+    }
+}
+
+fn round_up(span: Duration) -> Duration {
+    Duration::from_secs(span.as_millis().div_ceil(1000) as u64)
+}

@@ -1,0 +1,39 @@
+//! The permissions that an order needs.
+
+use pointsman_config::Action;
+use pointsman_region::OverrideKind;
+use pointsman_workflow::OrderVerb;
+
+use crate::{Guard, OrderKind};
+
+impl OrderKind {
+    /// The actions that the order needs, all of them. `None`: only the daemon gives this order, so no role allows it.
+    pub fn actions(&self) -> Option<Vec<Action>> {
+        let mut actions = match self {
+            Self::Override { kind: OverrideKind::Drain | OverrideKind::Hold, .. } => vec![Action::Drain],
+            Self::Override { kind: OverrideKind::Force, .. } => vec![Action::Force],
+            Self::Release { .. } => vec![Action::Release],
+            Self::Dial { .. } | Self::ReleaseDial { .. } => vec![Action::Dial],
+            Self::AutomationOff { .. } | Self::AutomationOn => vec![Action::Automation],
+            Self::DrainSite { .. } | Self::ReleaseSite { .. } => vec![Action::DrainSite],
+            Self::Run { .. } => vec![Action::Run],
+            Self::Drill { whole: false, .. } => vec![Action::Drill],
+            // A whole drill runs the workflow itself.
+            Self::Drill { whole: true, .. } => vec![Action::Drill, Action::Run],
+            Self::Adopt | Self::AdoptCopy { .. } | Self::StartEmpty | Self::RollWithout { .. } => {
+                vec![Action::Adopt]
+            }
+            Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
+            Self::Steer { word, .. } => vec![match word {
+                OrderVerb::Approve | OrderVerb::Decline => Action::Approve,
+                OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel | OrderVerb::Retry => Action::Steer,
+                OrderVerb::Skip | OrderVerb::Applied | OrderVerb::NotApplied => Action::Resolve,
+            }],
+            Self::EndDrill { .. } | Self::Update { .. } | Self::ShareKeys { .. } => return None,
+        };
+        if Guard::ALL.into_iter().any(|guard| self.overrides(guard)) {
+            actions.push(Action::OverrideGuards);
+        }
+        Some(actions)
+    }
+}

@@ -1,0 +1,12 @@
+//! What operators can order, the permissions and the command line of each order, and its reply.
+
+mod actions;
+mod command;
+mod order;
+mod reply;
+mod request;
+
+pub use command::{command, suggested};
+pub use order::{EvenIf, Guard, Order, OrderKind, Off, OVERRIDE_SPAN_MAX};
+pub use reply::{Accepted, AcceptedKind, Refused, RefusedKind, Reply};
+pub use request::{IdempotencyKey, OrderRequest};

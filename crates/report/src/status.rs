@@ -1,0 +1,259 @@
+//! Builds the daemon's status, and explains its answers.
+
+use pointsman_base::{Diagnostics, Health, Now, Prefix, ServiceId, listed, show_span};
+use pointsman_config::{Config, StickyPrefix, SwitchedBy};
+use pointsman_decide::{Daemon, moment, other_starts, view};
+use pointsman_region::Duty;
+use pointsman_table::{Answers, Found, Image, Node};
+use pointsman_update::Format;
+use pointsman_wire::{Name, ShowName};
+use pointsman_workflow::ObligationView;
+
+/// The whole state of the daemon at this moment.
+pub fn status(daemon: &Daemon, serving: bool, now: Now) -> view::Status {
+    let services =
+        daemon.setup().config.services.ids().map(|id| service_view(daemon, id, None, now)).collect();
+    view::Status { services, ..status_without_services(daemon, serving, now) }
+}
+
+/// The status without its services, which take most of the time if there are thousands.
+pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) -> view::Status {
+    let config: &Config = &daemon.setup().config;
+    let owed: Vec<ObligationView> = daemon.situation().obligations(now);
+    let obligations = |region: &str| -> Vec<String> {
+        let here = owed.iter().filter(|obligation| obligation.place() == region);
+        here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
+    };
+    let mut regions = view::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
+    let (mut steering, mut forecasts) = (
+        daemon.balancer().steering_views(daemon.setup(), daemon.traffic()).into_iter(),
+        daemon.balancer().loss_forecasts(daemon.situation(), now.mono),
+    );
+    for (id, region) in config.regions.ids().zip(&mut regions) {
+        region.steering = steering.next();
+        region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();
+        region.load = daemon.situation().load_view(daemon.drains(), id, now.mono);
+        region.together = (config.sites.len() > 1 && daemon.storage().is_connected()).then(|| {
+            let together = daemon.situation().turned(id);
+            format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
+        });
+        let stays = if region.duty == Duty::Drained { daemon.situation().stays_in(id) } else { Vec::new() };
+        if !stays.is_empty() {
+            let word = region.duty_why.take().unwrap_or_default();
+            region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));
+        }
+    }
+    let situation = daemon.situation(); let drilled = situation.drilled(now.wall);
+    view::Status {
+        site: config.site.name.clone(),
+        sites: daemon.site_views(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        at: now.wall,
+        mode: config.mode,
+        generation: daemon.generation(),
+        serving,
+        blind: daemon.senses().self_check.blind().map(|blind| blind.description.clone()),
+        anycast: Some(daemon.anycast().announcement().clone()),
+        site_drains: daemon.anycast().site_drains(),
+        anchors: view::anchors(config, daemon.senses(), now),
+        automation: daemon.situation().automation(),
+        disarmed: daemon.arming().disarmed(),
+        state_new_since: daemon.arming().new_since(),
+        refused_reloads: daemon.bulletin().refused_reloads().collect(),
+        staying_services: daemon.homes().views(daemon.situation(), now),
+        unconfirmed_reload: daemon.bulletin().unconfirmed().cloned(),
+        database_alerts: daemon.planner().database_alerts(now),
+        protection: daemon.oversight().protection(),
+        stalls: daemon.triggers().stalls(daemon.situation(), now),
+        store_usage: daemon.storage().store_usage(),
+        store_behind: daemon.storage().store_summary(now),
+        shared_state: daemon.storage().knowledge().cloned(),
+        regions,
+        groups: view::groups(config, daemon.senses(), now),
+        services: Vec::new(),
+        aliases: daemon.aliases().alias_views(daemon.setup()),
+        global_services: daemon.bulletin().declared_view(daemon.setup()).cloned(),
+        workflows: daemon
+            .setup()
+            .workflows
+            .iter()
+            .enumerate()
+            .map(|(position, workflow)| {
+                let (state, mut words) =
+                    daemon.triggers().describe_triggers(daemon.situation(), position, now.mono);
+                if let Some((region, until)) = drilled.get(&*workflow.name) {
+                    let other = if state == "manual" || words.is_empty() {
+                        String::new()
+                    } else {
+                        format!("; {words}")
+                    };
+                    words =
+                        format!("a drill has moved everything to {region}, until {}{other}", moment(*until));
+                }
+                let use_ = &config.workflows[position];
+                let triggers = use_.when.iter().map(|trigger| {
+                    let region = config.regions.name(trigger.region);
+                    format!("{region} turns {} for {}", trigger.describe_turns(), show_span(trigger.hold))
+                });
+                let triggers = triggers.chain(situation.awaited_returns(position));
+                let triggers: Vec<_> = triggers.chain(other_starts(use_, now.wall)).collect();
+                let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
+                view::WorkflowView { name: workflow.name.clone(), trigger, state, words }
+            })
+            .collect(),
+        readiness: daemon.situation().readiness(daemon.bulletin()).collect(),
+        zones: zones(daemon),
+        signed_zones: daemon.bulletin().signed_zones().to_vec(),
+        geo: geo(daemon),
+    }
+}
+
+fn service_view(daemon: &Daemon, id: ServiceId, client: Option<&Prefix>, now: Now) -> view::ServiceView {
+    let mut view = view::service(daemon.setup(), daemon.senses(), daemon.traffic(), id, client, now);
+    daemon.balancer().explain_steering(
+        daemon.setup(),
+        daemon.readings(),
+        daemon.traffic(),
+        id,
+        &mut view.regions,
+        now,
+    );
+    if let Some((client, shown)) = client.zip(view.client.as_mut())
+        && let Some(rank) = daemon.situation().explain_rank(id, client)
+    {
+        shown.branch.push(rank);
+        shown.scope = shown.scope.max(StickyPrefix::default().bits(client));
+    }
+    view::ServiceView { ttl: daemon.aliases().answer_ttl(daemon.setup(), daemon.traffic(), id), ..view }
+}
+
+/// Zones as secondary servers see them.
+pub fn zones(daemon: &Daemon) -> Vec<view::ServedZone> {
+    let Some(table) = daemon.table() else { return Vec::new() };
+    let image = table.image();
+    let views = table.zones().iter().map(|zone| view::ServedZone {
+        name: zone.name.to_string(),
+        serial: zone.serial.0,
+        records: image.zone(zone.name.as_wire()).map_or(0, |number| image.records(number)),
+        steps: zone.history.len(),
+        transfers: !zone.rules.allow.is_empty(),
+        withheld: zone.withheld.clone(),
+        updated: image.updates().get(zone.name.as_wire()).map_or(0, |updates| updates.size().sets),
+        conflicts: image.zone(zone.name.as_wire()).map_or(0, |number| image.names_in_conflict(number)),
+        update_problems: update_problems(daemon, image, &zone.name),
+        refused: daemon.setup().refused.get(&zone.name).map(Diagnostics::brief),
+        vacant: image.is_vacant(zone.name.as_wire()),
+    });
+    views.collect()
+}
+
+fn geo(daemon: &Daemon) -> Option<view::GeoView> {
+    let databases = daemon.setup().world.databases().to_vec();
+    let trouble = daemon.bulletin().geo_trouble(daemon.setup()).map(str::to_owned);
+    (!databases.is_empty() || trouble.is_some()).then_some(view::GeoView { databases, trouble })
+}
+
+/// Who decides on a service's regions; `None` if there is one site.
+fn decided_by(daemon: &Daemon, id: ServiceId) -> Option<String> {
+    let config = &daemon.setup().config;
+    if config.sites.len() < 2 {
+        return None;
+    }
+    let dial = daemon.traffic().dial(id).filter(|dial| !dial.shares.is_empty());
+    let reach = if daemon.storage().is_shared() { "all sites" } else { "this site only" };
+    Some(match (dial, config.services[id].switched_by) {
+        (Some(dial), _) => format!("{}, for {reach}: {}", dial.by, dial.reason),
+        (None, SwitchedBy::Workflow) => format!("workflows and operators, for {reach}"),
+        (None, SwitchedBy::Health) => {
+            format!("{}, by its own checks: other sites may answer differently", config.site.name)
+        }
+    })
+}
+
+/// The current state of one service for a client. `name`: a DNS name of the service, its own name, or a name with
+/// an ALIAS record.
+pub fn explain(daemon: &Daemon, name: &str, client: Option<&Prefix>, now: Now) -> Option<view::ServiceView> {
+    let parsed = Name::parse(name).ok();
+    if let Some(view) =
+        parsed.as_ref().zip(client).and_then(|(name, client)| explain_view(daemon, name, client))
+    {
+        return Some(view);
+    }
+    let by_name = parsed.as_ref().and_then(|name| daemon.setup().service_of(name));
+    let Some(id) = by_name.or_else(|| daemon.setup().config.services.id(name)) else {
+        return explain_alias(daemon, &parsed?);
+    };
+    Some(explain_service(daemon, id, client, now))
+}
+
+pub(crate) fn explain_service(
+    daemon: &Daemon,
+    id: ServiceId,
+    client: Option<&Prefix>,
+    now: Now,
+) -> view::ServiceView {
+    let blind = daemon.senses().self_check.blind().map(|blind| blind.description.clone());
+    let aliases = daemon.aliases().views(daemon.setup(), Some(id));
+    let decided_by = decided_by(daemon, id);
+    view::ServiceView { blind, aliases, decided_by, ..service_view(daemon, id, client, now) }
+}
+
+/// Explains the answer for a name with an ALIAS record, which has no regions.
+fn explain_alias(daemon: &Daemon, name: &Name) -> Option<view::ServiceView> {
+    let id = daemon.publisher().image().service(name)?;
+    let aliases = daemon.aliases().views(daemon.setup(), Some(id));
+    let target = &aliases.first()?.target;
+    let rule = format!("its ALIAS record leads to {target}");
+    let ttl = daemon.table().and_then(|table| table.answers(id)).map_or(0, Answers::ttl);
+    Some(view::ServiceView { aliases, ..without_regions(name, rule, ttl) })
+}
+
+/// What is answered to a client whose view has its own records for a name, or for the target of its ALIAS record.
+fn explain_view(daemon: &Daemon, name: &Name, client: &Prefix) -> Option<view::ServiceView> {
+    let (image, labels) = (daemon.publisher().image(), daemon.table()?.labels(client.first()));
+    let node = match image.locate_for(labels, name.as_wire(), false) {
+        Found::Node(node) => Some(node),
+        _ => None,
+    };
+    let ttl = |node: Node<'_>| node.sets().next().map_or(0, |set| u32::from_be_bytes(set.ttl()));
+    if let Some(view) = image.answering_view(labels, name.as_wire()) {
+        let rule = format!("the view `{view}` answers this client with its own records");
+        return Some(without_regions(name, rule, node.map_or(0, ttl)));
+    }
+    let target = image.alias_target_in_view(labels, &node?)?;
+    let rule =
+        format!("its ALIAS record leads to {}, as defined in this client's view", ShowName(target.name()));
+    Some(without_regions(name, rule, ttl(target)))
+}
+
+/// Why updates of a zone are not served, or not at all sites.
+fn update_problems(daemon: &Daemon, image: &Image, apex: &Name) -> Vec<String> {
+    let zone = image.zone(apex.as_wire()).filter(|zone| image.names_in_conflict(*zone) > 0);
+    let mut problems = zone.map(|zone| pointsman_decide::conflicts(image, zone)).unwrap_or_default();
+    let is_split = image.updates().get(apex.as_wire()).is_some_and(|zone| zone.format == Format::KeyPerSet);
+    let outdated = daemon.storage().outdated_sites().into_iter().filter(|_| is_split);
+    problems.extend(
+        outdated.map(|site| format!("the release at {site} cannot read the updates of {apex}: upgrade it")),
+    );
+    problems
+}
+
+/// The explanation of a name that no policy answers for.
+fn without_regions(name: &Name, rule: String, ttl: u32) -> view::ServiceView {
+    view::ServiceView {
+        name: name.to_string(),
+        names: vec![name.to_string()],
+        switched_by: SwitchedBy::Health,
+        answers: Vec::new(),
+        rule,
+        ttl,
+        regions: Vec::new(),
+        policy: String::new(),
+        client: None,
+        elsewhere: Vec::new(),
+        places: Vec::new(),
+        aliases: Vec::new(),
+        blind: None,
+        decided_by: None,
+    }
+}
