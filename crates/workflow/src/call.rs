@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, ApprovalOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, Promoted};
+use super::{Approval, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, Promoted};
 
 pub use pointsman_base::Token;
 
@@ -300,25 +300,6 @@ impl DatabaseOp {
         let what =
             format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
         Owed { region: op.region.clone(), what, op: Op::Database(op) }
-    }
-}
-
-impl ApprovalOp {
-    /// The outcome of the stage: it asks until it is approved.
-    pub fn outcome(&self, approved: bool) -> Outcome {
-        let more =
-            if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };
-        match approved {
-            true => Outcome::Applied {
-                detail: "it was approved".to_owned(),
-                outputs: BTreeMap::new(),
-                owed: None,
-                also_owed: Vec::new(),
-            },
-            false => {
-                Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
-            }
-        }
     }
 }
 

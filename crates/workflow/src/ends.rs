@@ -38,3 +38,34 @@ pub(super) fn other(config: &Config, region: RegionId) -> Option<RegionId> {
     let mut others = config.regions.ids().filter(|id| *id != region);
     others.next().filter(|_| others.next().is_none())
 }
+
+/// A side of the move, or a region by name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Side {
+    /// The target region.
+    Activated,
+    /// The source region.
+    Deactivated,
+    /// This region, whatever the direction of the move.
+    Region(RegionId),
+}
+
+impl Side {
+    /// The region that this side refers to in a move.
+    pub fn of(self, ends: Ends) -> RegionId {
+        match self {
+            Self::Activated => ends.activate,
+            Self::Deactivated => ends.deactivate,
+            Self::Region(region) => region,
+        }
+    }
+
+    /// The form that a workflow's hash covers.
+    pub(crate) fn hashed(self, config: &Config) -> String {
+        match self {
+            Self::Activated => "activated".to_owned(),
+            Self::Deactivated => "deactivated".to_owned(),
+            Self::Region(region) => format!("region {}", config.regions.name(region)),
+        }
+    }
+}

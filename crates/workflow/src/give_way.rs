@@ -1,11 +1,11 @@
 //! Ends the execution of a return, so that a failover can start.
 
+use super::Outcome;
 use super::cause::{By, OrderVerb};
 use super::execution::Execution;
 use super::record::{Answer, Order, Record, Subject, Then};
 use super::returned::GivingWay;
 use super::stage::{Phase, Stage};
-use super::{Op, Outcome};
 
 impl Execution {
     /// Makes the execution end as soon as it can, if a return has started it.
@@ -24,7 +24,7 @@ impl Execution {
         };
         let give_up = |stage: &Stage| {
             let intent = match stage.phase {
-                _ if *awaits_calls && !changes_no_server(&stage.plan.op) => return None,
+                _ if *awaits_calls && !stage.plan.op.operation().is_harmless() => return None,
                 Phase::Running { intent } => intent.index,
                 Phase::Uncertain { apply, .. }
                 | Phase::Checking { apply, .. }
@@ -47,8 +47,4 @@ impl Execution {
             .or_else(|| self.stages.iter().find_map(give_up))
             .or_else(|| active.find_map(|stage| order(self.subject(stage), OrderVerb::Skip)))
     }
-}
-
-fn changes_no_server(op: &Op) -> bool {
-    matches!(op.inner(), Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_))
 }

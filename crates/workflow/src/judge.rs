@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::rounded_span;
 
-use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Retry, RetryPolicy, Then};
+use super::{Act, DatabaseRole, Jitter, Op, Outcome, Owed, Recovery, Retry, RetryPolicy, Then, recovery};
 
 /// How long a demotion retries an unreachable database node. After that the demotion becomes an obligation and the
 /// execution continues. The node is most likely in the failed region, so waiting for it would delay the failover until
@@ -20,63 +20,6 @@ pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
     max_interval: Duration::from_secs(60),
     jitter: Jitter::Full,
 };
-
-/// What to do when the outcome of a call is unknown.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Recovery {
-    /// Repeat the call under the same idempotency key.
-    Redo,
-    /// Check whether the call took effect. If the check is inconclusive, repeat the call.
-    LookThenRedo,
-    /// Check whether the call took effect. If the check is inconclusive, ask an operator.
-    LookThenAsk,
-    /// There is no way to check: ask an operator.
-    Ask,
-}
-
-/// What to do about an unknown outcome of each op, and why that is safe.
-pub fn recovery(op: &Op) -> Recovery {
-    match op {
-        // Changes nothing.
-        Op::Approval(_) | Op::Wait(_) => Recovery::Redo,
-        // A repeated message is better than a lost one; the receiver can recognise it by its idempotency key.
-        Op::Notify(_) => Recovery::Redo,
-        // The hook's contract is to act once for the same key.
-        Op::Capacity(_) => Recovery::Redo,
-        // A bootstrapped cluster has a quorum, so a second bootstrap does nothing.
-        Op::Bootstrap(_) => Recovery::LookThenRedo,
-        Op::Database(database) => match database.role {
-            // A fence can be observed, and fencing twice changes nothing.
-            DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
-            // A promotion cannot be undone, and the situation may have changed before a second attempt.
-            DatabaseRole::Writer => Recovery::LookThenAsk,
-        },
-        // Each attempt starts from what it finds, and the agent runs one at a time.
-        Op::Rejoin(_) => Recovery::Redo,
-        // The zone's fence record shows whether the update was applied, and rejects late calls.
-        Op::Update(_) => Recovery::LookThenRedo,
-        // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an
-        // operator has set in between.
-        Op::Dial(_) => Recovery::LookThenAsk,
-        Op::Exec(exec) => declared_recovery(exec.observe.is_some(), exec.idempotent),
-        // The remote agent remembers the outcome of the call.
-        Op::Remote(remote) => match recovery(&remote.op) {
-            Recovery::Ask => Recovery::LookThenAsk,
-            other => other,
-        },
-        Op::Http(http) => declared_recovery(http.observe.is_some(), http.idempotent),
-    }
-}
-
-/// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked or repeated.
-fn declared_recovery(observable: bool, idempotent: bool) -> Recovery {
-    match (observable, idempotent) {
-        (true, true) => Recovery::LookThenRedo,
-        (true, false) => Recovery::LookThenAsk,
-        (false, true) => Recovery::Redo,
-        (false, false) => Recovery::Ask,
-    }
-}
 
 /// Whether a stage may be deferred as an obligation when its target cannot be reached.
 pub(super) fn deferrable(op: &Op) -> bool {

@@ -3,12 +3,13 @@
 //! [`parse`] turns a file into a [`Workflow`]. A workflow and two regions resolve to a [`Plan`], which becomes an
 //! execution in the [`Engine`]. The engine folds the journal's [`Record`]s and returns the records to write and the
 //! calls to make. `judge` decides what follows from an outcome; `stage`, `execution` and `obligation` are the state
-//! machines; `view` is what operators see.
+//! machines; `view` is what operators see. `agents` has a module for each kind of stage.
 //!
 //! Invariants: the crate performs no I/O and reads no clock. A call is dispatched only after its intent is durable. A
 //! plan never changes after admission, and replaying a journal never repeats a decision. Records, workflow hashes and
 //! the phrases in `hazard` stay compatible with earlier releases.
 
+mod agents;
 mod call;
 mod cause;
 mod condition;
@@ -28,7 +29,6 @@ mod loss;
 mod model;
 mod moves;
 mod obligation;
-mod op;
 mod orders;
 mod outputs;
 mod part;
@@ -46,14 +46,33 @@ mod returned;
 mod seen;
 mod show;
 mod stage;
+mod template;
 mod trace;
+mod unplannable;
 mod view;
 
+pub use agents::approval::ApprovalOp;
+pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, Provider, Workloads};
+pub use agents::database::bootstrap::BootstrapOp;
+pub use agents::database::op::{
+    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, PlannedRejoin, TookOver,
+};
+pub use agents::database::rejoin::{LostCommits, RejoinOp};
+pub use agents::definition::Recovery;
+pub use agents::dial::{DialOp, Dialled, Shares, UndoneDial};
+pub use agents::exec::ExecOp;
+pub use agents::http::{HttpObserve, HttpOp};
+pub use agents::notify::{Collector, Mailboxes, NotifyOp, PagerdutyService, Receiver};
+pub use agents::remote::{RemoteAgent, RemoteOp};
+pub use agents::text::Text;
+pub use agents::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
+pub use agents::wait::{Until, WaitOp};
+pub use agents::{Op, Spec, recovery};
 pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
 pub use cause::{By, Cause, OrderVerb};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
-pub use ends::{Ends, Wish};
+pub use ends::{Ends, Side, Wish};
 pub use engine::{
     Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder, Implausible,
     LateOutcome, Mark, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
@@ -63,25 +82,14 @@ pub use file::{parse, schema};
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::headline;
 pub use identity::Identity;
-pub use judge::{Recovery, recovery};
 pub use loss::CountedLoss;
-pub use model::{
-    Form, Jitter, OnFailure, RetryPolicy, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow,
-};
+pub use model::{Form, Jitter, OnFailure, RetryPolicy, Stage, StagePolicy, Target, Workflow};
 pub use moves::{Move, Moved, Promotion};
-pub use op::{
-    ApplicationOp, ApprovalOp, AwsCredentials, BootstrapOp, CapacityHook, CapacityNeed, CapacityOp,
-    Collector, DatabaseNode, DatabaseOp, DatabaseRole, DialOp, Dialled, ExecOp, HostedZone, HttpObserve,
-    HttpOp, LostCommits, Mailboxes, MysqlOp, NotifyOp, Op, OwedFence, PagerdutyService, PlannedRejoin,
-    Provider, Receiver, RejoinOp, RemoteAgent, RemoteOp, Text, TookOver, UndoneDial, Until, UpdateKey,
-    UpdateOp, WaitOp, Weights, Workloads, ZoneHost,
-};
 pub use outputs::{ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, STOPPED_BY_GUARD};
 pub use plan::{Drill, Plan, PlannedStage, Undo};
-pub use planner::{Unplannable, databases};
+pub use planner::databases;
 pub use promoted::{Lowered, Promoted};
 pub use prompt::{quoted, with_options};
-pub use question::QuestionId;
 pub use ready::{Finding, KeptCopy, Readiness, Statement, script};
 pub use record::{
     Answer, Expired, Intent, Order, Owes, Record, Replayed, Stamp, Started, Subject, Then, Thread,
@@ -90,4 +98,5 @@ pub use rejoins::triggered_rejoins;
 pub use returned::Return;
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
 pub use trace::{spans, traceparent};
-pub use view::{Decision, ExecutionView, ObligationView, StageState, StageView, State};
+pub use unplannable::Unplannable;
+pub use view::{Decision, ExecutionView, ObligationView, QuestionId, StageState, StageView, State};

@@ -1,14 +1,14 @@
 //! A parsed workflow that was validated against the configuration: names are resolved to ids, defaults are applied, and
 //! the stages form an acyclic graph.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, RegionId, ServiceId, SourceSpan};
 use serde::{Deserialize, Serialize};
 
+use super::Spec;
 use super::condition::Condition;
-use super::{DatabaseRole, LostCommits, Op, Text};
 
 /// A workflow file that was read and found valid.
 #[derive(Clone, Debug)]
@@ -208,110 +208,6 @@ pub enum OnFailure {
     /// The stages are rolled back in reverse order, and the execution fails. If a database may already have a new
     /// writer, nothing is rolled back and the execution waits for an operator.
     Rollback,
-}
-
-/// A side of the move, or a region by name.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
-    /// The target region.
-    Activated,
-    /// The source region.
-    Deactivated,
-    /// This region, whatever the direction of the move.
-    Region(RegionId),
-}
-
-/// What a stage does, before the regions of the move are known.
-#[derive(Clone, PartialEq, Debug)]
-#[allow(clippy::large_enum_variant, reason = "there is one for each stage of a file")]
-pub enum Spec {
-    /// Requests capacity in a region.
-    Capacity {
-        /// The region.
-        region: Side,
-        /// Percentage of the region's full capacity; `None`: what the expected load needs.
-        percent: Option<u32>,
-        /// URL and headers of the hook; `None`: the region's own hook.
-        hook: Option<(String, BTreeMap<String, Text>)>,
-        /// Further keys, passed on to the hook as they are.
-        extra: BTreeMap<String, serde_json::Value>,
-    },
-    /// Gives the writer role to a region's node, or takes it away.
-    Database {
-        /// The cluster.
-        cluster: ClusterId,
-        /// The role that the node gets.
-        role: DatabaseRole,
-        /// Region of the node.
-        region: Side,
-    },
-    /// Makes the server of the stage's agent follow the writer.
-    Rejoin {
-        /// The cluster.
-        cluster: ClusterId,
-        /// What to do about commits that the writer lacks.
-        lost_commits: LostCommits,
-    },
-    /// Bootstraps a Galera cluster.
-    Bootstrap(ClusterId),
-    /// Sets the shares of the traffic of one or more services, all at once.
-    Dial {
-        /// The services.
-        services: Vec<ServiceId>,
-        /// The share of each region.
-        shares: Shares,
-    },
-    /// Anything that depends on the regions only through `${…}` in its texts.
-    Fixed(Op),
-}
-
-/// How a service's traffic is divided among regions.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Shares {
-    /// One region gets all of it.
-    All(Side),
-    /// One region gets this percentage, and the source region keeps the rest.
-    Part(Side, u32),
-    /// Percentages that add up to 100.
-    Percent(BTreeMap<RegionId, u32>),
-}
-
-impl Spec {
-    /// The agent's name, as in the file.
-    pub fn agent(&self) -> &'static str {
-        match self {
-            Self::Capacity { .. } => "capacity",
-            Self::Database { .. } | Self::Rejoin { .. } | Self::Bootstrap(_) => "database",
-            Self::Dial { .. } => "dial",
-            Self::Fixed(op) => op.agent(),
-        }
-    }
-
-    /// The services whose shares it sets.
-    pub fn services(&self) -> &[ServiceId] {
-        match self {
-            Self::Dial { services, .. } => services,
-            _ => &[],
-        }
-    }
-
-    /// The cluster whose roles it changes.
-    pub fn cluster(&self) -> Option<ClusterId> {
-        match self {
-            Self::Database { cluster, .. } => Some(*cluster),
-            _ => None,
-        }
-    }
-}
-
-/// The `role` of a `database` stage, as a file names it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum StageRole {
-    Writer,
-    Reader,
-    Standby,
-    Bootstrap,
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::file::template;
+use super::template;
 use super::{DatabaseOp, DatabaseRole, ExecutionId, Only, Op, StagePolicy};
 
 /// The resolved operations of an execution. A plan never changes after admission.
@@ -139,18 +139,8 @@ impl Plan {
 
     /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
-        let by_stage = self.stages.iter().flat_map(|stage| -> Vec<&str> {
-            match stage.op.inner() {
-                Op::Database(database) if database.role == DatabaseRole::Writer => vec![&database.region],
-                Op::Dial(dial) => dial
-                    .shares
-                    .iter()
-                    .filter(|(_, share)| **share > 0)
-                    .map(|(region, _)| region.as_str())
-                    .collect(),
-                _ => Vec::new(),
-            }
-        });
+        let directed = self.stages.iter().filter_map(|stage| stage.op.operation().directed());
+        let by_stage = directed.flat_map(|op| op.uses());
         (!self.only_rejoins()).then_some(self.activate.as_str()).into_iter().chain(by_stage)
     }
 
@@ -159,7 +149,7 @@ impl Plan {
     pub(super) fn name(&mut self, execution: &ExecutionId) {
         let value = |placeholder: &str| (placeholder == "execution").then(|| execution.to_string());
         for stage in self.all_stages_mut() {
-            template::each_text(&mut stage.op, &mut |text| *text = template::fill(text, &value));
+            stage.op.operation_mut().each_text(&mut |text| *text = template::fill(text, &value));
         }
     }
 }

@@ -2,26 +2,13 @@
 //!
 //! The ID is computed from the journal, so it is the same at every site and after a restart, and no record stores it.
 
-use std::fmt;
-
 use pointsman_base::{mix, stable_hash};
-use serde::{Deserialize, Serialize};
 
 use super::cause::OrderVerb;
 use super::execution::Execution;
 use super::record::Subject;
 use super::stage::{Phase, Stage};
-
-/// Identifies a question. A stage gets a new ID each time it asks, and when an operator declines.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct QuestionId(pub String);
-
-impl fmt::Display for QuestionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
+use super::view::QuestionId;
 
 impl OrderVerb {
     /// Whether the order answers a question, and so can name it.

@@ -158,7 +158,6 @@ impl Execution {
     /// Whether the stage has left no change behind. Added capacity, notifications and waits are harmless.
     fn is_as_before(&self, stage: &Stage, seen: &Seen, now: Mono) -> bool {
         match stage.plan.op.inner() {
-            Op::Approval(_) | Op::Capacity(_) | Op::Notify(_) | Op::Wait(_) => true,
             Op::Dial(dial) => {
                 let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
                 let key = format!("{}/{}", self.id, stage.plan.name);
@@ -167,12 +166,10 @@ impl Execution {
                     |service: &str| seen.services.get(service).is_some_and(|seen| !ours(&seen.dialled_by));
                 !done || dial.services().all(is_not_ours)
             }
-            Op::Bootstrap(_) | Op::Exec(_) | Op::Http(_) | Op::Rejoin(_) | Op::Remote(_) | Op::Update(_) => {
-                !stage.may_have_changed()
-            }
             Op::Database(database) => {
                 !stage.may_have_changed() || self.still_writes(database, seen, now).is_some()
             }
+            op => op.operation().is_harmless() || !stage.may_have_changed(),
         }
     }
 

@@ -10,7 +10,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{DatabaseRole, Mark, Op, Plan, PlannedStage};
+use super::{Mark, Plan, PlannedStage};
 
 /// The return of a region whose writer a promotion has replaced.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -35,12 +35,8 @@ impl Return {
 impl Plan {
     /// The first stage that moves a writer or clients. A fence in the target region moves nothing.
     pub fn moving_stage(&self) -> Option<&PlannedStage> {
-        self.all_stages().find(|stage| match stage.op.inner() {
-            Op::Database(op) if op.role == DatabaseRole::Reader => op.region != self.activate,
-            Op::Database(op) => op.role == DatabaseRole::Writer,
-            Op::Bootstrap(_) | Op::Dial(_) | Op::Update(_) => true,
-            _ => false,
-        })
+        self.all_stages()
+            .find(|stage| stage.op.operation().directed().is_some_and(|op| op.moves(&self.activate)))
     }
 }
 

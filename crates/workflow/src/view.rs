@@ -1,6 +1,7 @@
 //! How executions and obligations are shown to people and scripts.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
@@ -9,9 +10,19 @@ use serde::{Deserialize, Serialize};
 use super::call::ObligationId;
 use super::cause::{Cause, OrderVerb};
 use super::moves::Move;
-use super::question::QuestionId;
 use super::seen::moment;
 use super::{CountedLoss, Drill, ExecutionId, Hazard};
+
+/// Identifies a question. A stage gets a new ID each time it asks, and when an operator declines.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct QuestionId(pub String);
+
+impl fmt::Display for QuestionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
 
 /// The state of an execution.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

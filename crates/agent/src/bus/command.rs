@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Timestamp, hex};
-use pointsman_workflow::Op;
 use ring::digest;
 
 use crate::remote::Order;
@@ -85,19 +84,7 @@ impl Command {
 
 /// What an order changes. Commands for the same resource stay in order.
 fn resource(order: &Order) -> String {
-    let op = order.op.inner();
-    let what = match op {
-        Op::Capacity(capacity) => &capacity.region,
-        Op::Exec(exec) => exec.argv.first().unwrap_or(&order.stage),
-        Op::Http(http) => &http.url,
-        Op::Notify(notify) => &notify.channel,
-        Op::Update(update) => &update.zone,
-        Op::Bootstrap(bootstrap) => &bootstrap.cluster,
-        Op::Rejoin(rejoin) => &rejoin.database.cluster,
-        Op::Database(database) => &database.cluster,
-        Op::Approval(_) | Op::Dial(_) | Op::Remote(_) | Op::Wait(_) => &order.stage,
-    };
-    format!("{}/{what}", op.agent())
+    format!("{}/{}", order.op.agent(), order.op.resource().unwrap_or(&order.stage))
 }
 
 #[cfg(test)]

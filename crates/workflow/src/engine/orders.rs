@@ -3,8 +3,8 @@
 use super::{Engine, Receipt, Refusal};
 use crate::cause::{By, OrderVerb};
 use crate::execution::Execution;
-use crate::question::QuestionId;
 use crate::record::{Order, Record, Subject};
+use crate::view::QuestionId;
 use crate::{ExecutionId, Op};
 
 impl Engine {

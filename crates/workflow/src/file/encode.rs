@@ -3,6 +3,8 @@
 
 use pointsman_config::yaml::{Node, Value};
 
+use crate::agents::Agent;
+
 /// A part of a workflow file, as far as it decides how a value is written there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Place {
@@ -31,22 +33,12 @@ pub(super) enum Trust {
     Caller,
 }
 
-const UNQUOTED_KEYS: [&str; 14] = [
-    "address",
-    "command",
-    "credential",
-    "endpoint",
-    "env",
-    "file",
-    "hosted_zone",
-    "kubernetes",
-    "namespace",
-    "observe",
-    "profile",
-    "records",
-    "server",
-    "zone",
-];
+/// The keys of a reference to a secret.
+const SECRET_KEYS: [&str; 3] = ["credential", "env", "file"];
+
+fn is_unquoted(key: &str) -> bool {
+    SECRET_KEYS.contains(&key) || Agent::all().any(|(_, agent)| agent.unquoted_keys.contains(&key))
+}
 
 impl Place {
     /// The place of `value`, which is the value of `key` in the mapping `parent` at this place.
@@ -60,7 +52,7 @@ impl Place {
             (_, "headers") => Self::Headers,
             (_, "body") => Self::of_body(parent, value),
             (_, "query") => Self::Promql,
-            (_, key) if UNQUOTED_KEYS.contains(&key) => Self::Unquoted,
+            (_, key) if is_unquoted(key) => Self::Unquoted,
             _ => Self::Text,
         }
     }
@@ -78,7 +70,7 @@ impl Place {
             headers.get(&key.text).map(text)
         });
         let is = |name: &str| kind.as_ref().is_some_and(|kind| kind.contains(name));
-        let body = super::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
+        let body = crate::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
         match body.as_bytes() {
             _ if is("json") => Self::Json,
             _ if is("xml") => Self::Xml,
@@ -168,7 +160,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
 fn percent(value: &str, kept: &[u8]) -> String {
     let out = pointsman_base::percent_encoded(value, &[b"~", kept].concat());
     // These placeholders are filled in later, with names that need no encoding.
-    super::template::PLACEHOLDERS
+    crate::template::PLACEHOLDERS
         .iter()
         .fold(out, |out, name| out.replace(&format!("%24%7B{name}%7D"), &format!("${{{name}}}")))
 }

@@ -12,7 +12,10 @@ use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 use super::Written;
 use crate::ends::{Ends, Wish, other};
 use crate::plan::Plan;
-use crate::{Contradiction, DatabaseRole, OnFailure, Op, Shares, Side, Spec, Stage, Target, Workflow};
+use crate::{
+    Contradiction, DatabaseRole, OnFailure, Op, Recovery, Shares, Side, Spec, Stage, Target, Workflow,
+    recovery,
+};
 
 /// A mapping with at least this many keys in lexicographic order was probably sorted by a formatter.
 const SORTED_MIN: usize = 3;
@@ -379,12 +382,7 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
     if stage.policy.on_failure == OnFailure::Continue {
         return;
     }
-    let blind = match op {
-        Op::Exec(exec) => exec.observe.is_none() && !exec.idempotent,
-        Op::Http(http) => http.observe.is_none() && !http.idempotent,
-        _ => false,
-    };
-    if blind {
+    if recovery(op) == Recovery::Ask {
         diagnostics
             .warn(
                 &stage.place,

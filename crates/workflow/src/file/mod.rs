@@ -1,6 +1,6 @@
 //! Parses a workflow file into a [`Workflow`], or reports all errors at once.
 //!
-//! `shape` mirrors the file, `spec` resolves the settings of each agent, `parameters` and `template` fill in `${…}`
+//! `shape` mirrors the file, `spec` passes a stage's keys to its agent, `parameters` and `template` fill in `${…}`
 //! before and after that, and `lint` checks the whole workflow.
 
 mod encode;
@@ -15,7 +15,6 @@ mod shape;
 mod spec;
 mod steps;
 mod when;
-pub(super) mod template;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,8 +29,8 @@ use pointsman_config::{ClusterKind, Config, WorkflowUse};
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};
 pub use self::schema::schema;
-use self::shape::Agent;
-use self::spec::Reader;
+use super::agents::Agent;
+use super::agents::reader::Reader;
 use super::ends::other;
 use super::{Condition, Form, OnFailure, Shares, Side, Spec, Stage, StagePolicy, Target, Workflow};
 
@@ -437,13 +436,14 @@ impl Parser<'_> {
         on_failure: Option<&Placed<OnFailure>>,
         last: bool,
     ) {
-        let moves = |agent: Agent| matches!(agent, Agent::Approval | Agent::Database | Agent::Dial);
         let own = last.then_some((agent, "finally"));
         let undo = rollback.map(|undo| (&undo.agent, "rollback"));
-        for (agent, part) in own.into_iter().chain(undo).filter(|(agent, _)| moves(agent.value)) {
+        for (agent, part) in
+            own.into_iter().chain(undo).filter(|(agent, _)| !agent.value.definition().may_clean_up)
+        {
             self.diagnostics
                 .error(&agent.place, format!("`{part}` takes no `{}` stage", agent.place.text()))
-                .help("capacity, exec, http, notify, update or wait");
+                .help(Agent::names(|agent| agent.may_clean_up, "or"));
         }
         if let Some(on_failure) = on_failure.filter(|_| last)
             && matches!(on_failure.value, OnFailure::Abort | OnFailure::Rollback)

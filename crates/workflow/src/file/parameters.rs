@@ -10,7 +10,7 @@ use pointsman_config::yaml::{Node, Value};
 use regex::Regex;
 
 use super::encode::{Place, Trust, text};
-use super::template;
+use crate::template;
 
 /// Each parameter by its name.
 pub(super) type Parameters = BTreeMap<String, Parameter>;

@@ -6,8 +6,9 @@ use pointsman_base::show_span;
 use pointsman_config::Span;
 use pointsman_config::read::Placed;
 
-use super::shape::{self, Agent};
+use super::shape;
 use super::{Limits, Parser};
+use crate::agents::Agent;
 use crate::{Form, OnFailure, Op, RetryPolicy, Spec, StagePolicy, Until};
 
 const TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,13 +1,12 @@
-//! The JSON Schema of workflow files, derived from the types in `shape`.
+//! The JSON Schema of workflow files, derived from the types in `shape` and the keys of each agent.
 
 use pointsman_config::read::keys_of;
 use pointsman_config::schema::{self, Definitions, Shape, common_definitions, shape_of};
-use serde::Deserialize as _;
-use serde::de::value::{Error, StrDeserializer};
 use serde_json::{Value, json};
 
 use super::parameters::Declared;
-use super::shape::{self, Agent};
+use super::shape;
+use crate::agents::Agent;
 
 /// The schema of a workflow file. `reference`: the text of `config/workflows/reference.yaml`.
 pub fn schema(reference: &str) -> Value {
@@ -41,22 +40,7 @@ fn definitions() -> Definitions {
 
 /// The `spec` of each agent, by the agent's name.
 fn specs() -> Vec<(&'static str, Shape)> {
-    let Shape::Kinds(agents) = shape_of::<Agent>(forms) else { return Vec::new() };
-    let spec = |name: &'static str| {
-        let spec = match Agent::deserialize(StrDeserializer::<Error>::new(name)).ok()? {
-            Agent::Approval => shape_of::<shape::Approval>,
-            Agent::Capacity => shape_of::<shape::Capacity>,
-            Agent::Database => shape_of::<shape::Database>,
-            Agent::Dial => shape_of::<shape::Dial>,
-            Agent::Exec => shape_of::<shape::Exec>,
-            Agent::Http => shape_of::<shape::Http>,
-            Agent::Notify => shape_of::<shape::Notify>,
-            Agent::Update => shape_of::<shape::Update>,
-            Agent::Wait => shape_of::<shape::Wait>,
-        };
-        Some((name, spec(forms)))
-    };
-    agents.iter().filter_map(|agent| spec(agent.key)).collect()
+    Agent::all().map(|(name, agent)| (name, (agent.shape)())).collect()
 }
 
 /// The forms of the values that the parser reads from a plain `Node`.
@@ -77,16 +61,9 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
             };
             Shape::Depends("agent", specs().into_iter().map(case).collect())
         }
-        ("Stage", "verify") | ("Steps", "wait") => Shape::Named("wait"),
+        ("Stage", "verify") => Shape::Named("wait"),
         ("Declared", "default") => Shape::any_scalar(),
         ("When", "parameters") => Shape::Map(Box::new(Shape::any_scalar())),
-        ("Capacity", "percent") => Shape::Either(vec![
-            shape_of::<u32>(forms),
-            Shape::matching("^forecast$", "a number, or `forecast`"),
-        ]),
-        ("Dial", "steps") => shape_of::<shape::Steps>(forms),
-        ("Hook" | "Http", "headers") | ("Exec", "env") => Shape::plain_or_secret(Shape::any_scalar()),
-        ("Http", "expect") | ("UntilHttp", "status") => Shape::status(),
         _ => return None,
     })
 }

@@ -13,9 +13,10 @@ use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::Node;
 
 use super::Limits;
-use super::shape::{self, Agent};
-use super::spec::Reader;
+use super::shape;
 use super::{Draft, Form, Parser, Written};
+use crate::agents::reader::Reader;
+use crate::agents::{Agent, dial};
 use crate::{OnFailure, Op, Shares, Spec, StagePolicy};
 
 const STEPS_MAX: usize = 20;
@@ -30,7 +31,7 @@ pub(super) struct Steps {
 impl Reader<'_> {
     /// Reads the steps of a dial. `spec`: what the stage does.
     pub(super) fn steps(&mut self, node: &Node, spec: Option<&Spec>) -> Option<Steps> {
-        let steps: shape::Steps = read(node, self.diagnostics)?;
+        let steps: dial::Steps = read(node, self.diagnostics)?;
         if let Some(Spec::Dial { shares: Shares::Percent(_), .. }) = spec {
             self.diagnostics
                 .error(&node.place, "`steps` lead to one region")

@@ -807,7 +807,7 @@ fn with_x(declared: &str, stage: &str, value: &str) -> Result<String, String> {
     workflow.admit(&given, &config.workflows[0], &config)?;
     let plan = plan_of(&workflow.with(&given, &config.workflows[0], &config)?, &config);
     let mut texts = Vec::new();
-    template::each_text(&mut plan.stages[0].op.clone(), &mut |text| texts.push(text.clone()));
+    plan.stages[0].op.clone().operation_mut().each_text(&mut |text| texts.push(text.clone()));
     Ok(texts.join(" | "))
 }
 

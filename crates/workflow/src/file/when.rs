@@ -6,7 +6,7 @@ use pointsman_config::yaml::{Node, Value};
 use super::encode::text;
 use super::parameters::Parameters;
 use super::shape;
-use super::spec::Reader;
+use crate::agents::reader::Reader;
 use crate::{Condition, Only};
 
 impl Reader<'_> {

@@ -1,9 +1,11 @@
 //! Stages that a remote agent performs.
 
-use pointsman_config::Reached;
+use pointsman_config::{Config, Reached};
 use serde::{Deserialize, Serialize};
 
-use super::{DatabaseOp, Op};
+use super::Op;
+use super::definition::{Directed, Operation, Recovery};
+use crate::unplannable::Unplannable;
 
 /// Delegates an operation to an agent on another machine.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -48,29 +50,62 @@ impl RemoteOp {
     }
 }
 
-impl Op {
-    /// The operation, without the wrapper that delegates it to a remote agent.
-    pub fn inner(&self) -> &Self {
-        match self {
-            Self::Remote(remote) => remote.op.inner(),
-            op => op,
+/// The agents that a value of `runs_on` names: one, or with a final `*` all whose names start with the rest.
+pub(crate) fn named_agents<'a>(
+    config: &'a Config,
+    pattern: &'a str,
+) -> impl Iterator<Item = RemoteAgent> + 'a {
+    let matches =
+        move |name: &str| pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start));
+    let named = config.agents.iter().filter(move |(name, _)| matches(name));
+    named.map(|(name, place)| RemoteAgent { name: name.clone(), reached: place.reached.clone() })
+}
+
+impl Operation for RemoteOp {
+    fn agent(&self) -> &'static str {
+        self.op.agent()
+    }
+
+    fn describe(&self) -> String {
+        let agents: Vec<String> = self.agents().iter().map(|it| format!("agent `{}`", it.name)).collect();
+        format!("{}, by {}", self.op.describe(), agents.join(" and "))
+    }
+
+    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        self.op.operation_mut().each_text(visit);
+    }
+
+    fn check_filled(&self) -> Result<(), Unplannable> {
+        self.op.operation().check_filled()
+    }
+
+    fn recovery(&self) -> Recovery {
+        // The remote agent remembers the outcome of the call.
+        match self.op.operation().recovery() {
+            Recovery::Ask => Recovery::LookThenAsk,
+            other => other,
         }
     }
 
-    /// The database operation, if this is one, whether local or remote.
-    pub fn database(&self) -> Option<&DatabaseOp> {
-        match self.inner() {
-            Self::Database(database) => Some(database),
-            _ => None,
-        }
+    fn refuses_old_tokens(&self) -> bool {
+        true
     }
 
-    /// Like [`Self::inner`], but mutable.
-    pub fn inner_mut(&mut self) -> &mut Self {
-        match self {
-            Self::Remote(remote) => remote.op.inner_mut(),
-            op => op,
-        }
+    fn is_harmless(&self) -> bool {
+        self.op.operation().is_harmless()
+    }
+
+    fn resource(&self) -> Option<&str> {
+        self.op.resource()
+    }
+
+    fn undone(&self, stage: &str, from: &str) -> Option<Op> {
+        let op = Box::new(self.op.operation().undone(stage, from)?);
+        Some(Op::Remote(Self { op, ..self.clone() }))
+    }
+
+    fn directed(&self) -> Option<&dyn Directed> {
+        self.op.operation().directed()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a `database` stage does.
+//! The operation that gives the writer role to a region, or takes it away.
 
 use std::path::{Path, PathBuf};
 
@@ -9,8 +9,11 @@ use pointsman_config::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::PlannedRejoin;
 use crate::Lowered;
+use crate::agents::Op;
+use crate::agents::definition::{Directed, Objection, Operation, PlanContext, Recovery};
+use crate::agents::remote::RemoteAgent;
+use crate::unplannable::Unplannable;
 
 /// Gives the writer role to one region's node, or takes it from one.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -170,7 +173,7 @@ pub enum DatabaseRole {
     Writer,
     /// Fence this node.
     Reader,
-    /// Bootstrap a Galera cluster. This is planned as a [`super::BootstrapOp`].
+    /// Bootstrap a Galera cluster. This is planned as a [`crate::BootstrapOp`].
     Bootstrap,
 }
 
@@ -194,10 +197,101 @@ pub struct ApplicationOp {
     pub database: Option<Box<str>>,
 }
 
+/// A rejoin that will follow a promotion.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PlannedRejoin {
+    /// The agent on the server's host.
+    pub agent: RemoteAgent,
+    /// The region whose trigger starts it; `None` if it is a stage of the promotion's own workflow.
+    pub region: Option<String>,
+    /// It starts even while the promotion waits for a synchronous standby.
+    pub is_immediate: bool,
+}
+
+impl Operation for DatabaseOp {
+    fn agent(&self) -> &'static str {
+        "database"
+    }
+
+    fn describe(&self) -> String {
+        match self.role {
+            DatabaseRole::Writer => {
+                format!("fences the writer of `{}` and makes {} the writer", self.cluster, self.region)
+            }
+            DatabaseRole::Reader | DatabaseRole::Bootstrap => {
+                format!("makes sure that nobody writes to `{}` in {}", self.cluster, self.region)
+            }
+        }
+    }
+
+    fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
+
+    fn check_filled(&self) -> Result<(), Unplannable> {
+        Ok(())
+    }
+
+    fn recovery(&self) -> Recovery {
+        match self.role {
+            // A fence can be observed, and fencing twice changes nothing.
+            DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
+            // A promotion cannot be undone, and the situation may have changed before a second attempt.
+            DatabaseRole::Writer => Recovery::LookThenAsk,
+        }
+    }
+
+    fn refuses_old_tokens(&self) -> bool {
+        true
+    }
+
+    fn is_harmless(&self) -> bool {
+        false
+    }
+
+    fn resource(&self) -> Option<&str> {
+        Some(&self.cluster)
+    }
+
+    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+        None
+    }
+
+    fn directed(&self) -> Option<&dyn Directed> {
+        Some(self)
+    }
+}
+
+impl Directed for DatabaseOp {
+    fn moves(&self, target: &str) -> bool {
+        match self.role {
+            DatabaseRole::Writer => true,
+            // A fence in the target region moves nothing.
+            DatabaseRole::Reader => self.region != target,
+            DatabaseRole::Bootstrap => false,
+        }
+    }
+
+    fn uses(&self) -> Vec<&str> {
+        if self.role == DatabaseRole::Writer { vec![&self.region] } else { Vec::new() }
+    }
+
+    fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
+        let PlanContext { from, to, .. } = *plan;
+        let what = match self.role {
+            DatabaseRole::Writer if self.region == from => {
+                format!("makes {from} the writer of `{}`, but {from} is the source region", self.cluster)
+            }
+            DatabaseRole::Reader if self.region == to => {
+                format!("makes {to} a reader of `{}`, but {to} is the target region", self.cluster)
+            }
+            DatabaseRole::Writer | DatabaseRole::Reader | DatabaseRole::Bootstrap => return None,
+        };
+        Some(Objection { what, harms: true })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Op;
 
     #[test]
     fn the_serialised_plan_for_postgresql_is_unchanged() {

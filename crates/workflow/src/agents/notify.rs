@@ -1,0 +1,220 @@
+//! The `notify` agent: sends a message to a channel.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::nearest;
+use pointsman_config::read::{Placed, read};
+use pointsman_config::schema::shape_of;
+use pointsman_config::yaml::Node;
+use pointsman_config::{Carried, Channel, Hook, HostPort, MailTls};
+use serde::{Deserialize, Serialize};
+
+use super::definition::{Definition, Directed, Operation, Recovery};
+use super::reader::Reader;
+use super::text::Text;
+use super::{Op, Spec};
+use crate::unplannable::Unplannable;
+
+pub(super) const AGENT: Definition = Definition {
+    bind,
+    shape: || shape_of::<Notify>(|_, _| None),
+    unquoted_keys: &[],
+    remote: Some(Carried::Notify),
+    may_clean_up: true,
+};
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+struct Notify {
+    channel: Placed<String>,
+    message: Placed<String>,
+}
+
+fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
+    let spec: Notify = read(node, reader.diagnostics)?;
+    reader.template(&spec.message);
+    let Some(channel) = reader.config.channels.get(&spec.channel.value) else {
+        let near = nearest(&spec.channel.value, reader.config.channels.keys().map(String::as_str));
+        let help = match near {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "declare it under `channels:` in the configuration".to_owned(),
+        };
+        reader
+            .diagnostics
+            .error(&spec.channel.place, format!("there is no channel `{}`", spec.channel.value))
+            .help(help);
+        return None;
+    };
+    let to = Receiver::from(channel);
+    let message = spec.message.value;
+    Some(Spec::Fixed(Op::Notify(NotifyOp {
+        channel: spec.channel.value,
+        to,
+        message,
+        settled: false,
+        incident: None,
+        resolves: Vec::new(),
+    })))
+}
+
+/// Sends a notification.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct NotifyOp {
+    /// The channel's name.
+    pub channel: String,
+    /// The receiver.
+    #[serde(flatten)]
+    pub to: Receiver,
+    /// The message.
+    pub message: String,
+    /// The incident that earlier messages reported is resolved, so paging can stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub settled: bool,
+    /// Distinguishes this message's incident at a pager from the execution's other incidents. A pager does not notify
+    /// anybody of a message that is added to an acknowledged incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
+    /// The execution's other incidents that this message resolves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resolves: Vec<String>,
+}
+
+/// The receiver of a notification.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Receiver {
+    /// A webhook of the operator's own.
+    Webhook {
+        /// Its URL.
+        url: Text,
+        /// Further headers of the request.
+        headers: BTreeMap<String, Text>,
+    },
+    /// A Slack channel.
+    Slack {
+        /// The URL of an incoming webhook.
+        slack: Text,
+    },
+    /// A service at PagerDuty.
+    Pagerduty {
+        /// The service.
+        pagerduty: PagerdutyService,
+    },
+    /// A trace collector. The message is the body of the request.
+    Traces {
+        /// The collector.
+        traces: Collector,
+    },
+    /// Mailboxes.
+    Mail {
+        /// How to reach them.
+        mail: Mailboxes,
+    },
+}
+
+impl From<&Channel> for Receiver {
+    fn from(channel: &Channel) -> Self {
+        match channel {
+            Channel::Webhook(hook) => Self::Webhook {
+                url: Text::from(&hook.url),
+                headers: hook.headers.iter().map(|(name, value)| (name.clone(), Text::from(value))).collect(),
+            },
+            Channel::Slack(url) => Self::Slack { slack: Text::from(url) },
+            Channel::Pagerduty { url, key } => {
+                Self::Pagerduty { pagerduty: PagerdutyService { url: url.clone(), key: Text::from(key) } }
+            }
+            Channel::Mail(server) => Self::Mail {
+                mail: Mailboxes {
+                    server: server.server.clone(),
+                    tls: server.tls,
+                    login: server.login.as_ref().map(|(user, password)| (user.clone(), Text::from(password))),
+                    from: server.from.clone(),
+                    to: server.to.clone(),
+                },
+            },
+        }
+    }
+}
+
+/// A collector of traces (OTLP over HTTP).
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Collector {
+    /// The URL that accepts traces.
+    pub url: Text,
+    /// Further headers of the request.
+    pub headers: BTreeMap<String, Text>,
+}
+
+impl From<&Hook> for Collector {
+    fn from(hook: &Hook) -> Self {
+        let headers = hook.headers.iter().map(|(name, value)| (name.clone(), Text::from(value)));
+        Self { url: Text::from(&hook.url), headers: headers.collect() }
+    }
+}
+
+/// A service at PagerDuty.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PagerdutyService {
+    /// The URL that accepts events.
+    pub url: String,
+    /// The integration key of the service.
+    pub key: Text,
+}
+
+/// Recipients, and the mail server that accepts messages for them.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Mailboxes {
+    /// The mail server.
+    pub server: HostPort,
+    /// How the connection is encrypted.
+    pub tls: MailTls,
+    /// The user and the password to log in with.
+    pub login: Option<(String, Text)>,
+    /// The sender.
+    pub from: String,
+    /// The mailboxes.
+    pub to: Vec<String>,
+}
+
+impl Operation for NotifyOp {
+    fn agent(&self) -> &'static str {
+        "notify"
+    }
+
+    fn describe(&self) -> String {
+        format!("notifies `{}`: {}", self.channel, self.message)
+    }
+
+    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        visit(&mut self.message);
+    }
+
+    fn check_filled(&self) -> Result<(), Unplannable> {
+        Ok(())
+    }
+
+    fn recovery(&self) -> Recovery {
+        // A repeated message is better than a lost one; the receiver can recognise it by its idempotency key.
+        Recovery::Redo
+    }
+
+    fn refuses_old_tokens(&self) -> bool {
+        true
+    }
+
+    fn is_harmless(&self) -> bool {
+        true
+    }
+
+    fn resource(&self) -> Option<&str> {
+        Some(&self.channel)
+    }
+
+    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+        None
+    }
+
+    fn directed(&self) -> Option<&dyn Directed> {
+        None
+    }
+}
