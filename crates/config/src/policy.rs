@@ -159,7 +159,12 @@ impl Policy {
             Self::Nearest(regions) | Self::Fastest(Fastest { regions, .. }) => {
                 regions.iter().for_each(|(region, _)| visit(*region))
             }
-            _ => self.parts().for_each(|part| part.each(visit)),
+            Self::Failover(_)
+            | Self::Weighted(_)
+            | Self::All(_)
+            | Self::Several { .. }
+            | Self::Geo(_)
+            | Self::Sticky(_) => self.parts().for_each(|part| part.each(visit)),
         }
     }
 
@@ -177,13 +182,30 @@ impl Policy {
 
     /// Whether the answer depends on where a client is.
     pub fn asks_where(&self) -> bool {
-        matches!(self, Self::Geo(_) | Self::Nearest(_) | Self::Fastest(_))
-            || self.parts().any(Self::asks_where)
+        match self {
+            Self::Geo(_) | Self::Nearest(_) | Self::Fastest(_) => true,
+            Self::Region(_)
+            | Self::Failover(_)
+            | Self::Weighted(_)
+            | Self::All(_)
+            | Self::Several { .. }
+            | Self::Sticky(_) => self.parts().any(Self::asks_where),
+        }
     }
 
     /// Whether the answer depends on the latency map.
     pub fn uses_latency(&self) -> bool {
-        matches!(self, Self::Fastest(_)) || self.parts().any(Self::uses_latency)
+        match self {
+            Self::Fastest(_) => true,
+            Self::Region(_)
+            | Self::Failover(_)
+            | Self::Weighted(_)
+            | Self::All(_)
+            | Self::Several { .. }
+            | Self::Geo(_)
+            | Self::Nearest(_)
+            | Self::Sticky(_) => self.parts().any(Self::uses_latency),
+        }
     }
 
     /// Regions in order of preference, if the policy is nothing but such an order.

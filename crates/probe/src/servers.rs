@@ -65,7 +65,16 @@ fn check_key(check: &Check) -> Option<String> {
         _ if !check.schedule.holds_connection() => return None,
         CheckKind::Http(http) => (&http.url, &http.connect),
         CheckKind::Grpc(grpc) => (&grpc.url, &grpc.connect),
-        _ => return None,
+        CheckKind::Tcp(_)
+        | CheckKind::Tls(_)
+        | CheckKind::Dns(_)
+        | CheckKind::Icmp(_)
+        | CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Push(_)
+        | CheckKind::Alertmanager(_)
+        | CheckKind::Cluster(_) => return None,
     };
     Some(format!("{} {:?}", connect.clone().or_else(|| authority(url))?, check.schedule.source))
 }

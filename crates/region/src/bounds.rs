@@ -93,7 +93,15 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
             let within = (push.ttl * schedule.fall).max(push.ttl + turn * schedule.fall);
             (within, within)
         }
-        _ => (falling(schedule.timeout), falling(ANSWER.min(schedule.timeout))),
+        CheckKind::Tcp(_)
+        | CheckKind::Tls(_)
+        | CheckKind::Http(_)
+        | CheckKind::Grpc(_)
+        | CheckKind::Dns(_)
+        | CheckKind::Icmp(_)
+        | CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_) => (falling(schedule.timeout), falling(ANSWER.min(schedule.timeout))),
     }
 }
 

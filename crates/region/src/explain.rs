@@ -181,7 +181,13 @@ fn describe<'n>(
                 format!("nearest: {}", far.join(", "))
             }
         }),
-        policy => policy.parts().for_each(|part| describe(part, facts, name, words)),
+        Policy::Region(_)
+        | Policy::Failover(_)
+        | Policy::Weighted(_)
+        | Policy::All(_)
+        | Policy::Several { .. }
+        | Policy::Fastest(_)
+        | Policy::Sticky(_) => policy.parts().for_each(|part| describe(part, facts, name, words)),
     }
 }
 

@@ -18,7 +18,13 @@ pub fn explain_fastest(policy: &Policy, world: &World, client: IpAddr) -> Vec<St
             let rules = matching(geo, facts).into_iter().map(|rule| &geo.rules[rule].to);
             rules.chain([&*geo.default]).flat_map(each).collect()
         }
-        policy => policy.parts().flat_map(each).collect(),
+        Policy::Region(_)
+        | Policy::Failover(_)
+        | Policy::Weighted(_)
+        | Policy::All(_)
+        | Policy::Several { .. }
+        | Policy::Nearest(_)
+        | Policy::Sticky(_) => policy.parts().flat_map(each).collect(),
     }
 }
 

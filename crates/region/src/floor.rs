@@ -118,7 +118,9 @@ fn is_regular(policy: &Policy, region: RegionId) -> bool {
             sticky.among.iter().any(|(weight, _, part)| *weight > 0 && is_regular(part, region))
         }
         Policy::Region(only) => *only == region,
-        _ if policy.parts().next().is_none() => policy.regions().contains(&region),
-        _ => policy.parts().any(|part| is_regular(part, region)),
+        Policy::Nearest(_) | Policy::Fastest(_) => policy.regions().contains(&region),
+        Policy::Failover(_) | Policy::All(_) | Policy::Several { .. } | Policy::Geo(_) => {
+            policy.parts().any(|part| is_regular(part, region))
+        }
     }
 }

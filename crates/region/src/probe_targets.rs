@@ -277,7 +277,13 @@ fn indirect(kind: &CheckKind) -> Option<bool> {
         | CheckKind::Prometheus(_)
         | CheckKind::Kubernetes(_)
         | CheckKind::Alertmanager(_) => Some(true),
-        _ => None,
+        CheckKind::Tcp(_)
+        | CheckKind::Tls(_)
+        | CheckKind::Http(_)
+        | CheckKind::Grpc(_)
+        | CheckKind::Dns(_)
+        | CheckKind::Icmp(_)
+        | CheckKind::Cluster(_) => None,
     }
 }
 

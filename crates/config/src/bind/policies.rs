@@ -375,7 +375,12 @@ impl Binder<'_> {
 fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::All(_) | Policy::Several { .. } | Policy::Sticky(_) => Some(policy.as_str()),
-        _ => policy.parts().find_map(unfit_for_several),
+        Policy::Region(_)
+        | Policy::Failover(_)
+        | Policy::Weighted(_)
+        | Policy::Geo(_)
+        | Policy::Nearest(_)
+        | Policy::Fastest(_) => policy.parts().find_map(unfit_for_several),
     }
 }
 
@@ -383,7 +388,13 @@ fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
 fn first_random_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::Weighted(_) | Policy::Sticky(_) => Some(policy.as_str()),
-        _ => policy.parts().find_map(first_random_policy),
+        Policy::Region(_)
+        | Policy::Failover(_)
+        | Policy::All(_)
+        | Policy::Several { .. }
+        | Policy::Geo(_)
+        | Policy::Nearest(_)
+        | Policy::Fastest(_) => policy.parts().find_map(first_random_policy),
     }
 }
 

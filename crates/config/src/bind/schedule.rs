@@ -33,7 +33,16 @@ impl Holding {
         match kind {
             CheckKind::Http(http) if http.headers.iter().any(closes) => Self::IfAsked,
             CheckKind::Http(_) | CheckKind::Grpc(_) => Self::ByDefault,
-            _ => Self::Never,
+            CheckKind::Tcp(_)
+            | CheckKind::Tls(_)
+            | CheckKind::Dns(_)
+            | CheckKind::Icmp(_)
+            | CheckKind::Exec(_)
+            | CheckKind::Prometheus(_)
+            | CheckKind::Kubernetes(_)
+            | CheckKind::Push(_)
+            | CheckKind::Alertmanager(_)
+            | CheckKind::Cluster(_) => Self::Never,
         }
     }
 

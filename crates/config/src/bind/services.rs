@@ -208,7 +208,14 @@ fn first_multi_region_policy(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::All(parts) if parts.len() > 1 => Some(policy.as_str()),
         Policy::Several { .. } => Some(policy.as_str()),
-        _ => policy.parts().find_map(first_multi_region_policy),
+        Policy::Region(_)
+        | Policy::Failover(_)
+        | Policy::Weighted(_)
+        | Policy::All(_)
+        | Policy::Geo(_)
+        | Policy::Nearest(_)
+        | Policy::Fastest(_)
+        | Policy::Sticky(_) => policy.parts().find_map(first_multi_region_policy),
     }
 }
 

@@ -204,17 +204,52 @@ impl CheckKind {
     /// Whether another probe right away could give a new result. What others report, what Prometheus has
     /// scraped, and what Kubernetes has heard of its nodes would be the same.
     pub(crate) fn can_retry_early(&self) -> bool {
-        !self.is_passive() && !matches!(self, Self::Prometheus(_) | Self::Kubernetes(_))
+        match self {
+            Self::Prometheus(_) | Self::Kubernetes(_) | Self::Push(_) | Self::Alertmanager(_) => false,
+            Self::Tcp(_)
+            | Self::Tls(_)
+            | Self::Http(_)
+            | Self::Grpc(_)
+            | Self::Dns(_)
+            | Self::Icmp(_)
+            | Self::Exec(_)
+            | Self::Cluster(_) => true,
+        }
     }
 
     /// Whether a second probe may start while the first one has no answer yet. A program is never run twice at once.
     pub fn allows_concurrent_probes(&self) -> bool {
-        self.can_retry_early() && !matches!(self, Self::Exec(_))
+        match self {
+            Self::Exec(_) => false,
+            Self::Tcp(_)
+            | Self::Tls(_)
+            | Self::Http(_)
+            | Self::Grpc(_)
+            | Self::Dns(_)
+            | Self::Icmp(_)
+            | Self::Prometheus(_)
+            | Self::Kubernetes(_)
+            | Self::Push(_)
+            | Self::Alertmanager(_)
+            | Self::Cluster(_) => self.can_retry_early(),
+        }
     }
 
     /// Whether the check is passive: it receives reports and sends no probes.
     pub fn is_passive(&self) -> bool {
-        matches!(self, Self::Push(_) | Self::Alertmanager(_))
+        match self {
+            Self::Push(_) | Self::Alertmanager(_) => true,
+            Self::Tcp(_)
+            | Self::Tls(_)
+            | Self::Http(_)
+            | Self::Grpc(_)
+            | Self::Dns(_)
+            | Self::Icmp(_)
+            | Self::Exec(_)
+            | Self::Prometheus(_)
+            | Self::Kubernetes(_)
+            | Self::Cluster(_) => false,
+        }
     }
 }
 

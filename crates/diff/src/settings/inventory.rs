@@ -519,6 +519,10 @@ fn take_target(kind: &mut CheckKind, config: &Config) -> String {
         CheckKind::Cluster(cluster) => {
             config.clusters.name(std::mem::replace(cluster, ClusterId(0))).to_string()
         }
-        _ => String::new(),
+        CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Push(_)
+        | CheckKind::Alertmanager(_) => String::new(),
     }
 }
