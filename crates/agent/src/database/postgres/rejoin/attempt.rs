@@ -88,7 +88,7 @@ impl<'a> Attempt<'a> {
         let unread = |error| stopped("cannot inspect the writer", &error);
         let waits =
             durability::synchronous(self.survey.session(self.writer)?, self.task).await.map_err(unread)?;
-        let name = settings.standby_name(self.host);
+        let name = Connection::standby_name(self.host, settings);
         Ok(waits.is_some_and(|waits| !waits.is_met() && waits.counts(&name)))
     }
 

@@ -8,10 +8,9 @@ use pointsman_promotion::rejoin::Lineage;
 use pointsman_promotion::{Kinship, NextRecord, Timelines};
 
 use super::super::node::Node;
-use super::replace::Connection;
+use super::directory;
 use super::tools::{NAME, Source};
-use super::{Host, directory};
-use crate::database::postgres::{lock, profile};
+use crate::database::postgres::lock;
 use crate::database::task::Task;
 
 /// The settings of the server on this host.
@@ -25,7 +24,7 @@ pub(super) struct Settings {
     pub can_rewind: bool,
     /// Its replay waits for `recovery_min_apply_delay`.
     pub is_delaying: bool,
-    cluster_name: String,
+    pub cluster_name: String,
 }
 
 impl Settings {
@@ -35,11 +34,6 @@ impl Settings {
             own.take("host").as_ref() == Some(&source.host)
                 && own.take("port").map_or(Ok(5432), |port| port.parse()) == Ok(source.port)
         })
-    }
-
-    /// The name under which the server connects to the writer after a rejoin.
-    pub fn standby_name(&self, host: &Host) -> String {
-        profile::standby_name(Connection::login(host, &self.primary_conninfo), &self.cluster_name)
     }
 }
 

@@ -15,6 +15,7 @@ use super::tools::Source;
 use super::{Host, control};
 use crate::database::host::command;
 use crate::database::host::progress::{SILENT_MAX, while_writing};
+use crate::database::postgres::profile;
 
 /// How the server connects to its source. This is kept in the work directory, because a detached server has no source.
 #[derive(Default, Serialize, Deserialize)]
@@ -58,8 +59,13 @@ impl Connection {
         Ok(Self { conninfo: login.reveal(), slot: slot.unwrap_or_default() })
     }
 
+    /// The name under which the server connects to the writer after a rejoin.
+    pub fn standby_name(host: &Host, settings: &Settings) -> String {
+        profile::standby_name(Self::login(host, &settings.primary_conninfo), &settings.cluster_name)
+    }
+
     /// The login that [`Self::to`] would use for a server with this `primary_conninfo`.
-    pub fn login(host: &Host, current: &str) -> Conninfo {
+    fn login(host: &Host, current: &str) -> Conninfo {
         let kept = Self::read(Directory::of(host)).unwrap_or_default().conninfo;
         let own = [current, &kept].into_iter().find(|conninfo| !conninfo.is_empty());
         own.and_then(Conninfo::parse).unwrap_or_else(|| host.product.login.clone())

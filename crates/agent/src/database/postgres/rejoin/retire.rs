@@ -107,7 +107,7 @@ pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnsw
                 standby_name: own_server(task, host, id)
                     .await
                     .ok()
-                    .map(|(_, settings)| settings.standby_name(host)),
+                    .map(|(_, settings)| Connection::standby_name(host, &settings)),
                 retired_by: marker.retirement.map(|retirement| retirement.execution),
             }))
         }
