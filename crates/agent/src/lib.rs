@@ -1,5 +1,5 @@
 //! The agents that perform the calls of workflow stages, locally or on other machines, and the guards that stop
-//! unreachable database writers. Each agent has its own module.
+//! unreachable database writers. Each agent has its own module; `update` stages are in [`pointsman_external_zone`].
 //!
 //! Invariants: an outcome never claims more than is known. A request that could not be sent is "not applied". A request
 //! that was sent and not answered is "unknown", whatever the target's health. A call ends by its timeout, and is never
@@ -18,7 +18,6 @@ mod notify;
 mod ready;
 mod remote;
 mod scale;
-mod update;
 mod wait;
 mod web;
 
@@ -120,7 +119,7 @@ impl Agents {
             }
             Op::Rejoin(op) => database::rejoin(self, call, op, deadline).await,
             Op::Remote(op) => self.dispatch(call, op, deadline).await,
-            Op::Update(op) => update::perform(&self.net, call, op, deadline).await,
+            Op::Update(op) => pointsman_external_zone::perform(&self.net, call, op, deadline).await,
             Op::Wait(op) => wait::perform(&self.net, call, op, deadline).await,
             Op::Database(op) => database::perform(self, call, op, deadline).await,
             Op::Dial(_) => {

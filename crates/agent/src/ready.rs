@@ -16,7 +16,7 @@ use reqwest::Url;
 use rustls::pki_types::ServerName;
 
 use super::web::{text, url};
-use super::{Agents, CallResult, database, not_applied, scale, update};
+use super::{Agents, CallResult, database, not_applied, scale};
 
 /// Time limit for checking one target.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ impl Agents {
             }
             Op::Exec(op) => runs(op.argv.first().map_or("", String::as_str), op.env.values(), deadline).await,
             Op::Remote(op) => return self.remote_ready(op, deadline).await,
-            Op::Update(op) => update::ready(net, op, deadline).await,
+            Op::Update(op) => pointsman_external_zone::ready(net, op, deadline).await,
             // A wait's condition need not hold yet, and a dial changes only the daemon's own table.
             Op::Approval(_) | Op::Dial(_) | Op::Wait(_) => Ok(()),
         };

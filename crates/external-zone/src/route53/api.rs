@@ -15,7 +15,6 @@ use reqwest::{Method, Url};
 use super::credentials::Keys;
 use super::sets::{self, Page, Present};
 use super::signature::{escape, sign};
-use crate::web::url;
 use crate::{CallResult, not_applied, unknown};
 
 /// The page size for listing record sets. It keeps responses short; most names have one or two sets.
@@ -50,7 +49,12 @@ impl From<Refused> for Outcome {
 
 impl<'a> Api<'a> {
     pub async fn open(net: &'a Net, zone: &'a HostedZone, deadline: Deadline) -> CallResult<Self> {
-        let endpoint = url(&zone.endpoint, "`endpoint`")?;
+        let endpoint = Url::parse(&zone.endpoint)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
+            .ok_or_else(|| {
+                not_applied("`endpoint` is not a URL of the form https://host/path", Retry::Never)
+            })?;
         let keys = Keys::read(&zone.credentials, deadline).await?;
         Ok(Self { net, zone, endpoint, keys, deadline })
     }

@@ -1,11 +1,16 @@
-//! Sets a region's records in a zone that is served elsewhere, through a dynamic update or Amazon Route 53.
+//! Performs `update` stages: sets a region's records in a zone that is served elsewhere, through a dynamic update or
+//! Amazon Route 53.
 //!
 //! A TXT record in the zone, the fence, names the call that set the records last. A change succeeds only if the fence
 //! is unchanged since it was read, so a late call changes nothing. After a lost answer, the fence shows whether the
 //! change was applied.
+//!
+//! Invariants: an outcome never claims more than is known, and a call ends by its deadline.
 
 mod dynamic;
 mod route53;
+
+use std::collections::BTreeMap;
 
 use pointsman_base::{SourceText, Token};
 use pointsman_io::{Deadline, Net};
@@ -13,14 +18,13 @@ use pointsman_wire::Name;
 use pointsman_workflow::{Act, Call, Outcome, Retry, UpdateOp, ZoneHost};
 use pointsman_zone::{self as zone, Zone};
 
-use super::{CallResult, applied, not_applied, unknown};
-
 /// The fence's name below the zone's apex.
 const FENCE: &str = "_pointsman";
 /// The longest text that one string of a TXT record holds.
 const TEXT_BYTES_MAX: usize = 255;
 
-pub(super) async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Deadline) -> Outcome {
+/// Applies the change, or checks whether it was applied.
+pub async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Deadline) -> Outcome {
     let performed = match (&op.host, call.act) {
         (ZoneHost::Server { server, key }, Act::Apply) => {
             dynamic::apply(call, op, *server, key, deadline).await
@@ -37,7 +41,10 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Dea
 }
 
 /// Whether the zone can be read, and could be changed.
-pub(super) async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> CallResult<()> {
+///
+/// # Errors
+/// The outcome that a call would have now.
+pub async fn ready(net: &Net, op: &UpdateOp, deadline: Deadline) -> CallResult<()> {
     match &op.host {
         ZoneHost::Server { server, key } => dynamic::ready(op, *server, key, deadline).await,
         ZoneHost::Route53 { route53 } => route53::ready(net, op, route53, deadline).await,
@@ -99,4 +106,19 @@ fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<
             not_applied(format!("{} does not have the records of {} yet", op.zone, op.region), Retry::Backoff)
         }
     })
+}
+
+/// An intermediate result of a call, or the outcome if the call ends early.
+type CallResult<T> = Result<T, Outcome>;
+
+fn applied(detail: impl Into<String>) -> Outcome {
+    Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
+}
+
+fn not_applied(reason: impl Into<String>, retry: Retry) -> Outcome {
+    Outcome::NotApplied { reason: reason.into(), retry, shut: None }
+}
+
+fn unknown(reason: impl Into<String>) -> Outcome {
+    Outcome::Unknown { reason: reason.into(), shut: None }
 }

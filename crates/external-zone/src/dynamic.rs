@@ -11,8 +11,7 @@ use pointsman_transfer::{Key, Signer};
 use pointsman_wire::{Class, Message, Name, Opcode, Rcode, RecordType};
 use pointsman_workflow::{Call, Outcome, Retry, UpdateKey, UpdateOp};
 
-use super::{FENCE, Fence, records};
-use crate::{CallResult, applied, not_applied, unknown};
+use crate::{CallResult, FENCE, Fence, applied, not_applied, records, unknown};
 
 /// The class for "no such record set" and "delete this record" (RFC 2136 §2.4.3, §2.5.4).
 const NONE: u16 = 254;

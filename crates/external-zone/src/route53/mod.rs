@@ -17,8 +17,7 @@ use pointsman_workflow::{Call, HostedZone, Outcome, Retry, UpdateOp, Weights};
 use self::api::Api;
 use self::batch::{Change, Sets};
 use self::sets::Present;
-use super::{FENCE, Fence, records};
-use crate::{CallResult, applied, not_applied};
+use crate::{CallResult, FENCE, Fence, applied, not_applied, records};
 
 /// Route 53's error code for a batch that conflicts with the zone's content.
 const UNFIT: &str = "InvalidChangeBatch";
