@@ -13,6 +13,7 @@ const CONFIG: &str = "config/reference.yaml";
 const WORKFLOW: &str = "config/workflows/reference.yaml";
 const CONFIG_SHAPES: &str = "crates/config/src/spec";
 const WORKFLOW_SHAPES: &str = "crates/workflow/src/file/shape.rs";
+const AGENT_SHAPES: &str = "crates/workflow/src/agents";
 const SECRET_SHAPES: &str = "crates/base/src/secret.rs";
 const COLUMNS_MAX: usize = 110;
 
@@ -39,8 +40,8 @@ const WORDS: [(&str, &str, &str); 23] = [
     ("crates/base/src/health.rs", "Health", CONFIG),
     ("crates/workflow/src/model.rs", "Jitter", WORKFLOW),
     ("crates/workflow/src/model.rs", "OnFailure", WORKFLOW),
-    ("crates/workflow/src/model.rs", "StageRole", WORKFLOW),
-    ("crates/workflow/src/op/rejoin.rs", "LostCommits", WORKFLOW),
+    (AGENT_SHAPES, "StageRole", WORKFLOW),
+    (AGENT_SHAPES, "LostCommits", WORKFLOW),
 ];
 
 fn root() -> PathBuf {
@@ -65,6 +66,8 @@ struct Shape {
     is_enum: bool,
     /// Whether its mapping may have no other keys.
     closed: bool,
+    /// Whether it is serialised too.
+    is_stored: bool,
     /// Keys of a struct, or names of an enum's variants.
     words: BTreeSet<String>,
     /// Keys of the structs that may share a mapping with it.
@@ -89,6 +92,7 @@ fn shapes(path: &str) -> Vec<Shape> {
     let source = text(path);
     let mut shapes = Vec::new();
     let (mut derived, mut closed, mut rename) = (false, false, None);
+    let mut is_stored = false;
     let mut open: Option<Shape> = None;
     for line in source.lines() {
         let words = line.trim();
@@ -99,6 +103,9 @@ fn shapes(path: &str) -> Vec<Shape> {
         match &mut open {
             None if words.starts_with("#[") => {
                 derived |= words.starts_with("#[derive(") && words.contains("Deserialize");
+                if words.starts_with("#[derive(") {
+                    is_stored = words.contains("Serialize");
+                }
                 closed |= words.contains("deny_unknown_fields");
             }
             None if words.starts_with("//") => {}
@@ -108,7 +115,8 @@ fn shapes(path: &str) -> Vec<Shape> {
                     && derived
                 {
                     let is_enum = kind == "enum";
-                    open = Some(Shape { name: name.to_owned(), is_enum, closed, ..Shape::default() });
+                    let name = name.to_owned();
+                    open = Some(Shape { name, is_enum, closed, is_stored, ..Shape::default() });
                 }
                 (derived, closed) = (false, false);
             }
@@ -247,10 +255,18 @@ fn the_files_of_database_hosts_load() {
 #[test]
 fn every_key_and_kind_is_shown() {
     let mut missing = Vec::new();
-    for (shape_file, reference, least) in
-        [(CONFIG_SHAPES, CONFIG, 30), (WORKFLOW_SHAPES, WORKFLOW, 15), (SECRET_SHAPES, CONFIG, 1)]
-    {
-        let (shapes, found) = (shapes(shape_file), Found::of(reference));
+    for (shape_file, reference, least) in [
+        (CONFIG_SHAPES, CONFIG, 30),
+        (WORKFLOW_SHAPES, WORKFLOW, 8),
+        (AGENT_SHAPES, WORKFLOW, 15),
+        (SECRET_SHAPES, CONFIG, 1),
+    ] {
+        let found = Found::of(reference);
+        let mut shapes = shapes(shape_file);
+        if shape_file == AGENT_SHAPES {
+            // The agents' operations are read from the journal. `every_enum_value_is_shown` covers the roles.
+            shapes.retain(|shape| !shape.is_stored && shape.name != "StageRole");
+        }
         assert!(shapes.len() >= least, "{shape_file}: only {} shapes were understood", shapes.len());
         for shape in &shapes {
             // The versionless workflow format is only described in prose, since one file cannot show both formats. The
@@ -297,6 +313,7 @@ fn a_key_that_is_not_shown_is_reported() {
     let shape = |words: &[&str], closed| Shape {
         name: "Tcp".into(),
         is_enum: false,
+        is_stored: false,
         closed,
         words: words.iter().map(|word| (*word).to_owned()).collect(),
         beside: Vec::new(),
