@@ -126,9 +126,9 @@ impl Target {
     fn counts(&self) -> [u64; 3] {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         stream.write_all(b"GET /counts HTTP/1.1\r\n\r\n").unwrap();
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        let mut counts = said.rsplit('\n').next().unwrap_or_default().split(' ').map(str::parse);
+        let mut output = String::new();
+        stream.read_to_string(&mut output).unwrap();
+        let mut counts = output.rsplit('\n').next().unwrap_or_default().split(' ').map(str::parse);
         std::array::from_fn(|_| counts.next().and_then(Result::ok).expect("the target counts"))
     }
 }

@@ -112,8 +112,8 @@ fn measure(home: &Path, command: &str) -> (f64, f64) {
     }
     let _ = child.kill();
     let _ = child.wait();
-    let said = fs::read_to_string(&log).unwrap();
-    assert!(!said.contains("error"), "{said}");
+    let output = fs::read_to_string(&log).unwrap();
+    assert!(!output.contains("error"), "{output}");
     (TICK.as_secs_f64() * ticks as f64, memory / 1000.0)
 }
 

@@ -89,9 +89,9 @@ workflows: [{{file: failover.yaml}}, {{file: rejoin.yaml, when: [{returns}]}}]
                 && daemon.get("/v1/status")["disarmed"].is_null()
         });
         let (from, to, began) = (REGIONS[round % 2], REGIONS[1 - round % 2], now());
-        let said =
+        let output =
             daemon.cli(&["workflow", "run", "failover", "--from", from, "--to", to, "--reason", "bench"]);
-        assert!(said.succeeded(), "{said}");
+        assert!(output.succeeded(), "{output}");
         let has_succeeded = |execution: &&Value| execution["state"] == "succeeded";
         until("the move and the rejoin", PATIENCE, || {
             daemon.get("/v1/executions").as_array().unwrap().iter().filter(has_succeeded).count()

@@ -84,7 +84,7 @@ pub fn ask_all(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
 
 /// Generates the load with dnsperf.
 fn dnsperf(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
-    let said = Command::new("taskset")
+    let output = Command::new("taskset")
         .args(["-c", pace.core, "dnsperf", "-s", &server.ip().to_string(), "-p", &server.port().to_string()])
         .args(["-d".as_ref(), queries.file.as_os_str()])
         .args(["-l", &pace.leg.as_secs_f64().to_string(), "-q", &pace.window.to_string()])
@@ -92,16 +92,17 @@ fn dnsperf(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
         .args(&queries.edns)
         .output()
         .expect("needs dnsperf(1); --install gets it");
-    let said = String::from_utf8_lossy(&said.stdout);
+    let output = String::from_utf8_lossy(&output.stdout);
     let number = |key: &str| {
-        let line = said.lines().find_map(|line| line.trim().strip_prefix(key));
+        let line = output.lines().find_map(|line| line.trim().strip_prefix(key));
         let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
-        number.unwrap_or_else(|| panic!("dnsperf did not say `{key}`:\n{said}"))
+        number.unwrap_or_else(|| panic!("dnsperf did not say `{key}`:\n{output}"))
     };
-    let codes = said.lines().find_map(|line| line.trim().strip_prefix("Response codes:")).unwrap_or_default();
+    let codes =
+        output.lines().find_map(|line| line.trim().strip_prefix("Response codes:")).unwrap_or_default();
     let answered = number("Queries completed:") as u64;
-    assert!(answered > 0, "no answer at all:\n{said}");
-    assert!(codes.trim_start().starts_with("NOERROR"), "other answers than asked for:\n{said}");
+    assert!(answered > 0, "no answer at all:\n{output}");
+    assert!(codes.trim_start().starts_with("NOERROR"), "other answers than asked for:\n{output}");
     Load { answered, lost: number("Queries lost:") as u64, seconds: number("Run time (s):") }
 }
 

@@ -172,9 +172,13 @@ impl Place {
         if server.answers() {
             return Some(server);
         }
-        let said = fs::read_to_string(&log).unwrap_or_default();
-        let from = said.len().saturating_sub(2000);
-        eprintln!("{} gave no answer within {START_MAX:?}; it said:\n{}", server.kind.name(), &said[from..]);
+        let output = fs::read_to_string(&log).unwrap_or_default();
+        let from = output.len().saturating_sub(2000);
+        eprintln!(
+            "{} gave no answer within {START_MAX:?}; it said:\n{}",
+            server.kind.name(),
+            &output[from..]
+        );
         None
     }
 
@@ -400,9 +404,9 @@ impl Server {
 
     fn last_order_was_taken(&mut self) {
         let Some(mut stream) = self.order.take() else { return };
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        assert!(said.starts_with("HTTP/1.1 200"), "{said}");
+        let mut output = String::new();
+        stream.read_to_string(&mut output).unwrap();
+        assert!(output.starts_with("HTTP/1.1 200"), "{output}");
     }
 
     /// Queries the server until it answers; returns whether it did in time.

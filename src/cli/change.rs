@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pointsman_control::Served;
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_sys as sys;
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
 
 /// The configuration that the daemon serves, and its health and orders. Configurations that are read afterwards are
 /// read for the daemon's site.
-pub(super) fn served(common: &Common) -> Result<(Arc<Setup>, Conditions), Exit> {
+pub(super) fn served(common: &Common) -> Result<(Arc<Setup>, TrafficConditions), Exit> {
     let Served { configuration, conditions, objects } = client::get(common, "/v1/configuration", &[])?;
     sys::name_site(configuration.site().to_owned());
     let setup = sys::load_copy_for_analysis(&configuration).map_err(|errors| {

@@ -159,11 +159,11 @@ fn report(
         out.push_str(&format!("{key} is not on this machine, so its certificate was not checked\n"));
     }
     if !config.secrets.is_empty() {
-        let words = match secrets_read {
+        let description = match secrets_read {
             true => "can be read by the current user",
             false => "named, and not read: `check --secrets` reads them",
         };
-        out.push_str(&format!("{} {words}\n", count(config.secrets.len(), "secret")));
+        out.push_str(&format!("{} {description}\n", count(config.secrets.len(), "secret")));
     }
     match (resolved, setup.alias_targets().len()) {
         (_, 0) => {}
@@ -190,12 +190,12 @@ fn report(
     out.push_str(&capacity(setup));
     for (id, cluster) in config.clusters.iter() {
         if let Some(failover) = cluster.kind.failover() {
-            let words = match cluster.kind.is_spanning_patroni() {
+            let description = match cluster.kind.is_spanning_patroni() {
                 true => "a workflow waits until Patroni has replaced it".to_owned(),
                 false => promotion::describe_unreachable_writer(&failover),
             };
             out.push_str(&format!(
-                "  {}: if the old writer cannot be reached, {words}\n",
+                "  {}: if the old writer cannot be reached, {description}\n",
                 config.clusters.name(id)
             ));
         }
@@ -207,10 +207,10 @@ fn report(
                 "  {name}: `{system}` is experimental: it was never tested against the real system\n"
             ));
         }
-        if let Some(words) = cluster.kind.profile().misses_silence {
+        if let Some(description) = cluster.kind.profile().misses_silence {
             let name = config.clusters.name(id);
             out.push_str(&format!(
-                "  {name}: members that stop responding are detected later than shown above: {words}\n"
+                "  {name}: members that stop responding are detected later than shown above: {description}\n"
             ));
         }
     }

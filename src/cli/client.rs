@@ -91,7 +91,7 @@ pub(super) fn upgrade(common: &Common, wait: Duration) -> Result<String, Exit> {
     let query = [("wait", seconds.as_str())];
     let answer: OrderAnswer =
         ask_for(wait + UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &query, None::<&()>)?;
-    Ok(answer.said)
+    Ok(answer.message)
 }
 
 fn ask<T: DeserializeOwned>(

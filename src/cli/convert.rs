@@ -67,8 +67,9 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     let config = to.join("pointsman.yaml");
     // gdnsd serves some zones with errors that Pointsman refuses.
     if let Err(diagnostics) = sys::load(&config) {
-        let words = "was written, but has errors: correct them there, or in gdnsd's files and convert again";
-        return Err(Exit::No(format!("{} {words}", config.display())).caused_by(&diagnostics));
+        let description =
+            "was written, but has errors: correct them there, or in gdnsd's files and convert again";
+        return Err(Exit::No(format!("{} {description}", config.display())).caused_by(&diagnostics));
     }
 
     let gone = if left_out == 0 {

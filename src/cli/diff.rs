@@ -1,7 +1,7 @@
 //! `diff`: shows what a change of the configuration does at each site.
 
 use pointsman_base::Diagnostics;
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_diff::{Diff, Hazard};
 use pointsman_sys::{Comparison, ConfigFile};
 use serde::Serialize;
@@ -69,7 +69,8 @@ pub(super) fn run(common: &Common, arguments: &DiffArguments) -> Done {
 fn of_files(old: &ConfigFile, new: &ConfigFile, only: Option<&str>) -> Result<Vec<Group>, Diagnostics> {
     let [before, after] = [old, new].map(ConfigFile::sites);
     let compare = |site: Option<&str>, served: &Setup| {
-        new.compare(site, served, &Conditions::default()).map(|comparison| Group::of(served, comparison))
+        new.compare(site, served, &TrafficConditions::default())
+            .map(|comparison| Group::of(served, comparison))
     };
     let in_both = after.listed.iter().find(|site| before.listed.is_empty() || before.listed.contains(site));
     let first = match (&before.own, &after.own) {

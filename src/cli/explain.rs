@@ -83,7 +83,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
             [reason.region.as_str().into(), answered]
                 .into_iter()
                 .chain(grade)
-                .chain([reason.words.as_str().into()])
+                .chain([reason.description.as_str().into()])
                 .collect()
         })
         .collect();

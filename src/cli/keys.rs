@@ -52,7 +52,7 @@ fn on_files(common: &Common, command: KeyFilesCommand) -> Done {
             Ok(())
         }
         KeyFilesCommand::Unsign { zone, ds_gone, cancel } => context.change(&zone, |_, ring, dnssec| {
-            let said = match (ds_gone, cancel) {
+            let message = match (ds_gone, cancel) {
                 (_, true) => ring.stay_signed().map(|()| "it stays signed".to_owned()),
                 (true, _) => ring.ds_gone(context.now).map(|()| {
                     let free = ring.free_at(&dnssec.policy, context.now).map_or(String::new(), shown);
@@ -64,7 +64,7 @@ fn on_files(common: &Common, command: KeyFilesCommand) -> Done {
                         .to_owned()
                 }),
             };
-            said.map_err(|why| why.to_string())
+            message.map_err(|why| why.to_string())
         }),
     }
 }
@@ -121,7 +121,7 @@ impl KeyContext {
         let (zone, dnssec) = self.zone(zone)?;
         let directory = KeyDirectory::lock(&dnssec.directory).map_err(Exit::Missing)?;
         let mut ring = directory.ring().map_err(Exit::Missing)?;
-        let mut said =
+        let mut message =
             change(&directory, &mut ring, dnssec).map_err(|why| Exit::No(format!("{zone}: {why}")))?;
         if self.many_sites() {
             // Keys that are copied by hand count as served from now on: `propagation` covers the time until all sites
@@ -135,9 +135,9 @@ impl KeyContext {
             let turns = ring.step(&dnssec.policy, self.now);
             serve(&mut ring);
             if !turns.is_empty() {
-                said = [said, describe_turns(&turns)]
+                message = [message, describe_turns(&turns)]
                     .into_iter()
-                    .filter(|words| !words.is_empty())
+                    .filter(|description| !description.is_empty())
                     .collect::<Vec<_>>()
                     .join("; ");
             }
@@ -148,7 +148,7 @@ impl KeyContext {
         match self.output {
             Output::Json => print_json(&view),
             Output::Text => {
-                print(&format!("{zone} {said}\n"));
+                print(&format!("{zone} {message}\n"));
                 if self.config.store.shares_keys() {
                     print("the local daemon distributes the keys to all sites within seconds\n");
                 } else if self.many_sites() {
@@ -350,11 +350,11 @@ fn waits(zone: &ZoneView, key: &KeyView, now: Timestamp) -> String {
 }
 
 fn describe_turns(turns: &[KeyTransition]) -> String {
-    let words = turns.iter().map(|turn| match turn.to {
+    let description = turns.iter().map(|turn| match turn.to {
         Some(state) => format!("{} {} is {} now", turn.role, turn.tag, state.as_str()),
         None => format!("{} {} is forgotten", turn.role, turn.tag),
     });
-    words.collect::<Vec<_>>().join(", ")
+    description.collect::<Vec<_>>().join(", ")
 }
 
 fn shown(at: Timestamp) -> String {

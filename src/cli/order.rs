@@ -50,7 +50,7 @@ pub(super) fn give(common: &Common, why: Why, what: OrderKind) -> Done {
 pub(super) fn print_answer(common: &Common, answer: &OrderAnswer, mut fields: Value) {
     match common.output {
         Output::Json => {
-            fields["message"] = answer.said.as_str().into();
+            fields["message"] = answer.message.as_str().into();
             if let Some(kind) = answer.kind {
                 fields["kind"] = json!(kind);
             }
@@ -64,7 +64,7 @@ pub(super) fn print_answer(common: &Common, answer: &OrderAnswer, mut fields: Va
             if answer.repeated {
                 text::complain(&paste(common, REPEATED));
             }
-            text::print(&format!("{}\n", answer.said));
+            text::print(&format!("{}\n", answer.message));
         }
     }
 }
@@ -105,20 +105,20 @@ fn require_support(common: &Common) -> Done {
 
 /// Gives an order, and returns the text of the daemon's answer.
 pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
-    send(common, why, what).map(|answer| answer.said)
+    send(common, why, what).map(|answer| answer.message)
 }
 
 /// Gives an order, and returns the daemon's answer.
 pub(super) fn send(common: &Common, why: Why, what: OrderKind) -> Result<OrderAnswer, Exit> {
     let options = options(common);
     let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
-    let pasted = |said: &str| pasted(said, &options, owner.as_deref());
+    let pasted = |message: &str| pasted(message, &options, owner.as_deref());
     if matches!(what, OrderKind::Steer { question: Some(_), .. }) || why.idempotency_key.is_some() {
         require_support(common)?;
     }
     let answer =
         client::order(common, &request(common, why, what)).map_err(|exit| exit.map_refusal(pasted))?;
-    Ok(OrderAnswer { said: pasted(&answer.said), ..answer })
+    Ok(OrderAnswer { message: pasted(&answer.message), ..answer })
 }
 
 /// Completes the commands in a text so that they can be pasted into a shell.
@@ -129,16 +129,17 @@ pub(super) fn paste(common: &Common, text: &str) -> String {
 /// The beginning of a command that reaches the same daemon: this program's name as it was called, and its
 /// options.
 fn options(common: &Common) -> String {
-    let mut words = vec![std::env::args().next().unwrap_or_else(|| "pointsman".to_owned())];
-    let mut say = |option: &str, path: &Path| words.extend([option.to_owned(), path.display().to_string()]);
+    let mut arguments = vec![std::env::args().next().unwrap_or_else(|| "pointsman".to_owned())];
+    let mut say =
+        |option: &str, path: &Path| arguments.extend([option.to_owned(), path.display().to_string()]);
     if common.config != Path::new(CONFIG) && !is_set(CONFIG_VARIABLE, common.config.as_ref()) {
         say("--config", &common.config);
     }
     if let Some(control) = common.control.as_ref().filter(|path| !is_set(CONTROL_VARIABLE, path.as_ref())) {
         say("--control", control);
     }
-    words.extend(common.remote.words());
-    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    arguments.extend(common.remote.words());
+    arguments.iter().map(|verb| quoted(verb)).collect::<Vec<_>>().join(" ")
 }
 
 fn is_set(variable: &str, value: &OsStr) -> bool {
@@ -146,9 +147,9 @@ fn is_set(variable: &str, value: &OsStr) -> bool {
 }
 
 /// Completes the commands in the daemon's answer, each of which is on a line of its own or in backquotes.
-fn pasted(said: &str, options: &str, owner: Option<&str>) -> String {
+fn pasted(message: &str, options: &str, owner: Option<&str>) -> String {
     let owner = owner.map_or(String::new(), |owner| format!(" --owner {}", quoted(owner)));
-    let lines = said.split('\n').map(|line| match line.strip_prefix("  pointsman ") {
+    let lines = message.split('\n').map(|line| match line.strip_prefix("  pointsman ") {
         Some(command) => format!("  {options} {command}{owner}"),
         None => line.replace("`pointsman ", &format!("`{options} ")),
     });

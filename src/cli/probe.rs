@@ -155,10 +155,10 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
 /// The notes of a probe, as lines and as JSON.
 fn phases(notes: &[Note]) -> (String, Vec<Value>) {
     let mut text = String::new();
-    for Note { at, phase, description: words } in notes {
+    for Note { at, phase, description: detail } in notes {
         // Further lines of a note are indented below its first one.
-        let words = words.replace('\n', &format!("\n{:24}", ""));
-        text.push_str(&format!("  {:>9}  {phase:<10} {words}\n", show(*at)));
+        let detail = detail.replace('\n', &format!("\n{:24}", ""));
+        text.push_str(&format!("  {:>9}  {phase:<10} {detail}\n", show(*at)));
     }
     let objects = notes
         .iter()
@@ -191,7 +191,7 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         let places = status.services.into_iter().flat_map(|service| service.places);
         of_regions.chain(places.flat_map(|place| place.checks)).find(|check| check.name == name)
     });
-    let (verdict, words) = match view {
+    let (verdict, description) = match view {
         Ok(Some(view)) => (view.verdict, view.newest.unwrap_or(view.reason)),
         Ok(None) => (Verdict::Unknown, "the running daemon has a different configuration".to_owned()),
         Err(exit) => (Verdict::Unknown, exit.message().replace('\n', "; ")),
@@ -209,12 +209,13 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         _ => "others report on it".to_owned(),
     };
     let word = paint(verdict.as_str(), colours, colour(false));
-    let text = format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {word}: {words}\n");
+    let text =
+        format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {word}: {description}\n");
     let object = json!({
         "check": name,
         "kind": kind.as_str(),
         "finding": verdict.as_str(),
-        "words": words,
+        "words": description,
         "told": how,
     });
     (end, text, object)
@@ -321,11 +322,15 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
 
 fn describe_linearizable(group: &pointsman_config::Group, probe: &Linearizable) -> String {
     let through = group.members.get(probe.member).map_or(String::new(), |member| member.endpoint.to_string());
-    let words = match &probe.result {
+    let description = match &probe.result {
         LinearizableResult::Passed => format!("passes through {through}"),
-        LinearizableResult::NoQuorum(words) => format!("finds no quorum through {through}: {words}"),
+        LinearizableResult::NoQuorum(description) => {
+            format!("finds no quorum through {through}: {description}")
+        }
         LinearizableResult::Hung => format!("hangs through {through}"),
-        LinearizableResult::Unmeasured(words) => format!("could not be measured through {through}: {words}"),
+        LinearizableResult::Unmeasured(description) => {
+            format!("could not be measured through {through}: {description}")
+        }
     };
-    legible(&words).into_owned()
+    legible(&description).into_owned()
 }

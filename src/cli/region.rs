@@ -62,10 +62,10 @@ fn move_out(common: &Common, region: &str, why: &Why) -> Done {
         let Some(order) = order else { continue };
         complain(&format!("moving {} out of {region}", what.join(" and ")));
         let runs = matches!(order, OrderKind::Run { .. });
-        let said = order::ask(common, why.clone(), order)?;
+        let message = order::ask(common, why.clone(), order)?;
         match runs {
-            true => follow(common, region, &said)?,
-            false => complain(&said),
+            true => follow(common, region, &message)?,
+            false => complain(&message),
         }
     }
     Ok(())

@@ -75,7 +75,7 @@ fn sites(status: &Status) -> Table {
             let anycast =
                 site.anycast.filter(|cause| cause.is_notable()).map(|it| format!("it {}", it.describe()));
             let lies = site.region.as_ref().map(|region| format!("in region {region}"));
-            let words: Vec<String> = since
+            let description: Vec<String> = since
                 .into_iter()
                 .chain(anycast)
                 .chain(blind)
@@ -87,7 +87,7 @@ fn sites(status: &Status) -> Table {
                 painted(state, colour),
                 site.table.map_or("-".to_owned(), |table| table.to_string()).into(),
                 site.config.as_deref().unwrap_or("-").into(),
-                words.join(" · ").into(),
+                description.join(" · ").into(),
             ]
         })
         .collect();
@@ -147,7 +147,7 @@ fn zones(status: &Status) -> Table {
                 (None, false) => "not allowed".to_owned(),
             };
             [text::both_ways(&zone.name), zone.serial.to_string(), zone.records.to_string(), transfers]
-                .map(|words| words.as_str().into())
+                .map(|description| description.as_str().into())
                 .into()
         })
         .collect();
@@ -210,18 +210,18 @@ fn checks(status: &Status, in_full: bool) -> Table {
                 Verdict::Unknown => painted("unknown", Paint::Warn),
                 Verdict::Fail => painted("fail", Paint::Bad),
             };
-            let mut words = check.reason.clone();
+            let mut description = check.reason.clone();
             if let Some(newest) = &check.newest {
-                words.push_str(&format!(" · newest: {newest}"));
+                description.push_str(&format!(" · newest: {newest}"));
             }
             if let Some(seconds) = check.unknown_for {
                 let span = std::time::Duration::from_secs(seconds as u64);
-                words.push_str(&format!(" · not measurable for {}", rounded_span(span)));
+                description.push_str(&format!(" · not measurable for {}", rounded_span(span)));
             }
             if check.monitoring_only {
-                words.push_str(" · monitors only");
+                description.push_str(" · monitors only");
             }
-            vec![check.name.as_str().into(), verdict, words.into()]
+            vec![check.name.as_str().into(), verdict, description.into()]
         })
         .collect();
     Table::new(&["CHECK", "VERDICT", "WHY"], rows).with_notes(left_out)
@@ -305,10 +305,10 @@ fn kept_copies(status: &Status) -> Option<Table> {
 }
 
 /// A row below that of a group, for one of its voters or regions.
-fn part_of_group(name: &str, says: Cell, words: String) -> Vec<Cell> {
+fn part_of_group(name: &str, says: Cell, description: String) -> Vec<Cell> {
     let nothing = || Cell::from("");
     let name = format!("  {name}").into();
-    vec![name, nothing(), says, nothing(), nothing(), nothing(), nothing(), words.into()]
+    vec![name, nothing(), says, nothing(), nothing(), nothing(), nothing(), description.into()]
 }
 
 /// Result of the last request that needed a quorum.
@@ -325,9 +325,9 @@ fn proof(proof: Option<&ProofView>) -> Cell {
 fn describe_report(report: &MemberReport) -> String {
     let span = |seconds: u64| rounded_span(std::time::Duration::from_secs(seconds));
     match report.answered_ago {
-        Some(0) => report.words.clone(),
-        Some(seconds) => format!("{} · answered {} ago", report.words, span(seconds)),
-        None => format!("{} · has not answered yet", report.words),
+        Some(0) => report.description.clone(),
+        Some(seconds) => format!("{} · answered {} ago", report.description, span(seconds)),
+        None => format!("{} · has not answered yet", report.description),
     }
 }
 
@@ -381,16 +381,16 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Tab
                 AliasState::Unresolved | AliasState::Gone => Paint::Bad,
             };
             let addresses: Vec<_> = view.addresses.iter().map(ToString::to_string).collect();
-            let mut words = listed(&view.answers);
+            let mut description = listed(&view.answers);
             if !view.why.is_empty() {
-                words.push_str(&format!(" · {}", view.why));
+                description.push_str(&format!(" · {}", view.why));
             }
             vec![
                 text::both_ways(&view.target).into(),
                 painted(view.state.as_str(), paint),
                 view.since.map_or("-".to_owned(), |since| ago(since, now)).into(),
                 if addresses.is_empty() { "-".to_owned() } else { addresses.join(" ") }.into(),
-                words.into(),
+                description.into(),
             ]
         })
         .collect();
@@ -410,7 +410,7 @@ fn workflows(status: &Status) -> Table {
                 workflow.name.as_str().into(),
                 workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
                 painted(workflow.state.as_str(), paint),
-                workflow.words.as_str().into(),
+                workflow.description.as_str().into(),
             ]
         })
         .collect();
@@ -418,16 +418,16 @@ fn workflows(status: &Status) -> Table {
 }
 
 pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
-    let words: Vec<_> = answers
+    let description: Vec<_> = answers
         .iter()
         .map(|(region, share)| match share {
             Some(share) if answers.len() > 1 => format!("{region} {share}"),
             _ => region.clone(),
         })
         .collect();
-    match words.is_empty() {
+    match description.is_empty() {
         true => "nothing".to_owned(),
-        false => words.join(" + "),
+        false => description.join(" + "),
     }
 }
 

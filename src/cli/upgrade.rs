@@ -24,7 +24,7 @@ const SUCCESSOR_WAIT: Duration = Duration::from_secs(90);
 
 pub(super) fn run(common: &Common, wait: Duration) -> Done {
     let mut progress = Progress::new(wait);
-    let said = match obstacle(common) {
+    let message = match obstacle(common) {
         Ok(_) => request_with_progress(common, wait, &mut progress)?,
         // Earlier releases refuse this request.
         Err(Exit::No(_)) => {
@@ -33,7 +33,7 @@ pub(super) fn run(common: &Common, wait: Duration) -> Done {
         }
         Err(other) => return Err(other),
     };
-    text::print_message(common.output, &said);
+    text::print_message(common.output, &message);
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{listed, no_such, rounded_span, rounded_up_span};
-use pointsman_decide::{Present, Setup};
+use pointsman_decide::{LiveState, Setup};
 use pointsman_io::Clock;
 use pointsman_sim::predict::{Entry, EntryKind, Loss, Prediction, Start, WorkflowState, predict};
 
@@ -48,8 +48,8 @@ pub(super) fn load(common: &Common) -> Result<Arc<Setup>, Exit> {
 }
 
 /// The state of the daemon, which must run this setup.
-fn present(common: &Common, setup: &Setup) -> Result<Present, Exit> {
-    let present: Present = client::get(common, "/v1/present", &[])?;
+fn present(common: &Common, setup: &Setup) -> Result<LiveState, Exit> {
+    let present: LiveState = client::get(common, "/v1/present", &[])?;
     if present.fingerprint != setup.fingerprint() {
         return Err(Exit::No("the daemon has just been reloaded; try again".to_owned()));
     }

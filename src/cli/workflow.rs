@@ -67,11 +67,11 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
         WorkflowCommand::Retry(steered) => steer(common, steered, OrderVerb::Retry),
         WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, OrderVerb::Skip, None),
         WorkflowCommand::Resolve { steered, resolution } => {
-            let word = match resolution {
+            let verb = match resolution {
                 Resolution::Applied => OrderVerb::Applied,
                 Resolution::NotApplied => OrderVerb::NotApplied,
             };
-            steer(common, steered, word)
+            steer(common, steered, verb)
         }
     }
 }
@@ -79,8 +79,8 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 /// Starts an execution, and prints and returns the daemon's reply.
 fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
     let answer = order::send(common, why, what)?;
-    order::print_answer(common, &answer, json!({"execution": next_steps::execution_id(&answer.said)}));
-    Ok(answer.said)
+    order::print_answer(common, &answer, json!({"execution": next_steps::execution_id(&answer.message)}));
+    Ok(answer.message)
 }
 
 /// Checks workflow files one by one, with the code that also loads them.
@@ -188,7 +188,7 @@ fn list(common: &Common) -> Done {
                 workflow.name.as_str().into(),
                 workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
                 workflow.state.as_str().into(),
-                workflow.words.as_str().into(),
+                workflow.description.as_str().into(),
             ]
         })
         .collect();
@@ -254,8 +254,8 @@ fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
 fn why(view: &ExecutionView) -> Option<&str> {
     let why = view.why.as_deref()?;
     let explains = |decision: &Decision| {
-        let said = decision.what.split_once(": ").map_or(decision.what.as_str(), |(_, said)| said);
-        decision.what.contains(why) || why.ends_with(said)
+        let message = decision.what.split_once(": ").map_or(decision.what.as_str(), |(_, message)| message);
+        decision.what.contains(why) || why.ends_with(message)
     };
     (!view.decisions.iter().any(explains)).then_some(why)
 }
@@ -367,19 +367,19 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     out
 }
 
-fn steer_guarded(common: &Common, guarded: Guarded, word: OrderVerb, question: Option<String>) -> Done {
+fn steer_guarded(common: &Common, guarded: Guarded, verb: OrderVerb, question: Option<String>) -> Done {
     let even_if = EvenIf { contradictory: guarded.even_if_contradictory, ..guarded.even_if.into() };
-    steer_if(common, guarded.steered, word, question, even_if)
+    steer_if(common, guarded.steered, verb, question, even_if)
 }
 
-fn steer(common: &Common, steered: Steered, word: OrderVerb) -> Done {
-    steer_if(common, steered, word, None, EvenIf::default())
+fn steer(common: &Common, steered: Steered, verb: OrderVerb) -> Done {
+    steer_if(common, steered, verb, None, EvenIf::default())
 }
 
 fn steer_if(
     common: &Common,
     steered: Steered,
-    word: OrderVerb,
+    verb: OrderVerb,
     question: Option<String>,
     even_if: EvenIf,
 ) -> Done {
@@ -389,7 +389,7 @@ fn steer_if(
         (None, _) if why.idempotency_key.is_some() => {
             return Err(Exit::No("with `--idempotency-key`, name the execution".to_owned()));
         }
-        (None, _) => Subject::Execution(only_candidate(common, word)?),
+        (None, _) => Subject::Execution(only_candidate(common, verb)?),
         (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
         (Some((execution, _)), stage) => {
             // The id may be abbreviated; the daemon returns the full one.
@@ -398,7 +398,7 @@ fn steer_if(
         }
     };
     if let (Subject::Execution(id) | Subject::Stage { execution: id, .. }, None) = (&of, &question)
-        && word.answers_a_question()
+        && verb.answers_a_question()
         && common.remote.is_used()
     {
         // The API refuses the order; this shows what to send instead.
@@ -409,9 +409,9 @@ fn steer_if(
         }
     }
     let question = question.map(pointsman_workflow::QuestionId);
-    order::give(common, why, OrderKind::Steer { of: of.clone(), word, question, even_if })?;
-    next_steps::after_decision(common, &of, word);
-    if let (Subject::Execution(id), OrderVerb::Cancel) = (of, word)
+    order::give(common, why, OrderKind::Steer { of: of.clone(), verb, question, even_if })?;
+    next_steps::after_decision(common, &of, verb);
+    if let (Subject::Execution(id), OrderVerb::Cancel) = (of, verb)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()
     {
@@ -423,27 +423,27 @@ fn steer_if(
 }
 
 /// The execution to steer if the command names none: the only one for which `word` makes sense.
-fn only_candidate(common: &Common, word: OrderVerb) -> Result<ExecutionId, Exit> {
+fn only_candidate(common: &Common, verb: OrderVerb) -> Result<ExecutionId, Exit> {
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-    let takes = |view: &&ExecutionView| match word {
+    let takes = |view: &&ExecutionView| match verb {
         OrderVerb::Pause | OrderVerb::Cancel => true,
-        word => view.decisions.iter().any(|decision| decision.choices.contains(&word)),
+        verb => view.decisions.iter().any(|decision| decision.choices.contains(&verb)),
     };
     let open = executions.iter().filter(|view| !view.state.is_over());
     let mut meant: Vec<_> = open.clone().filter(takes).collect();
-    if meant.is_empty() && word == OrderVerb::Skip {
+    if meant.is_empty() && verb == OrderVerb::Skip {
         // The daemon explains why a stage that waits cannot be skipped.
         meant = open.filter(|view| view.decisions.iter().any(|decision| decision.stage.is_some())).collect();
     }
     match meant.as_slice() {
         [one] => Ok(one.id.clone()),
         [] => Err(Exit::No(format!(
-            "there is nothing to {word}: `pointsman workflow list` shows the state of each execution"
+            "there is nothing to {verb}: `pointsman workflow list` shows the state of each execution"
         ))),
         several => {
             let ids = several.iter().map(|view| format!("\n  {}", view.id));
             Err(Exit::No(format!(
-                "`{word}` applies to more than one execution; name one of them:{}",
+                "`{verb}` applies to more than one execution; name one of them:{}",
                 ids.collect::<String>()
             )))
         }

@@ -448,16 +448,16 @@ async fn a_mariadb_in_every_state() {
     assert_eq!(ask(&config).await, passed());
 
     // TiDB's errors after it has given up on PD, on a region, or on a conflicting transaction.
-    for (code, words) in
+    for (code, description) in
         [(9001, "PD server timeout"), (9005, "Region is unavailable"), (9007, "Write conflict")]
     {
         server.sql(&format!(
             "CREATE TRIGGER pointsman.refuses BEFORE INSERT ON pointsman.canary FOR EACH ROW
-             SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = '{words}'"
+             SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = '{description}'"
         ));
         match code {
             9007 => denied(&ask(&config).await, "error 9007"),
-            _ => failed(&ask(&config).await, words),
+            _ => failed(&ask(&config).await, description),
         }
         server.sql("DROP TRIGGER pointsman.refuses");
     }

@@ -172,8 +172,8 @@ async fn frozen_members_time_out_and_do_not_refuse() {
     .await;
     let views = ask(&etcd).await;
     for n in [leader, stopped] {
-        let words = "no answer within 1s (connected after";
-        assert!(matches!(&views[n], NodeView::Silent(why) if why.contains(words)), "{views:?}");
+        let description = "no answer within 1s (connected after";
+        assert!(matches!(&views[n], NodeView::Silent(why) if why.contains(description)), "{views:?}");
     }
     // A member that hangs does not delay the probes of the others.
     let started = now();

@@ -67,7 +67,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.until_region(1, "degraded");
     // Its failing requests may give the first reason, before the server has left the membership.
     until("the reason to name the membership", common::scene::PATIENCE, || {
-        scene.words().contains("not in membership")
+        scene.description().contains("not in membership")
     });
     scene.heal();
     scene.until("quorum");

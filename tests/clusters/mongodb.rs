@@ -217,11 +217,11 @@ for user, password, mechanism in [("pointsman", "pencil & paper", "SCRAM-SHA-256
     client.close()
 "#;
     let output = Command::new(&set.python).args(["-c", script, &set.ports[0].to_string()]).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let lines: Vec<&str> = said.lines().collect();
-    assert_eq!(lines.len(), 4, "{said}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(lines[..3].iter().all(|line| line.starts_with("True ") && line.ends_with(" 5")), "{said}");
-    assert_eq!(lines[3], "18", "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let lines: Vec<&str> = printed.lines().collect();
+    assert_eq!(lines.len(), 4, "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(lines[..3].iter().all(|line| line.starts_with("True ") && line.ends_with(" 5")), "{printed}");
+    assert_eq!(lines[3], "18", "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -93,7 +93,7 @@ fn stay(scene: &Scene<Mongodb>, hosts: &[usize], span: Duration) {
         assert!(
             hosts.iter().all(|host| scene.daemon.health(&format!("r{host}")) != "no_quorum"),
             "{}",
-            scene.words()
+            scene.description()
         );
         std::thread::sleep(Duration::from_millis(200));
     }

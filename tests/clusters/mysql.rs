@@ -53,13 +53,13 @@ clusters:
         judge(watched, group, &round, &mut self.memory, Clock.mono())
     }
 
-    async fn until(&mut self, verdict: Standing, words: &str) -> Judgement {
+    async fn until(&mut self, verdict: Standing, description: &str) -> Judgement {
         let mut last = None;
-        until_async(&format!("{verdict:?} and `{words}`"), Duration::from_secs(20), async || {
+        until_async(&format!("{verdict:?} and `{description}`"), Duration::from_secs(20), async || {
             let judgement = self.look().await;
             let so = judgement.verdict == verdict
-                && (judgement.reason.contains(words)
-                    || judgement.regions.values().any(|(_, reason)| reason.contains(words)));
+                && (judgement.reason.contains(description)
+                    || judgement.regions.values().any(|(_, reason)| reason.contains(description)));
             last = Some(judgement);
             so
         })

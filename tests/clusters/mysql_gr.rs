@@ -27,8 +27,8 @@ fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
     scene.until_region(0, "no_quorum");
     scene.until("degraded");
     scene.until_region(1, "degraded");
-    let words = scene.words();
-    assert!(words.contains("not in membership"), "{words}");
+    let description = scene.description();
+    assert!(description.contains("not in membership"), "{description}");
     scene.heal();
     // It repeats its old view of the group for some seconds, and then rejoins.
     scene.until("quorum");
@@ -63,8 +63,8 @@ fn three_of_five_members_may_fail_one_after_another() {
         scene.until_region(0, if gone == 2 { "healthy" } else { "degraded" });
     }
     assert!(scene.system.commits(0), "two that are left of five");
-    let words = scene.words();
-    assert!(words.contains("which proved that it commits"), "{words}");
+    let description = scene.description();
+    assert!(description.contains("which proved that it commits"), "{description}");
 
     for host in 2..5 {
         scene.start_member(host);
@@ -89,8 +89,8 @@ fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
     (0..3).for_each(|host| scene.hide(host));
     scene.until("degraded");
     scene.until_region(4, "degraded");
-    let words = scene.words();
-    assert!(words.contains("which proved that it commits"), "{words}");
+    let description = scene.description();
+    assert!(description.contains("which proved that it commits"), "{description}");
     scene.heal();
     scene.until("quorum");
 }

@@ -290,8 +290,8 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
         scene.daemon.metric(state) == Some(1.0)
     });
     let status = scene.daemon.get("/v1/status");
-    let words = status["workflows"][0]["words"].as_str().unwrap();
-    assert!(words.contains("a whole cluster is lost (eu-west/quorum/ledger-store"), "{words}");
+    let description = status["workflows"][0]["words"].as_str().unwrap();
+    assert!(description.contains("a whole cluster is lost (eu-west/quorum/ledger-store"), "{description}");
     let start = now();
     while now() - start < LONG_ENOUGH / 2 {
         assert!(never_empty(&scene), "serve_all");

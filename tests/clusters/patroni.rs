@@ -64,7 +64,7 @@ fn commits_that_wait_for_a_standby_are_a_loss() {
     }
     scene.until("no_quorum");
     assert_eq!(primary(&scene.net, 3), Some(first), "it is the primary, and commits nothing");
-    assert!(scene.words().contains("synchronous standby"), "{}", scene.words());
+    assert!(scene.description().contains("synchronous standby"), "{}", scene.words());
 }
 
 /// Two of five hosts may fail, including the primary's. With the third, etcd has no majority and nobody can

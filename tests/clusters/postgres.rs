@@ -166,8 +166,8 @@ async fn a_primary_and_its_standby() {
     // The server is frozen: it does not answer, though TCP connects.
     standby.pause();
     let view = ask_one(&options, standby.target()).await;
-    let words = "no answer within 1s500ms (connected after";
-    assert!(matches!(&view, NodeView::Silent(why) if why.contains(words)), "{view:?}");
+    let description = "no answer within 1s500ms (connected after";
+    assert!(matches!(&view, NodeView::Silent(why) if why.contains(description)), "{view:?}");
     standby.resume();
     standby.kill();
 }
@@ -301,21 +301,21 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
         };
         [verdict("east/replication/db"), verdict("west/quorum/db"), verdict("west/replication/db")]
     };
-    let words = |found: &[(Verdict, String); 3]| found.each_ref().map(|(verdict, _)| verdict.as_str());
-    assert_eq!(words(&ask().await), ["pass", "pass", "pass"]);
+    let description = |found: &[(Verdict, String); 3]| found.each_ref().map(|(verdict, _)| verdict.as_str());
+    assert_eq!(description(&ask().await), ["pass", "pass", "pass"]);
 
     standby.sql("SELECT pg_wal_replay_pause()");
     primary.sql("INSERT INTO orders (note) SELECT repeat('x', 500) FROM generate_series(1, 10000)");
     until_async("the lag to count", Duration::from_secs(10), async || {
         let found = ask().await;
-        words(&found) == ["pass", "pass", "fail"] && found[2].1.contains("behind, more than 1024 KiB")
+        description(&found) == ["pass", "pass", "fail"] && found[2].1.contains("behind, more than 1024 KiB")
     })
     .await;
 
     standby.sql("SELECT pg_wal_replay_resume()");
     primary.wait_for(&standby);
     let caught_up = now();
-    assert_eq!(words(&ask().await), ["pass", "pass", "fail"], "not before it has lasted");
+    assert_eq!(description(&ask().await), ["pass", "pass", "fail"], "not before it has lasted");
     until_async("the region to be back", Duration::from_secs(20), async || ask().await[2].0 == Verdict::Pass)
         .await;
     assert!(now() - caught_up >= Duration::from_secs(2));
@@ -468,7 +468,7 @@ async fn over_tls_with_the_name_verified() {
     // The password file is read again for every request.
     primary.password("points", "hunter2");
     let view = ask_one(&options, secure("localhost")).await;
-    let denied = |view: &NodeView, words: &str| matches!(view, NodeView::Denied(why) if why.contains(words) && !why.contains("hunter2"));
+    let denied = |view: &NodeView, description: &str| matches!(view, NodeView::Denied(why) if why.contains(description) && !why.contains("hunter2"));
     assert!(denied(&view, "password authentication failed"), "{view:?}");
     primary.password("points", "points");
     let view = ask_one(&options, secure("localhost")).await;

@@ -702,14 +702,14 @@ pub mod nomad {
             let others: Vec<String> =
                 others.map(|other| format!("{:?}", net.address(other).to_string())).collect();
             let settings = directory.with_extension("hcl");
-            let words = format!(
+            let description = format!(
                 "name = \"m{n}\"\ndata_dir = {directory:?}\nbind_addr = \"{own}\"\nlog_level = \"WARN\"\n\
                  disable_update_check = true\nleave_on_terminate = false\nacl {{ enabled = {acl} }}\n\
                  server {{\n  enabled = true\n  bootstrap_expect = {size}\n  \
                  server_join {{ retry_join = [{}], retry_interval = \"1s\" }}\n}}\n",
                 others.join(", ")
             );
-            std::fs::write(&settings, words).unwrap();
+            std::fs::write(&settings, description).unwrap();
             let mut command = net.on(n, nomad.to_str().unwrap());
             command.arg("agent").arg("-config").arg(settings);
             command
@@ -751,8 +751,8 @@ pub mod nomad {
             String::from_utf8_lossy(&put.output().unwrap().stdout).into_owned()
         };
         until("the first token", PATIENCE, || {
-            let said = ask("/v1/acl/bootstrap", &format!("{{\"BootstrapSecret\":\"{ROOT}\"}}"));
-            said.contains("AccessorID") || said.contains("already done")
+            let output = ask("/v1/acl/bootstrap", &format!("{{\"BootstrapSecret\":\"{ROOT}\"}}"));
+            output.contains("AccessorID") || output.contains("already done")
         });
         let rules = "agent { policy = \"read\" } namespace \"default\" { variables { path \"pointsman\" \
                      { capabilities = [\"write\"] } } }";
@@ -939,8 +939,8 @@ mod search {
                     "-d",
                     &body,
                 ]);
-                let said = String::from_utf8_lossy(&put.output().unwrap().stdout).into_owned();
-                said.contains("\"acknowledged\":true") || said.contains("resource_already_exists")
+                let output = String::from_utf8_lossy(&put.output().unwrap().stdout).into_owned();
+                output.contains("\"acknowledged\":true") || output.contains("resource_already_exists")
             });
         };
         let at_once = "\"index.unassigned.node_left.delayed_timeout\":\"0\"";

@@ -455,7 +455,7 @@ async fn tikv_in_every_state() {
 
     // Before the first store joins, or if the list of stores is denied, PD has its quorum and nothing is
     // known about the data.
-    let answers = |status, said: &str| Some((status, said.to_owned()));
+    let answers = |status, output: &str| Some((status, output.to_owned()));
     let young = answers(500, "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped");
     for answer in [young, answers(403, "denied")] {
         let mut leader = pd(1, Some(1), 5, &well, &regions);
@@ -534,7 +534,7 @@ async fn cockroachdbs_read_over_sql() {
         cluster::linearizable(&Net::new(), kind, &group.members[0]).await
     };
     let asked = async |read: &str, user: &str| asked_for(read, user, "10s").await;
-    let unmeasured = |result: &LinearizableResult, words: &str| matches!(result, LinearizableResult::Unmeasured(why) if why.contains(words));
+    let unmeasured = |result: &LinearizableResult, description: &str| matches!(result, LinearizableResult::Unmeasured(why) if why.contains(description));
     assert_eq!(asked("SELECT count(*) FROM canary", "web").await, LinearizableResult::Passed);
     let written = asked("INSERT INTO canary VALUES (1)", "web").await;
     assert!(unmeasured(&written, "read-only"), "{written:?}");

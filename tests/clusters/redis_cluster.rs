@@ -59,8 +59,8 @@ fn scene(name: &str, system: Cluster) -> Option<Scene<Cluster>> {
     let mut scene = Scene::prepare(name, 3, system)?;
     (0..3).for_each(|host| scene.start_member(host));
     let nodes: Vec<String> = (0..3).flat_map(|host| scene.system.members(&scene.net, host)).collect();
-    let all_say = |command: &str, words: &str| {
-        nodes.iter().all(|node| cli(&scene, &format!("-u redis://{node} {command}")).contains(words))
+    let all_say = |command: &str, description: &str| {
+        nodes.iter().all(|node| cli(&scene, &format!("-u redis://{node} {command}")).contains(description))
     };
     until("the nodes to listen", PATIENCE, || all_say("ping", "PONG"));
     let replicas = scene.system.nodes - 1;
@@ -82,7 +82,7 @@ fn loses_a_region_and_then_the_majority(name: &str, server: PathBuf) {
     scene.cut_off(0);
     scene.until_region(0, "no_quorum");
     scene.until("degraded");
-    assert!(!writes(&scene, 0) && writes(&scene, 1), "{}", scene.words());
+    assert!(!writes(&scene, 0) && writes(&scene, 1), "{}", scene.description());
     scene.heal();
     scene.until("quorum");
     scene.kill(1);

@@ -29,7 +29,7 @@ fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
     scene.until_region(0, "no_quorum");
     scene.until("degraded");
     scene.until_region(1, "degraded");
-    let words = scene.words();
+    let words = scene.description();
     assert!(words.contains("still takes writes as a master"), "{words}");
     scene.heal();
     // After healing it remains a master for some ten seconds, and no Sentinel objects.

@@ -83,7 +83,7 @@ pub struct Daemon {
 }
 
 /// Output and exit code of a command.
-pub struct Said {
+pub struct CommandOutput {
     pub code: Option<i32>,
     pub out: String,
     pub err: String,
@@ -241,15 +241,15 @@ impl Daemon {
     }
 
     /// Runs a command of the same binary against this daemon's configuration.
-    pub fn cli(&self, arguments: &[&str]) -> Said {
+    pub fn cli(&self, arguments: &[&str]) -> CommandOutput {
         pointsman(&self.config(), arguments)
     }
 
     /// The same, with `--output json`, parsed.
     #[track_caller]
     pub fn cli_json<T: serde::de::DeserializeOwned>(&self, arguments: &[&str]) -> T {
-        let said = self.cli(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_str(&said.out).unwrap_or_else(|why| panic!("{arguments:?}: {why}: {said}"))
+        let output = self.cli(&[arguments, &["--output", "json"]].concat());
+        serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{arguments:?}: {why}: {output}"))
     }
 
     /// Sends a request over HTTP, or over the control socket if there is no HTTP address. Returns status and
@@ -336,20 +336,20 @@ impl Drop for Daemon {
     }
 }
 
-impl Said {
+impl CommandOutput {
     pub fn succeeded(&self) -> bool {
         self.code == Some(0)
     }
 }
 
-impl From<Output> for Said {
+impl From<Output> for CommandOutput {
     fn from(Output { status, stdout, stderr }: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Self { code: status.code(), out: text(stdout), err: text(stderr) }
     }
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for CommandOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.out, self.err)
     }
@@ -373,7 +373,7 @@ pub fn command_of(program: &Path) -> Command {
 }
 
 /// Runs a command of the binary with a configuration file, and waits until it exits.
-pub fn pointsman(config: &Path, arguments: &[&str]) -> Said {
+pub fn pointsman(config: &Path, arguments: &[&str]) -> CommandOutput {
     binary().arg("--config").arg(config).args(arguments).output().unwrap().into()
 }
 

@@ -111,8 +111,8 @@ impl Etcd {
     /// Saves a snapshot of the first member, and returns its path.
     pub fn snapshot(&self) -> PathBuf {
         let path = self.scratch.path().join("snapshot");
-        let (saved, said) = self.ctl(0, &["snapshot", "save", path.to_str().unwrap()]);
-        assert!(saved, "{said}");
+        let (saved, output) = self.ctl(0, &["snapshot", "save", path.to_str().unwrap()]);
+        assert!(saved, "{output}");
         path
     }
 
@@ -252,8 +252,8 @@ impl Etcd {
     pub fn ctl(&self, n: usize, arguments: &[&str]) -> (bool, String) {
         let mut command = self.etcdctl(n);
         let output = self.members[n].host.run(|| command.args(arguments).output()).unwrap();
-        let said = if output.status.success() { output.stdout } else { output.stderr };
-        (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+        let printed = if output.status.success() { output.stdout } else { output.stderr };
+        (output.status.success(), String::from_utf8_lossy(&printed).into_owned())
     }
 
     /// Writes every change below a prefix to a file, from the first one on: the kind, the key and the value, each on a
@@ -294,9 +294,9 @@ impl Etcd {
             &["user", "grant-role", name, "pointsman"],
             &["auth", "enable"],
         ] {
-            let (done, said) = self.ctl(0, step);
+            let (done, output) = self.ctl(0, step);
             // The role `root` may or may not be there already.
-            assert!(done || step[1] == "grant-role", "{step:?}: {said}");
+            assert!(done || step[1] == "grant-role", "{step:?}: {output}");
         }
     }
 

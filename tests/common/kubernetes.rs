@@ -154,9 +154,10 @@ impl Kubernetes {
     /// Sends a request, which must succeed, and returns the object.
     pub fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let said = self.curl(method, path, &body);
-        let object: Value = serde_json::from_str(&said).unwrap_or_else(|why| panic!("{path}: {why}: {said}"));
-        assert_ne!(object["status"], "Failure", "{method} {path}: {said}");
+        let output = self.curl(method, path, &body);
+        let object: Value =
+            serde_json::from_str(&output).unwrap_or_else(|why| panic!("{path}: {why}: {output}"));
+        assert_ne!(object["status"], "Failure", "{method} {path}: {output}");
         object
     }
 

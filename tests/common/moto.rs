@@ -67,8 +67,8 @@ impl Moto {
             let of_set = ["Type", "SetIdentifier", "Weight"].map(|key| set[key].clone());
             let values =
                 set["ResourceRecords"].as_array().unwrap().iter().map(|record| record["Value"].clone());
-            let words = of_set.into_iter().chain(values).filter(|value| !value.is_null());
-            words
+            let description = of_set.into_iter().chain(values).filter(|value| !value.is_null());
+            description
                 .map(|word| word.as_str().map_or_else(|| word.to_string(), str::to_owned))
                 .collect::<Vec<_>>()
         };

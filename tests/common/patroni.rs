@@ -281,9 +281,9 @@ impl Region {
 pub fn primary(net: &Net, hosts: usize) -> Option<usize> {
     (0..hosts).find(|host| {
         let place = format!("{}:8008", net.address(*host));
-        let (_, said) =
+        let (_, output) =
             net.host(*host).run(|| http::request(&place, "GET", "/patroni", "", "")).unwrap_or_default();
-        said.contains("\"role\": \"master\"") && said.contains("\"state\": \"running\"")
+        output.contains("\"role\": \"master\"") && output.contains("\"state\": \"running\"")
     })
 }
 

@@ -565,14 +565,14 @@ impl Pooler {
 /// Runs SQL in a session of its own; returns the lines of all results, with columns separated by `|`. Starting `psql`
 /// would cost several times as much as the session.
 pub fn query(login: &str, sql: &str) -> Result<String, String> {
-    let words = |error: tokio_postgres::Error| {
+    let description = |error: tokio_postgres::Error| {
         error.as_db_error().map_or_else(|| error.to_string(), ToString::to_string)
     };
     let session = async {
         let opened = tokio::time::timeout(Duration::from_secs(5), tokio_postgres::connect(login, NoTls));
-        let (client, connection) = opened.await.map_err(|late| late.to_string())?.map_err(words)?;
+        let (client, connection) = opened.await.map_err(|late| late.to_string())?.map_err(description)?;
         let connection = tokio::spawn(connection);
-        let messages = client.simple_query(sql).await.map_err(words);
+        let messages = client.simple_query(sql).await.map_err(description);
         drop(client);
         let _ = connection.await;
         messages

@@ -112,7 +112,7 @@ regions:
         }));
         let took = now() - start;
         eprintln!("{verdict} after {:.1} s, by way of {seen:?}", took.as_secs_f32());
-        assert!(came.is_ok(), "no {verdict}, but {seen:?}; {}", self.words());
+        assert!(came.is_ok(), "no {verdict}, but {seen:?}; {}", self.description());
         took
     }
 
@@ -128,7 +128,7 @@ regions:
     }
 
     /// The health and reason that the daemon reports for every region, for messages.
-    pub fn words(&self) -> String {
+    pub fn description(&self) -> String {
         let regions = (0..self.hosts()).map(|host| {
             let region = self.daemon.region(&format!("r{host}"));
             format!("r{host}: {} {}", region["health"], region["why"])

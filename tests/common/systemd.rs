@@ -44,9 +44,10 @@ impl Systemd {
     pub fn ctl(&self, arguments: &[&str]) -> (bool, String) {
         let mut command = Command::new("/usr/bin/nsenter");
         command.args(["--mount", &format!("--target={}", self.program.pid()), "systemctl", "--user"]);
-        let said = environment(&mut command, self.scratch.path()).args(arguments).output().unwrap();
-        let text = [said.stdout, said.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned());
-        (said.status.success(), text.concat())
+        let output = environment(&mut command, self.scratch.path()).args(arguments).output().unwrap();
+        let text =
+            [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned());
+        (output.status.success(), text.concat())
     }
 
     /// Whether a service is `active`, `inactive`, `activating` …

@@ -86,12 +86,12 @@ impl Watch {
     /// The latest rounds, for messages.
     fn story(&self) -> String {
         let last = self.seen.iter().rev().take(12).rev();
-        let words = |(round, judgement): &(Round, Judgement)| {
+        let description = |(round, judgement): &(Round, Judgement)| {
             let views: Vec<&str> = round.views.iter().map(|view| view.as_str()).collect();
             let Judgement { verdict, reason, .. } = judgement;
             format!("\n{verdict:?}: {reason} {views:?}")
         };
         let tail = self.seen.last().map(|(round, _)| format!("\n{round:#?}")).unwrap_or_default();
-        last.map(words).collect::<String>() + &tail
+        last.map(description).collect::<String>() + &tail
     }
 }

@@ -53,7 +53,7 @@ const ALL: [Failure; 10] = [
 ];
 
 impl Failure {
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Nothing => "nothing",
             UplinkLost => "uplink lost",
@@ -184,11 +184,11 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                     OneRegionFlaps => is_down && odd,
                     OneRegionDown | TwoRegionsDown | AllRegionsDown => is_down,
                 };
-            let words = String::new();
+            let description = String::new();
             let (heard, finding, took) = match (failing && failure == ResolverDead && by_name, silent) {
-                (true, _) => (false, Finding::Unknown(words), TIMEOUT),
-                (_, true) => (false, Finding::Fail(words), TIMEOUT),
-                _ => (true, Finding::Pass(words), Duration::from_millis(rng.u64(5..150))),
+                (true, _) => (false, Finding::Unknown(description), TIMEOUT),
+                (_, true) => (false, Finding::Fail(description), TIMEOUT),
+                _ => (true, Finding::Pass(description), Duration::from_millis(rng.u64(5..150))),
             };
             found.insert(number, (heard, finding, took));
             queue.push(std::cmp::Reverse((at + took, true, number)));
@@ -283,7 +283,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             let _ = writeln!(
                 table,
                 "| {name} | {} | {} | {} | {} | {} | {slowest} |",
-                failure.words(),
+                failure.description(),
                 sum.runs,
                 sum.blind,
                 sum.wrongly,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::{Index as _, Mono, Now, Prefix, Timestamp};
-use pointsman_decide::{Conditions, Daemon, RegionCondition, Restored, ServiceCondition, Setup};
+use pointsman_decide::{Daemon, RegionCondition, Restored, ServiceCondition, Setup, TrafficConditions};
 use pointsman_diff::{Answer, AnswerChange, Diff, Edit, Hazard, Section, compare};
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_health::{Finding, Sample};
@@ -77,7 +77,7 @@ fn valid<T>(loaded: Result<T, pointsman_base::Diagnostics>) -> T {
 }
 
 #[track_caller]
-fn compared(path: &Path, old: &Setup, conditions: &Conditions) -> sys::Comparison {
+fn compared(path: &Path, old: &Setup, conditions: &TrafficConditions) -> sys::Comparison {
     valid(valid(sys::ConfigFile::read(path)).compare(None, old, conditions))
 }
 
@@ -175,7 +175,7 @@ impl Model {
 }
 
 /// The table and the conditions of a daemon whose checks fail in these regions.
-fn run(setup: &Arc<Setup>, lost: &[&str]) -> (Arc<Table>, Conditions) {
+fn run(setup: &Arc<Setup>, lost: &[&str]) -> (Arc<Table>, TrafficConditions) {
     let now = Now { mono: Mono(Duration::from_secs(1)), wall: Timestamp::UNIX_EPOCH };
     let mut daemon =
         Daemon::new(Arc::clone(setup), Restored::nothing(), Some("no store".into()), Rng::with_seed(1));
@@ -327,7 +327,11 @@ const SHOP: &str = "services:\n  shop: {names: [shop.x.test], policy: {failover:
                     answers: {a: 192.0.2.1, b: 192.0.2.2, c: 192.0.2.3}}\n";
 
 /// Compares [`SHOP`] with an edited copy in another directory.
-fn edited(name: &str, edit: impl Fn(String) -> String, conditions: &Conditions) -> (Diff, Vec<Hazard>) {
+fn edited(
+    name: &str,
+    edit: impl Fn(String) -> String,
+    conditions: &TrafficConditions,
+) -> (Diff, Vec<Hazard>) {
     let (old, new) = (Home::new(&format!("{name}-old")), Home::new(&format!("{name}-new")));
     let old = valid(sys::load_for_analysis(&old.write(SHOP, ""))).0;
     let path = new.write(SHOP, "");
@@ -342,7 +346,7 @@ fn settings(diff: &Diff) -> Vec<(Section, &str, Edit)> {
 
 #[test]
 fn changes_that_no_answer_shows_yet_are_reported() {
-    let good_day = Conditions::default();
+    let good_day = TrafficConditions::default();
     let (diff, _) = edited("dormant", |text| text.replace("192.0.2.3", "192.0.2.33"), &good_day);
     assert!(diff.answers.is_empty());
     assert_eq!(settings(&diff), [(Section::Service, "shop", Edit::Changed)]);
@@ -358,7 +362,7 @@ fn changes_that_no_answer_shows_yet_are_reported() {
 fn the_order_and_the_directory_of_files_do_not_count() {
     let first = "  a: {layers: {reach: [{tcp: '127.0.0.1:9'}]}}\n";
     let reordered = |text: String| text.replace(first, "").replace("services:", &format!("{first}services:"));
-    assert_eq!(edited("order", reordered, &Conditions::default()).0, Diff::default());
+    assert_eq!(edited("order", reordered, &TrafficConditions::default()).0, Diff::default());
 
     // The examples have every key, secrets that do not exist, and signed zones without keys.
     let copy = Home::new("copy");
@@ -373,9 +377,9 @@ fn the_order_and_the_directory_of_files_do_not_count() {
     for file in ["config/reference.yaml", "config/pointsman.yaml"] {
         let old = valid(sys::load_for_analysis(&repository().join(file))).0;
         let sys::Comparison { setup: new, hazards, .. } =
-            compared(&copy.0.join(file), &old, &Conditions::default());
+            compared(&copy.0.join(file), &old, &TrafficConditions::default());
         assert_eq!(
-            (compare(&old, &new, &Conditions::default()), hazards),
+            (compare(&old, &new, &TrafficConditions::default()), hazards),
             (Diff::default(), Vec::new()),
             "{file}"
         );
@@ -396,8 +400,8 @@ fn the_order_and_the_directory_of_files_do_not_count() {
         std::fs::read_to_string(&path).unwrap().replace("      for: 10s ", "      for: 11s "),
     )
     .unwrap();
-    let new = compared(&path, &old, &Conditions::default()).setup;
-    let diff = compare(&old, &new, &Conditions::default());
+    let new = compared(&path, &old, &TrafficConditions::default()).setup;
+    let diff = compare(&old, &new, &TrafficConditions::default());
     let triggers = ["make-room when eu-west returns", "reference when eu-west fails"];
     assert_eq!(settings(&diff), triggers.map(|name| (Section::Trigger, name, Edit::Changed)));
 }
@@ -409,9 +413,9 @@ fn a_service_is_stranded_only_by_the_change_and_not_by_an_outage() {
             health: Some(pointsman_base::Health::Unreachable),
             ..RegionCondition::default()
         };
-        Conditions {
+        TrafficConditions {
             regions: regions.iter().map(|name| ((*name).to_owned(), lost)).collect(),
-            ..Conditions::default()
+            ..TrafficConditions::default()
         }
     };
     let only_a = |text: String| text.replace("[a, b, c]", "[a]").replace(", b: 192.0.2.2, c: 192.0.2.3", "");
@@ -420,7 +424,8 @@ fn a_service_is_stranded_only_by_the_change_and_not_by_an_outage() {
     assert_eq!(edited("outage", only_a, &down(&["a", "b", "c"])).1.len(), 0);
 
     let dialled = ServiceCondition { dial: [("b".to_owned(), 100)].into(), ..ServiceCondition::default() };
-    let dialled = Conditions { services: [("shop".to_owned(), dialled)].into(), ..Conditions::default() };
+    let dialled =
+        TrafficConditions { services: [("shop".to_owned(), dialled)].into(), ..TrafficConditions::default() };
     let (diff, _) = edited("dial", only_a, &dialled);
     assert_eq!(diff.dials[0].lost_regions, ["b"]);
     assert_eq!(diff.answers[0].before.variants()[0].regions, ["b"]);

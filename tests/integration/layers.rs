@@ -11,7 +11,8 @@ use pointsman_test_support::repository;
 /// Crates that act on the outside world. They share `io`, and do not depend on each other.
 const ADAPTERS: [&str; 6] = ["probe", "agent", "serve", "notify", "store", "sys"];
 /// All other crates that are not pure. A new crate is pure unless it is listed.
-const IMPURE: [&str; 7] = ["io", "log", "rfc2136", "control", "admin", "demo", "test-support"];
+const IMPURE: [&str; 8] =
+    ["io", "external-zone", "log", "rfc2136", "control", "admin", "demo", "test-support"];
 const IO_LIBRARIES: [&str; 9] =
     ["tokio", "mio", "socket2", "rustix", "reqwest", "hyper", "redb", "metrics", "tracing-subscriber"];
 const UNSAFE_FILE: &str = "crates/serve/src/mmsg.rs";
@@ -39,9 +40,13 @@ fn pure_crates() -> Vec<String> {
 
 /// The packages that a crate depends on, directly or not, outside its tests.
 fn dependencies(name: &str) -> Vec<String> {
+    dependencies_of(&format!("pointsman-{name}"))
+}
+
+fn dependencies_of(package: &str) -> Vec<String> {
     let tree = Command::new(env!("CARGO"))
         .args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--package"])
-        .arg(format!("pointsman-{name}"))
+        .arg(package)
         .current_dir(repository())
         .output()
         .unwrap();
@@ -121,4 +126,71 @@ fn the_scan_skips_unit_tests_only() {
         "#[cfg(test)]\nmod tests;\nuse std::fs; // why\nmod tests {\n    use std::env;\n}\nuse std::thread;";
     let found: Vec<_> = code(text).into_iter().filter(|(_, line)| line.contains("std")).collect();
     assert_eq!(found, [(3, "use std::fs; "), (7, "use std::thread;")]);
+}
+
+#[test]
+fn stores_and_agents_do_not_depend_on_decisions() {
+    for name in ["store", "agent"] {
+        assert!(!dependencies(name).contains(&"pointsman-decide".to_owned()), "{name} depends on decide");
+    }
+}
+
+#[test]
+fn the_release_has_no_code_for_tests() {
+    let packages = dependencies_of("pointsman");
+    let has = |name| packages.contains(&format!("pointsman-{name}"));
+    assert_eq!(["sim", "testbed", "test-support"].map(has), [true, false, false]);
+}
+
+/// The files of a crate without its tests, each with its lines of code.
+fn product_code(name: &str) -> Vec<(PathBuf, Vec<String>)> {
+    let files = source_files(&repository().join("crates").join(name)).into_iter();
+    let files = files.filter(|path| !path.ends_with("tests.rs")).map(|path| {
+        let text = fs::read_to_string(&path).unwrap();
+        let lines = code(&text).into_iter().map(|(_, line)| line.to_owned());
+        (path, lines.filter(|line| !line.trim().is_empty()).collect())
+    });
+    files.collect()
+}
+
+#[test]
+fn no_crate_has_more_than_20_000_lines_of_code() {
+    for name in pure_crates().iter().map(String::as_str).chain(ADAPTERS).chain(IMPURE) {
+        let lines: usize = product_code(name).iter().map(|(_, lines)| lines.len()).sum();
+        assert!(lines <= 20_000, "{name} has {lines} lines: move a part into a crate of its own");
+    }
+}
+
+#[test]
+fn the_daemon_only_sequences_its_parts() {
+    let has = |line: &str, name| line.split(|c: char| !c.is_alphanumeric()).any(|token| token == name);
+    let mut files = product_code("decide");
+    files.retain(|(path, lines)| !path.ends_with("lib.rs") && lines.iter().any(|line| has(line, "Daemon")));
+    let paths: Vec<_> = files.iter().map(|(path, _)| path).collect();
+    assert!(paths.len() <= 4, "a part takes what it reads as arguments, never the daemon: {paths:#?}");
+    let mut is_inside = false;
+    let methods = files.iter().flat_map(|(_, lines)| lines).filter(|line| {
+        is_inside = *line == "impl Daemon {" || (is_inside && *line != "}");
+        is_inside && has(line, "fn")
+    });
+    let methods = methods.count();
+    assert!((1..=150).contains(&methods), "Daemon has {methods} methods: move the new ones to a part");
+}
+
+#[test]
+fn the_top_level_has_only_known_files() {
+    const KNOWN: &str = ".ci .config .gitignore ARCHITECTURE.md CHANGELOG.md Cargo.lock Cargo.toml LICENSE-APACHE \
+        LICENSE-MIT Makefile README.md benches build.rs clippy.toml config crates debian deny.toml deploy docs \
+        rustfmt.toml src systemd tests zones";
+    let tracked = Command::new("git").arg("ls-files").current_dir(repository()).output();
+    let tracked = tracked.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default();
+    for entry in fs::read_dir(repository()).unwrap().map(Result::unwrap) {
+        let name = entry.file_name().into_string().unwrap();
+        // A source archive has no index, and its other directories may be build output.
+        let is_source = match tracked.is_empty() {
+            true => entry.path().is_file() && !name.starts_with('.'),
+            false => tracked.lines().any(|path| path.split('/').next() == Some(&name)),
+        };
+        assert!(!is_source || KNOWN.split(' ').any(|known| known == name), "`{name}` is unexpected");
+    }
 }

@@ -321,8 +321,8 @@ fn errors_in_the_configuration_are_explained() {
         (with("push: {token: {env: T}}, stale_after: 0s"), "not between 1s and 24h"),
     ] {
         let loaded = load("a", "", &[("eu", &keys), ("us", "")]);
-        let said = loaded.map_or_else(|errors| errors, |(_, warnings)| warnings).render(false);
-        assert!(said.contains(message), "{keys}: {said}");
+        let output = loaded.map_or_else(|errors| errors, |(_, warnings)| warnings).render(false);
+        assert!(output.contains(message), "{keys}: {output}");
     }
     let slow = setup("a", "", &[("eu", &with(&query.replace("up}", "up, interval: 1m}"))), ("us", "")]);
     let load = slow.config.regions.get("eu").unwrap().load.clone().unwrap();

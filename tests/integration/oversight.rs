@@ -181,7 +181,7 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
     sites.run("fws", 15);
     assert_eq!((started(&sites), sites.sent("Rebuild fra from ams?")), ([1, 1], 1), "{:#?}", sites.messages);
     let of = Subject::Execution(sites.daemons[1].execution("rejoin", sites.now).unwrap().id);
-    let what = OrderKind::Steer { of, word: OrderVerb::Cancel, question: None, even_if: EvenIf::default() };
+    let what = OrderKind::Steer { of, verb: OrderVerb::Cancel, question: None, even_if: EvenIf::default() };
     sites.daemons[1]
         .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, sites.now)
         .unwrap();

@@ -237,7 +237,7 @@ fn weighty(tree: &Tree) -> Vec<RegionId> {
         Tree::Region(region) => vec![*region],
         Tree::First(parts) | Tree::All(parts) => parts.iter().flat_map(weighty).collect(),
         Tree::Several { of, .. } | Tree::Rule(of) => weighty(of),
-        Tree::Lot(parts) => {
+        Tree::Weighted(parts) => {
             parts.iter().filter(|(weight, _)| *weight > 0).flat_map(|(_, part)| weighty(part)).collect()
         }
         Tree::Sticky { among, .. } => {
@@ -256,7 +256,7 @@ fn drawn(answers: &Answers, client: &Client, rng: &mut Rng) -> (Vec<SetId>, u8) 
 #[test]
 fn no_policy_ever_leaves_a_name_empty() {
     let mut rng = Rng::with_seed(1);
-    let (mut read, mut said_nothing, mut spared) = (0, 0, 0);
+    let (mut read, mut is_silent, mut spared) = (0, 0, 0);
     let mut by_rule = BTreeMap::<String, u32>::new();
     for round in 0..400 {
         let world = if round % 40 == 0 { Some(world(&mut rng)) } else { None }.unwrap_or_default();
@@ -283,7 +283,7 @@ fn no_policy_ever_leaves_a_name_empty() {
                 let says_so = matches!(service.all_down, AllDown::Nodata | AllDown::Servfail);
                 if outcome.rule == Rule::AllDown && says_so {
                     assert!(matches!(outcome.pick, Pick::Nodata | Pick::Servfail), "{text}");
-                    said_nothing += 1;
+                    is_silent += 1;
                     continue;
                 }
                 assert!(!regions.is_empty(), "{text}: {outcome:?}");
@@ -316,7 +316,7 @@ fn no_policy_ever_leaves_a_name_empty() {
             }
         }
     }
-    assert!(read > 150 && said_nothing > 100, "{read} policies read, {said_nothing} times nothing");
+    assert!(read > 150 && is_silent > 100, "{read} policies read, {is_silent} times nothing");
     assert!(spared > 20, "{spared} times a region of weight 0 was there and not needed");
     assert!(by_rule.len() >= 8 && by_rule.values().all(|count| *count > 10), "{by_rule:?}");
 }
@@ -451,7 +451,7 @@ impl Bench {
         let tree = &audience.trees()[usize::from(class)];
         let scene = scene(&self.config, &self.state);
         let reasons = reasons(service, tree, &scene, choice.outcome(class).unwrap());
-        reasons.into_iter().map(|reason| format!("{} {}", reason.region, reason.words)).collect()
+        reasons.into_iter().map(|reason| format!("{} {}", reason.region, reason.description)).collect()
     }
 
     /// Sends a query from this resolver address, with a client subnet option if one is given.
@@ -544,11 +544,11 @@ fn a_region_of_weight_0_serves_when_nothing_else_does() {
         }
     }
     let services = services("{failover: [{weighted: {eu: 0, us: 100}}, ap]}");
-    let said = Bench::new(&services, &["us"]).explain(GB);
-    assert_eq!(said[0], "eu healthy; fit, but its weight is 0: ap comes first");
-    assert_eq!(said[2], "ap healthy; chosen");
-    let said = Bench::new(&services, &["us", "ap"]).explain(GB);
-    assert_eq!(said[0], "eu healthy; chosen as the last resort: its weight is 0");
+    let output = Bench::new(&services, &["us"]).explain(GB);
+    assert_eq!(output[0], "eu healthy; fit, but its weight is 0: ap comes first");
+    assert_eq!(output[2], "ap healthy; chosen");
+    let output = Bench::new(&services, &["us", "ap"]).explain(GB);
+    assert_eq!(output[0], "eu healthy; chosen as the last resort: its weight is 0");
 }
 
 #[test]
@@ -615,9 +615,9 @@ fn a_flip_does_not_change_the_scopes_of_sticky_clients() {
     let bound = "{sticky: {among: [eu, us], prefix: {ipv4: 13}}}";
     let by_place = format!("{{geo: {{rules: [{{networks: [inside], to: {bound}}}], default: ap}}}}");
     // A weighted choice with a sticky branch has the branch's scope, whichever branch is chosen.
-    let by_lot = format!("{{weighted: [{{weight: 1, to: {bound}}}, {{weight: 1, to: ap}}]}}");
+    let by_weight = format!("{{weighted: [{{weight: 1, to: {bound}}}, {{weight: 1, to: ap}}]}}");
     for (policy, scopes) in
-        [(by_place, [13, 5]), (format!("{{failover: [{bound}, ap]}}"), [13, 13]), (by_lot, [13, 13])]
+        [(by_place, [13, 5]), (format!("{{failover: [{bound}, ap]}}"), [13, 13]), (by_weight, [13, 13])]
     {
         let services = format!("  s: {{names: [s.example.com], answers: {answers}, policy: {policy}}}\n");
         for lost in [&[][..], &["us"], &["eu"], &["eu", "us"], &["ap"], &["eu", "us", "ap"]] {

@@ -69,7 +69,7 @@ struct Shape {
     /// Whether it is serialised too.
     is_stored: bool,
     /// Keys of a struct, or names of an enum's variants.
-    words: BTreeSet<String>,
+    description: BTreeSet<String>,
     /// Keys of the structs that may share a mapping with it.
     beside: Vec<BTreeSet<String>>,
 }
@@ -77,9 +77,10 @@ struct Shape {
 impl Shape {
     /// Whether a mapping with these keys may be of this type.
     fn fits(&self, keys: &BTreeSet<String>) -> bool {
-        let known =
-            |other: &BTreeSet<String>| keys.iter().all(|key| self.words.contains(key) || other.contains(key));
-        !self.closed || keys.is_subset(&self.words) || self.beside.iter().any(known)
+        let known = |other: &BTreeSet<String>| {
+            keys.iter().all(|key| self.description.contains(key) || other.contains(key))
+        };
+        !self.closed || keys.is_subset(&self.description) || self.beside.iter().any(known)
     }
 }
 
@@ -132,7 +133,7 @@ fn shapes(path: &str) -> Vec<Shape> {
                 let name = item.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
                 let word = rename.take().map_or_else(|| snake(name), str::to_owned);
                 assert!(!word.is_empty(), "{path}: {line}");
-                shape.words.insert(word);
+                shape.description.insert(word);
             }
         }
     }
@@ -141,7 +142,7 @@ fn shapes(path: &str) -> Vec<Shape> {
         let owns: BTreeSet<&str> =
             source.split(alias).skip(1).filter_map(|rest| rest.split('>').next()).collect();
         let words_of = |wanted: &dyn Fn(&str) -> bool| -> Vec<BTreeSet<String>> {
-            shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.words.clone()).collect()
+            shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.description.clone()).collect()
         };
         let (own, shared_words) = (words_of(&|name| owns.contains(name)), words_of(&|name| name == shared));
         for shape in &mut shapes {
@@ -173,7 +174,7 @@ struct Found {
     /// The keys of each mapping.
     mappings: Vec<BTreeSet<String>>,
     /// Every key, and every scalar value.
-    words: BTreeSet<String>,
+    description: BTreeSet<String>,
 }
 
 impl Found {
@@ -197,12 +198,12 @@ impl Found {
         match &node.value {
             Value::Map(entries) => {
                 let keys: BTreeSet<String> = entries.iter().map(|(key, _)| key.text.clone()).collect();
-                self.words.extend(keys.iter().cloned());
+                self.description.extend(keys.iter().cloned());
                 self.mappings.push(keys);
                 entries.iter().for_each(|(_, value)| self.visit(value));
             }
             Value::List(items) => items.iter().for_each(|item| self.visit(item)),
-            Value::Text(text) => drop(self.words.insert(text.clone())),
+            Value::Text(text) => drop(self.description.insert(text.clone())),
             _ => {}
         }
     }
@@ -210,10 +211,10 @@ impl Found {
     /// Names that a type has and the reference never shows. A key counts only in a mapping that may be of this type.
     fn missing(&self, shape: &Shape) -> Vec<String> {
         let shown: BTreeSet<&String> = match shape.is_enum {
-            true => self.words.iter().collect(),
+            true => self.description.iter().collect(),
             false => self.mappings.iter().filter(|keys| shape.fits(keys)).flatten().collect(),
         };
-        let absent = shape.words.iter().filter(|word| !shown.contains(word));
+        let absent = shape.description.iter().filter(|word| !shown.contains(word));
         absent.map(|word| format!("{}: {word}", shape.name)).collect()
     }
 }
@@ -291,9 +292,9 @@ fn every_enum_value_is_shown() {
         let shapes = shapes(file);
         let shape = shapes.iter().find(|shape| shape.name == name).unwrap();
         let text = text(reference).to_lowercase();
-        let said: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
-        for word in &shape.words {
-            assert!(said.contains(word.as_str()), "{reference} does not say `{word}` of {file}, {name}");
+        let output: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        for word in &shape.description {
+            assert!(output.contains(word.as_str()), "{reference} does not say `{word}` of {file}, {name}");
         }
     }
 }

@@ -130,8 +130,8 @@ fn invalid_views_are_refused_with_a_hint() {
         ("www ALIAS lb.test.", "write the addresses"),
         ("@ CNAME lb.test.", "write addresses"),
     ] {
-        let said = parse(text).unwrap_err().render(false);
-        assert!(said.contains("view:2:1") && said.contains(cure), "{said}");
+        let output = parse(text).unwrap_err().render(false);
+        assert!(output.contains("view:2:1") && output.contains(cure), "{output}");
     }
     assert!(parse("www CNAME a\nwww A 192.0.2.1").unwrap_err().render(false).contains("cannot coexist"));
     assert!(parse("www CNAME lb.test.").is_ok());

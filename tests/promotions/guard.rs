@@ -71,8 +71,8 @@ impl Guard {
         forget
             .args(["guard", "db", REGIONS[region], "--forget", "--site=site0", "--config"])
             .arg(configuration);
-        let said = forget.output().unwrap();
-        assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+        let output = forget.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// How often the guard has stopped its server.

@@ -102,7 +102,7 @@ fn remove(path: &Path) -> Result<(), Flag> {
         std::fs::remove_file(path).unwrap();
         return Ok(());
     }
-    let said = binary().args(["agent", "discard"]).arg(path).output().unwrap();
-    let refusal = || Flag(Breach::Leftover, String::from_utf8_lossy(&said.stderr).into_owned());
-    said.status.success().then_some(()).ok_or_else(refusal)
+    let output = binary().args(["agent", "discard"]).arg(path).output().unwrap();
+    let refusal = || Flag(Breach::Leftover, String::from_utf8_lossy(&output.stderr).into_owned());
+    output.status.success().then_some(()).ok_or_else(refusal)
 }

@@ -60,17 +60,17 @@ fn write_options(server: &Server, more: &str) {
 pub fn command_line(server: &Server) -> Vec<String> {
     let file = format!("--defaults-file={}", options(server).display());
     let common = [SERVER, &file, "--user=root", "--skip-name-resolve"];
-    let mut words: Vec<String> =
+    let mut description: Vec<String> =
         common.into_iter().chain(STORAGE).chain(REPLICATION).map(str::to_owned).collect();
     let directory = server.directory().display();
-    words.extend([
+    description.extend([
         format!("--bind-address={}", server.host.address),
         format!("--datadir={}", server.data().display()),
         format!("--socket={directory}/socket"),
         format!("--pid-file={directory}/pid"),
         format!("--tmpdir={directory}"),
     ]);
-    words
+    description
 }
 
 /// Creates the data directory that every server starts from. Its binary log is empty.

@@ -54,9 +54,9 @@ fn question(execution: &Value) -> String {
 fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), String> {
     let asking = cluster.sites.executions().into_iter().rfind(is_open);
     let reason = if command.starts_with("guard") { "" } else { " --reason advised" };
-    let said = cluster.sites.run(&format!("{command}{reason}"));
-    if !said.succeeded() {
-        return Err(said.to_string());
+    let output = cluster.sites.run(&format!("{command}{reason}"));
+    if !output.succeeded() {
+        return Err(output.to_string());
     }
     if let Some(asking) = asking.filter(|_| command.contains("workflow approve")) {
         let question = question(&asking);

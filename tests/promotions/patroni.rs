@@ -14,10 +14,10 @@ pub fn command_line(server: &Server) -> Vec<String> {
     // Without a namespace, PR_SET_CHILD_SUBREAPER (36) keeps PostgreSQL among the shell's descendants.
     const REAPER: &str =
         "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); os.execvp('sh', sys.argv[1:])";
-    let mut words = as_postgres("/usr/bin/python3");
-    words.extend(["-c", REAPER, "sh", "-c", INIT].map(str::to_owned));
-    words.push(server.directory().join("patroni.yml").display().to_string());
-    words
+    let mut description = as_postgres("/usr/bin/python3");
+    description.extend(["-c", REAPER, "sh", "-c", INIT].map(str::to_owned));
+    description.push(server.directory().join("patroni.yml").display().to_string());
+    description
 }
 
 /// Writes the server's `patroni.yml`. `store` is the URL of etcd and `scope` the name of the Patroni cluster, which is a

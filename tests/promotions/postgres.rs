@@ -54,18 +54,18 @@ const SCHEMA: [&str; 14] = [
 
 /// The start of a command line that runs a program as the user `postgres`.
 pub fn as_postgres(program: &str) -> Vec<String> {
-    let words =
+    let description =
         ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=KILL", program];
-    words.map(str::to_owned).into()
+    description.map(str::to_owned).into()
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
-    let mut words = as_postgres(&format!("{BINARIES}/postgres"));
-    words.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
-    words.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
+    let mut description = as_postgres(&format!("{BINARIES}/postgres"));
+    description.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
+    description.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
     let archive = format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && : > ../archived-%f");
-    words.extend(["--archive_mode=on".to_owned(), archive]);
-    words
+    description.extend(["--archive_mode=on".to_owned(), archive]);
+    description
 }
 
 pub fn has_archived(server: &Server, segment: &str) -> bool {

@@ -50,9 +50,9 @@ pub fn run(
     had.extend(history.lost_in(region));
     let (began, name) = (now(), REGIONS[region]);
     let order = format!("workflow run {WORKFLOW} --from {} --to {name} --reason repair", REGIONS[writer]);
-    let said = cluster.sites.run(&order);
+    let printed = cluster.sites.run(&order);
     let newest = cluster.sites.executions().into_iter().rfind(|execution| execution["workflow"] == WORKFLOW);
-    let Some(id) = newest.filter(|_| said.succeeded()).map(|execution| text(&execution["id"]).to_owned())
+    let Some(id) = newest.filter(|_| printed.succeeded()).map(|execution| text(&execution["id"]).to_owned())
     else {
         return Ok(false);
     };

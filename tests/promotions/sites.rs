@@ -10,7 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::common::client;
-use crate::common::daemon::{Daemon, Said};
+use crate::common::daemon::{CommandOutput, Daemon};
 use crate::common::net::{Host, Net};
 use crate::layout::{Layout, SERVICE_NAME};
 use crate::story::{Story, now};
@@ -145,14 +145,14 @@ impl<'a> Sites<'a> {
     }
 
     /// Runs a command at the leading site, and notes it in the story with its output.
-    pub fn run(&self, arguments: &str) -> Said {
+    pub fn run(&self, arguments: &str) -> CommandOutput {
         let site = self.leader();
         let mut command = binary();
         command.env("POINTSMAN_CONFIG", self.sites[site].daemon.config());
         command.env("POINTSMAN_SITE", format!("site{site}"));
-        let said = Said::from(command.args(arguments.split_whitespace()).output().unwrap());
-        self.story.note(format!("$ pointsman {arguments}\n{said}"));
-        said
+        let output = CommandOutput::from(command.args(arguments.split_whitespace()).output().unwrap());
+        self.story.note(format!("$ pointsman {arguments}\n{output}"));
+        output
     }
 
     /// Whether a daemon has logged this event since the last call.

@@ -56,12 +56,13 @@ impl Pebble {
     /// Runs a client to fetch a certificate, and checks that this file contains the certificate.
     fn issues(&self, client: &mut Command, daemon: &Daemon, certificate: &str) {
         let output = client.output().unwrap();
-        let said =
-            [output.stdout, output.stderr].map(|said| String::from_utf8_lossy(&said).into_owned()).concat();
+        let printed = [output.stdout, output.stderr]
+            .map(|printed| String::from_utf8_lossy(&printed).into_owned())
+            .concat();
         let log = std::fs::read_to_string(self.scratch.path().join("log")).unwrap();
-        assert!(output.status.success(), "{said}\n{log}\n{}", daemon.log());
+        assert!(output.status.success(), "{printed}\n{log}\n{}", daemon.log());
         let certificate = std::fs::read_to_string(self.scratch.path().join(certificate)).unwrap();
-        assert!(certificate.contains("BEGIN CERTIFICATE"), "{said}");
+        assert!(certificate.contains("BEGIN CERTIFICATE"), "{printed}");
     }
 }
 
@@ -80,7 +81,7 @@ fn prepare(name: &str) -> Daemon {
 /// Whether no record of a challenge is left below this name.
 fn is_clean(daemon: &Daemon, name: &str) -> bool {
     dig(daemon.dns(), &["+short", &format!("_acme-challenge.{name}"), "TXT"])
-        .is_some_and(|said| said.trim().is_empty())
+        .is_some_and(|output| output.trim().is_empty())
 }
 
 #[test]

@@ -58,19 +58,25 @@ async fn observe(op: Op) -> Outcome {
 }
 
 #[track_caller]
-fn is_applied(outcome: &Outcome, words: &str) {
-    assert!(matches!(outcome, Outcome::Applied { detail, .. } if detail.contains(words)), "{outcome:?}");
+fn is_applied(outcome: &Outcome, description: &str) {
+    assert!(
+        matches!(outcome, Outcome::Applied { detail, .. } if detail.contains(description)),
+        "{outcome:?}"
+    );
 }
 
 #[track_caller]
-fn is_not_applied(outcome: &Outcome, expected: Retry, words: &str) {
-    let fits = matches!(outcome, Outcome::NotApplied { reason, retry, .. } if *retry == expected && reason.contains(words));
-    assert!(fits, "{outcome:?}, not {expected:?} {words}");
+fn is_not_applied(outcome: &Outcome, expected: Retry, description: &str) {
+    let fits = matches!(outcome, Outcome::NotApplied { reason, retry, .. } if *retry == expected && reason.contains(description));
+    assert!(fits, "{outcome:?}, not {expected:?} {description}");
 }
 
 #[track_caller]
-fn is_unknown(outcome: &Outcome, words: &str) {
-    assert!(matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains(words)), "{outcome:?}");
+fn is_unknown(outcome: &Outcome, description: &str) {
+    assert!(
+        matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains(description)),
+        "{outcome:?}"
+    );
 }
 
 /// Requests that a server has seen: method, path, headers, body.
@@ -160,8 +166,9 @@ async fn http_nothing_sent_is_not_applied() {
     is_not_applied(&refused, Retry::Backoff, &format!("connection refused by http://127.0.0.1:{port}"));
     let unresolved = apply(Op::Http(http("http://no-such-host..invalid/"))).await;
     is_not_applied(&unresolved, Retry::Backoff, "cannot resolve no-such-host..invalid");
-    for (url, words) in [("ftp://x/", "not a URL"), ("nonsense", "not a URL"), ("http://", "not a URL")] {
-        is_not_applied(&apply(Op::Http(http(url))).await, Retry::Never, words);
+    for (url, description) in [("ftp://x/", "not a URL"), ("nonsense", "not a URL"), ("http://", "not a URL")]
+    {
+        is_not_applied(&apply(Op::Http(http(url))).await, Retry::Never, description);
     }
     let odd = HttpOp { method: "GE T".to_owned(), ..http("http://127.0.0.1/") };
     is_not_applied(&apply(Op::Http(odd)).await, Retry::Never, "not a method");
@@ -637,9 +644,9 @@ async fn exec_exit_codes_have_their_meaning() {
 
 #[tokio::test]
 async fn exec_needs_no_shell_and_passes_arguments_unchanged() {
-    let words = ["$(id)", "; rm -rf /", "two words", "*"];
+    let description = ["$(id)", "; rm -rf /", "two words", "*"];
     let mut argv = vec!["/usr/bin/printf".to_owned(), "<%s>".to_owned()];
-    argv.extend(words.map(str::to_owned));
+    argv.extend(description.map(str::to_owned));
     let outcome = apply(Op::Exec(ExecOp { argv, ..exec("") })).await;
     is_applied(&outcome, "<$(id)><; rm -rf /><two words><*>");
 }

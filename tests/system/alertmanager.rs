@@ -97,8 +97,8 @@ receivers:
 
     #[track_caller]
     fn post(&self, path: &str, body: &Value) {
-        let (status, said) = self.ask("POST", path, &body.to_string()).unwrap();
-        assert_eq!(status, 200, "{said}");
+        let (status, output) = self.ask("POST", path, &body.to_string()).unwrap();
+        assert_eq!(status, 200, "{output}");
     }
 
     /// Sends an alert to Alertmanager, as Prometheus does.
@@ -117,12 +117,12 @@ receivers:
     }
 
     #[track_caller]
-    fn until(&self, health: &str, words: &str) {
+    fn until(&self, health: &str, description: &str) {
         let came = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            until(&format!("west to be {health}: {words}"), PATIENCE, || {
+            until(&format!("west to be {health}: {description}"), PATIENCE, || {
                 std::thread::sleep(Duration::from_millis(50));
                 let west = self.daemon.region("west");
-                west["health"] == health && west["why"].as_str().unwrap().contains(words)
+                west["health"] == health && west["why"].as_str().unwrap().contains(description)
             });
         }));
         assert!(came.is_ok(), "{}", self.daemon.region("west"));

@@ -50,12 +50,12 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.1", "192.0.2.2"]);
     assert_eq!(daemon.addresses("gtm.example.com"), ["192.0.2.80"]);
     assert_eq!(daemon.addresses("old.gtm.example.com"), ["192.0.2.53"]);
-    let said = daemon.cli(&["check", "--resolve"]).to_string();
+    let output = daemon.cli(&["check", "--resolve"]).to_string();
     // The order in which BIND returns the addresses does not matter.
-    let line = said.lines().find(|line| line.starts_with("alias target shop.cloud.example.: ")).unwrap();
-    assert!(["192.0.2.1", "192.0.2.2", "2001:db8::1"].iter().all(|one| line.contains(one)), "{said}");
-    let said = daemon.cli(&["query", "gtm.example.com"]).to_string();
-    assert!(said.contains("192.0.2.80"), "{said}");
+    let line = output.lines().find(|line| line.starts_with("alias target shop.cloud.example.: ")).unwrap();
+    assert!(["192.0.2.1", "192.0.2.2", "2001:db8::1"].iter().all(|one| line.contains(one)), "{output}");
+    let output = daemon.cli(&["query", "gtm.example.com"]).to_string();
+    assert!(output.contains("192.0.2.80"), "{output}");
 
     cloud.change("shop CNAME lb-2\nlb-2 A 192.0.2.3\nsite A 192.0.2.81\n");
     until("the new addresses", PATIENCE, || {
@@ -72,8 +72,8 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     daemon.start();
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.3"]);
     assert_eq!(daemon.addresses("gtm.example.com"), ["192.0.2.81"]);
-    let said = daemon.cli(&["check", "--resolve"]);
-    assert!(!said.succeeded() && said.to_string().contains("does not answer in time"), "{said}");
+    let output = daemon.cli(&["check", "--resolve"]);
+    assert!(!output.succeeded() && output.to_string().contains("does not answer in time"), "{output}");
     until("that to be shown", PATIENCE, || {
         let status = daemon.cli(&["status"]).to_string();
         status.contains("ALIAS TARGET") && status.contains("stale")
@@ -97,12 +97,15 @@ fn a_reload_waits_for_the_addresses_of_new_targets() {
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.1"]);
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     daemon.write("pointsman.yaml", &config.replace("shop.cloud.example", "next.cloud.example"));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.7"]);
     daemon.write("pointsman.yaml", &config.replace("shop.cloud.example", "gone.cloud.example"));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded() && said.to_string().contains("gone.cloud.example. does not exist"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(
+        output.succeeded() && output.to_string().contains("gone.cloud.example. does not exist"),
+        "{output}"
+    );
     // If a region has no address, another region is served instead.
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["198.51.100.10"]);
     daemon.stop();

@@ -27,8 +27,8 @@ fn config(count: &str, regions: [&str; 2], services: &[&str]) -> String {
 #[track_caller]
 fn reload(daemon: &Daemon, config: &str) {
     daemon.write("pointsman.yaml", config);
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
 }
 
 fn counted(daemon: &Daemon, service: &str, region: &str) -> Option<u64> {
@@ -54,8 +54,8 @@ fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
     let over_tcp = Command::new(dig).args([&server, "-p", &port, "+tcp", "www.gtm.example.com"]).output();
     assert!(over_tcp.unwrap().status.success());
     for command in ["query", "explain"] {
-        let said = daemon.cli(&[command, "www.gtm.example.com"]);
-        assert!(said.out.contains("www"), "{said}");
+        let output = daemon.cli(&[command, "www.gtm.example.com"]);
+        assert!(output.out.contains("www"), "{output}");
     }
     let pairs = [("www", "eu"), ("www", "us"), ("shop", "us"), ("(other)", "us")];
     let all = || pairs.map(|(service, region)| counted(&daemon, service, region));
@@ -73,8 +73,8 @@ fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
         [("[shpo]", "did you mean `shop`?"), ("[]", "the list of services to count is empty")]
     {
         daemon.write("pointsman.yaml", &with(&format!("count_answers: {{services: {count}}}")));
-        let said = daemon.cli(&["check"]);
-        assert!(!said.succeeded() && said.to_string().contains(error), "{said}");
+        let output = daemon.cli(&["check"]);
+        assert!(!output.succeeded() && output.to_string().contains(error), "{output}");
     }
 
     reload(&daemon, &with(""));

@@ -155,8 +155,9 @@ stages:
     }
 
     fn begin(&self, workflow: &str) {
-        let said = self.daemon.cli(&["workflow", "run", workflow, "--from", "region-b", "--reason", "work"]);
-        assert_eq!(said.code, Some(0), "{}", said.err);
+        let output =
+            self.daemon.cli(&["workflow", "run", workflow, "--from", "region-b", "--reason", "work"]);
+        assert_eq!(output.code, Some(0), "{}", output.err);
     }
 
     #[track_caller]
@@ -293,8 +294,8 @@ async fn stages_go_over_kafka_and_happen_once() {
     });
     world.agents[0].as_mut().unwrap().wait();
     world.start_agent(0);
-    let said = test.join().unwrap();
-    assert!(said.succeeded() && said.out.lines().count() == 11, "{said}\n{}", world.logs());
+    let output = test.join().unwrap();
+    assert!(output.succeeded() && output.out.lines().count() == 11, "{output}\n{}", world.logs());
 }
 
 fn script(path: &Path, text: &str) {

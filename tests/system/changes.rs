@@ -32,8 +32,8 @@ fn edit(daemon: &Daemon, file: &str, from: &str, to: &str) {
 
 #[track_caller]
 fn run(daemon: &Daemon, arguments: &[&str]) {
-    let said = daemon.cli(arguments);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(arguments);
+    assert!(output.succeeded(), "{output}");
 }
 
 fn until_shop_is(daemon: &Daemon, address: &str) {

@@ -69,8 +69,8 @@ fn the_configuration_of_the_manifest_starts_and_its_probes_are_answered() {
     for probe in ["readinessProbe", "livenessProbe"] {
         let get = &pod[probe]["httpGet"];
         assert_eq!(get["port"], "http");
-        let (code, said) = daemon.request("GET", get["path"].as_str().unwrap(), "").unwrap();
-        assert_eq!(code, 200, "{probe}: {said}");
+        let (code, output) = daemon.request("GET", get["path"].as_str().unwrap(), "").unwrap();
+        assert_eq!(code, 200, "{probe}: {output}");
     }
     assert_eq!(daemon.addresses("ns1.gtm.example.com"), ["192.0.2.53"]);
     // The health check of deploy/Containerfile.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use pointsman_wire::{AskEdns, Message, Name, RecordType, ask_by_edns};
 
-use crate::common::daemon::{Daemon, Said, binary, pointsman};
+use crate::common::daemon::{CommandOutput, Daemon, binary, pointsman};
 use crate::common::{Program, Scratch, find, now, ports, until};
 
 /// gdnsd probes every 2 s; the rest is for slow machines.
@@ -172,7 +172,7 @@ fn write(home: &Path, files: &[(&str, &str)]) {
     }
 }
 
-fn convert(home: &Path, to: &Path) -> Said {
+fn convert(home: &Path, to: &Path) -> CommandOutput {
     binary().args(["convert", "gdnsd"]).arg(home).arg("--to").arg(to).output().unwrap().into()
 }
 
@@ -232,8 +232,8 @@ impl Pair {
         }
         let mut daemon = Daemon::prepare("converted");
         let new = daemon.directory().join("new");
-        let said = convert(home, &new);
-        assert!(said.succeeded(), "{said}");
+        let output = convert(home, &new);
+        assert!(output.succeeded(), "{output}");
         for entry in std::fs::read_dir(&new).unwrap().flatten() {
             std::fs::rename(entry.path(), daemon.directory().join(entry.file_name())).unwrap();
         }
@@ -361,8 +361,8 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
     let path = format!("{}:/usr/bin:/bin", Path::new(&program).parent().unwrap().display());
     let mut script = Command::new("/bin/sh");
     script.arg(pair.daemon.directory().join("admin_state.sh")).arg("-c").arg(pair.daemon.config());
-    let said: Said = script.env("PATH", path).output().unwrap().into();
-    assert!(said.succeeded(), "{said}");
+    let output: CommandOutput = script.env("PATH", path).output().unwrap().into();
+    assert!(output.succeeded(), "{output}");
     for (name, records) in
         [("all", "A 192.0.2.1, A 192.0.2.3"), ("www", "A 192.0.2.5"), ("api", "A 192.0.2.4")]
     {
@@ -508,13 +508,13 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
         let scratch = Scratch::new("unusual");
         let (home, new) = (scratch.path().join("gdnsd"), scratch.path().join("new"));
         write(&home, files);
-        let said = convert(&home, &new);
-        assert!(said.succeeded(), "{said}");
+        let output = convert(&home, &new);
+        assert!(output.succeeded(), "{output}");
         let checked = pointsman(&new.join("pointsman.yaml"), &["check"]);
         assert!(checked.succeeded(), "{checked}");
         for (note, file) in notes {
             let text = std::fs::read_to_string(new.join(file)).unwrap();
-            assert!(said.err.contains(note) && text.contains(note), "{note}: {said}\n{text}");
+            assert!(output.err.contains(note) && text.contains(note), "{note}: {output}\n{text}");
         }
         let again = convert(&home, &new);
         assert!(again.code == Some(1) && again.err.contains("is not empty"), "{again}");
@@ -544,9 +544,9 @@ fn errors_have_a_location_and_a_hint() {
                 ("zones/example.com", "@ SOA a. b. 1 2 3 4 5\n@ NS a.\na DYNA multifo!a\n"),
             ],
         );
-        let said = convert(&home, &new);
-        assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(place) && said.err.contains(hint), "{config}: {said}");
+        let output = convert(&home, &new);
+        assert_eq!(output.code, Some(1), "{output}");
+        assert!(output.err.contains(place) && output.err.contains(hint), "{config}: {output}");
         assert!(!new.exists(), "nothing is written");
     }
 }

@@ -169,31 +169,33 @@ pub(crate) struct Applied {
 }
 
 #[track_caller]
-pub(crate) fn applied(outcome: Outcome, words: &str) -> Applied {
+pub(crate) fn applied(outcome: Outcome, description: &str) -> Applied {
     match outcome {
-        Outcome::Applied { detail, outputs, owed, also_owed } if detail.contains(words) => {
+        Outcome::Applied { detail, outputs, owed, also_owed } if detail.contains(description) => {
             Applied { detail, outputs, owed, also_owed }
         }
-        other => panic!("not applied with `{words}`: {other:#?}"),
+        other => panic!("not applied with `{description}`: {other:#?}"),
     }
 }
 
 #[track_caller]
-pub(crate) fn not_applied(outcome: Outcome, expected: Retry, words: &str) -> String {
+pub(crate) fn not_applied(outcome: Outcome, expected: Retry, description: &str) -> String {
     match outcome {
-        Outcome::NotApplied { reason, retry, .. } if retry == expected && reason.contains(words) => reason,
-        other => panic!("not `not applied, {expected:?}, {words}`: {other:#?}"),
+        Outcome::NotApplied { reason, retry, .. } if retry == expected && reason.contains(description) => {
+            reason
+        }
+        other => panic!("not `not applied, {expected:?}, {description}`: {other:#?}"),
     }
 }
 
 #[track_caller]
-pub(crate) fn asks(outcome: Outcome, words: &str) -> String {
+pub(crate) fn asks(outcome: Outcome, description: &str) -> String {
     match outcome {
-        Outcome::Ask { question, hazards, .. } if question.contains(words) => {
+        Outcome::Ask { question, hazards, .. } if question.contains(description) => {
             ASKED.lock().unwrap().insert(question.clone(), hazards);
             question
         }
-        other => panic!("does not ask with `{words}`: {other:#?}"),
+        other => panic!("does not ask with `{description}`: {other:#?}"),
     }
 }
 
@@ -347,13 +349,13 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
         apply(PROMOTE, pair.writer("west")).await,
         "east cannot be reached to be fenced: connection refused",
     );
-    for words in [
+    for description in [
         "what they write is lost",
         "west has replayed everything it received",
         "its last commit is",
         "Make west the writer of `petstore-db`?",
     ] {
-        assert!(question.contains(words), "no `{words}` in: {question}");
+        assert!(question.contains(description), "no `{description}` in: {question}");
     }
     assert!(in_recovery(&pair.west), "asking changes nothing");
     not_applied(observe(PROMOTE, pair.writer("west")).await, Retry::Backoff, "still a standby");
@@ -786,10 +788,10 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
     drop(superuser);
     pair.east.sql("REVOKE INSERT, UPDATE, DELETE, TRUNCATE ON orders FROM web, PUBLIC");
     let done = applied(apply(PROMOTE, op).await, "west was promoted");
-    for words in
+    for description in
         ["roles that were not to be shut out are logged in (web)", "1 prepared transactions are open"]
     {
-        assert!(done.detail.contains(words), "no `{words}` in: {}", done.detail);
+        assert!(done.detail.contains(description), "no `{description}` in: {}", done.detail);
     }
     assert!(web.0.execute("SELECT 1", &[]).await.is_ok(), "it was not to be shut out");
     drop(web);

@@ -175,12 +175,12 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     let asking = DatabaseOp { writer_log: Some(Box::new(log)), ..writer(&servers, "west") };
     let question =
         asks(apply(PROMOTE, asking.clone()).await, "east cannot be reached to be fenced: connection refused");
-    for words in [
+    for description in [
         "what they write is lost",
         "at least 2 transactions of the old writer are lost",
         "Make west the writer of `shop-db`?",
     ] {
-        assert!(question.contains(words), "no `{words}` in: {question}");
+        assert!(question.contains(description), "no `{description}` in: {question}");
     }
     assert!(!servers[1].accepts_writes(), "asking changes nothing");
     not_applied(observe(PROMOTE, asking.clone()).await, Retry::Backoff, "west is still a standby");
@@ -353,8 +353,11 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
     let outcome = moving.await.unwrap();
     if !matches!(outcome, Outcome::Applied { .. }) {
         // It may just have been promoted.
-        let words = outcome.kind_and_text().1;
-        assert!(words.contains("nobody can write at west") || words.contains("east is promoted"), "{words}");
+        let description = outcome.kind_and_text().1;
+        assert!(
+            description.contains("nobody can write at west") || description.contains("east is promoted"),
+            "{description}"
+        );
     }
     servers[0].start();
     let started = now();
@@ -430,16 +433,16 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
     let [east, west] = &servers;
     let agents = Agents::new(Net::new());
     let op = writer(&servers, "west");
-    let finds = async |words: &str| {
+    let finds = async |description: &str| {
         let findings = agents.ready(&Op::Database(op.clone())).await;
-        let found = findings.iter().any(|finding| finding.stops && finding.what.contains(words));
-        assert!(found, "not `{words}`: {findings:#?}");
+        let found = findings.iter().any(|finding| finding.stops && finding.what.contains(description));
+        assert!(found, "not `{description}`: {findings:#?}");
         findings
     };
     let findings = agents.ready(&Op::Database(op.clone())).await;
     assert!(findings.iter().all(|finding| !finding.stops), "{findings:#?}");
-    let refused = async |words: &str| {
-        not_applied(apply(PROMOTE, op.clone()).await, Retry::Backoff, words);
+    let refused = async |description: &str| {
+        not_applied(apply(PROMOTE, op.clone()).await, Retry::Backoff, description);
         assert!(east.accepts_writes());
         assert_eq!(east.try_sql("SELECT 1 FROM pointsman.fence").ok(), None, "nothing was written");
     };

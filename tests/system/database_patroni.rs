@@ -206,8 +206,8 @@ workflows: [{{file: move.yaml, when: {{region: west, turns: [unreachable], for: 
     };
 
     cluster.sql("INSERT INTO orders (note) VALUES ('before')");
-    let said = daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "work"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "work"]);
+    assert!(output.succeeded(), "{output}");
     moved(1, "Patroni has switched over to all1, on timeline 2", "192.0.2.2");
     assert_eq!((cluster.wait_for_leader(), orders(&cluster)), (west, "1".to_owned()));
 

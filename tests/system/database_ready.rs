@@ -72,8 +72,9 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
         server.sql(&format!("ALTER SYSTEM SET {setting}"));
         server.sql("SELECT pg_reload_conf()");
     };
-    let finds = async |op: &DatabaseOp, words: &str| {
-        until_async(words, Duration::from_secs(20), async || found(op).await.contains(words)).await;
+    let finds = async |op: &DatabaseOp, description: &str| {
+        until_async(description, Duration::from_secs(20), async || found(op).await.contains(description))
+            .await;
     };
     let op = pair.writer("west");
     finds(&op, "- a promotion past a writer that falls silent waits until west gives up on it, for up to 1m")
@@ -120,9 +121,9 @@ async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
     let Some(pooler) = Pooler::before(&pair.east) else { return };
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port;
-    let words = format!("127.0.0.1:{} is a connection pooler that shares sessions", pooler.port);
-    assert!(found(&op).await.contains(&format!("! east: {words}")), "{}", found(&op).await);
-    not_applied(apply(PROMOTE, op).await, Retry::Backoff, &words);
+    let description = format!("127.0.0.1:{} is a connection pooler that shares sessions", pooler.port);
+    assert!(found(&op).await.contains(&format!("! east: {description}")), "{}", found(&op).await);
+    not_applied(apply(PROMOTE, op).await, Retry::Backoff, &description);
     nothing_changed(&pair);
 }
 
@@ -197,18 +198,18 @@ stages:
     );
     pair.east.sql("REVOKE pg_signal_backend FROM pointsman");
     daemon.start();
-    let until_said = |arguments: &[&str], words: &str| {
+    let until_logged = |arguments: &[&str], words: &str| {
         until(words, Duration::from_secs(40), || daemon.cli(arguments).out.contains(words));
         daemon.cli(arguments)
     };
-    let said = until_said(&["workflow", "ready", "move"], "move  not ready");
-    assert_eq!(said.code, Some(1), "{said}");
+    let output = until_logged(&["workflow", "ready", "move"], "move  not ready");
+    assert_eq!(output.code, Some(1), "{output}");
     assert!(
-        said.out.contains("GRANT pg_signal_backend TO \"pointsman\";") && !said.out.contains("page"),
-        "{said}"
+        output.out.contains("GRANT pg_signal_backend TO \"pointsman\";") && !output.out.contains("page"),
+        "{output}"
     );
-    let said = until_said(&["workflow", "ready"], "page  not ready");
-    assert!(said.out.contains("channel `on-call` does not answer: connection refused"), "{said}");
+    let output = until_logged(&["workflow", "ready"], "page  not ready");
+    assert!(output.out.contains("channel `on-call` does not answer: connection refused"), "{output}");
     let status = daemon.cli(&["status"]).out;
     assert!(
         status.contains("move is not ready: promote: ") && status.contains(" workflow ready move`"),
@@ -221,8 +222,8 @@ stages:
 
     // The problem is solved, and the daemon notices.
     pair.east.sql("GRANT pg_signal_backend TO pointsman");
-    let said = until_said(&["workflow", "ready", "move"], "move  ready");
-    assert_eq!(said.code, Some(0), "{said}");
+    let output = until_logged(&["workflow", "ready", "move"], "move  ready");
+    assert_eq!(output.code, Some(0), "{output}");
     assert_eq!(metric("move"), Some(1.0));
     assert!(hook.connections() > 0, "the hook was connected to");
     assert_eq!(heard.load(Ordering::Relaxed), 0, "and sent nothing");

@@ -507,8 +507,8 @@ fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
     servers[1].stall();
     servers[0].run("SADD orders late");
     let run = |command: &str| {
-        let said = daemon.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>());
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>());
+        assert!(output.succeeded(), "{output}");
     };
     run("workflow run fence --from east --to west --even-if-unfit");
     until("east to be fenced", PATIENCE, || !servers[0].accepts_writes());

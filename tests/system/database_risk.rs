@@ -31,8 +31,9 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
     let question = asks(perform(first.clone()).await, "west is still connected to the old writer");
-    for words in ["receives messages, the last one", "the old writer is alive", "has everything up to"] {
-        assert!(question.contains(words), "no `{words}` in: {question}");
+    for description in ["receives messages, the last one", "the old writer is alive", "has everything up to"]
+    {
+        assert!(question.contains(description), "no `{description}` in: {question}");
     }
     assert!(in_recovery(&pair.west));
     // The operator approved another question, when it was not known that the old writer is alive.
@@ -127,12 +128,12 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
     assert!(lost > 2 << 20, "{lost}");
     let first = call(PROMOTE, known(Some(behind.clone())));
     let question = asks(perform(first.clone()).await, &format!("at least {lost} bytes"));
-    for words in [
+    for description in [
         "That exceeds what may be lost without an approval",
         "maximum_lag_on_failover is 1MiB",
         "old, and later commits are unknown",
     ] {
-        assert!(question.contains(words), "no `{words}` in: {question}");
+        assert!(question.contains(description), "no `{description}` in: {question}");
     }
     // The standby lacks only a few bytes, but they span hours.
     let at = log.last().at.saturating_sub(Duration::from_secs(7200)).unwrap();
@@ -215,10 +216,11 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
     until("a question", Duration::from_secs(60), || {
         daemon.executions().iter().any(|view| view.stages[0].state.as_str() == "asking")
     });
-    let said = daemon.cli(&["workflow", "show", "move"]).out;
+    let output = daemon.cli(&["workflow", "show", "move"]).out;
     assert!(
-        said.contains("of the old writer's log are lost") && said.contains("That exceeds what may be lost"),
-        "{said}"
+        output.contains("of the old writer's log are lost")
+            && output.contains("That exceeds what may be lost"),
+        "{output}"
     );
     assert!(in_recovery(&pair.west));
     // After an approval the workflow continues, and its report names the loss.
@@ -245,8 +247,8 @@ regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}
 "
         );
         daemon.write("pointsman.yaml", &complete(&configuration));
-        let said = daemon.cli(&["check"]);
-        assert!(said.succeeded(), "{said}");
-        assert_eq!(said.to_string().contains("make `interval` shorter"), warns, "{said}");
+        let output = daemon.cli(&["check"]);
+        assert!(output.succeeded(), "{output}");
+        assert_eq!(output.to_string().contains("make `interval` shorter"), warns, "{output}");
     }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::common::daemon::{BINARY, Daemon, Said};
+use crate::common::daemon::{BINARY, CommandOutput, Daemon};
 use crate::common::net::Net;
 use crate::common::{Program, find, until};
 use serde_json::Value;
@@ -222,8 +222,8 @@ impl Internet {
         let old: Vec<_> = keys.flags.iter().map(|flags| make(keys.algorithm, ZONE, flags)).collect();
         let old: Vec<_> = old.iter().map(|key| directory.join(key).to_str().unwrap().to_owned()).collect();
         let files = old.iter().map(|file| &file[..]);
-        let said = daemon.cli(&["keys", "import", ZONE].into_iter().chain(files).collect::<Vec<_>>());
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&["keys", "import", ZONE].into_iter().chain(files).collect::<Vec<_>>());
+        assert!(output.succeeded(), "{output}");
         let ds = daemon.cli(&["keys", "ds", ZONE]);
         assert!(ds.succeeded(), "{ds}");
         daemon.start_by(net.on(DAEMON, BINARY));
@@ -248,8 +248,8 @@ impl Internet {
         let log = directory.join("named.log");
         let named = Program::start(&mut command, "named", &log);
         until("the world to be served", PATIENCE, || {
-            let said = std::fs::read_to_string(&log).unwrap_or_default();
-            said.lines().any(|line| line.ends_with(" running"))
+            let output = std::fs::read_to_string(&log).unwrap_or_default();
+            output.lines().any(|line| line.ends_with(" running"))
         });
         until("both regions to be healthy", PATIENCE, || {
             ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
@@ -267,8 +267,8 @@ impl Internet {
         let words = ["--level", "INFO", "--raw", "--show-testcase", "--no-progress", "--hints", &hints, ZONE];
         let command = self.net.on(WORLD, "timeout");
         let program = [COMMAND_SECONDS, self.zonemaster.to_str().unwrap()];
-        let said = within(command, &[&program, &words[..]].concat(), self.daemon.directory());
-        let lines: Vec<_> = said.to_string().lines().map(str::to_owned).collect();
+        let output = within(command, &[&program, &words[..]].concat(), self.daemon.directory());
+        let lines: Vec<_> = output.to_string().lines().map(str::to_owned).collect();
         // Example: "0.54 INFO DNSSEC10 DS10_HAS_NSEC ns_ip_list=..."
         let is_finding = |line: &&String| line.split_whitespace().nth(1) != Some("INFO");
         let findings = lines.iter().filter(is_finding).cloned().collect();
@@ -284,33 +284,33 @@ impl Internet {
         // dnsviz reads its root hints only from this file. `ip netns exec` gives the program its own mounts,
         // so that no other process sees the change.
         let script = "mount --bind \"$1\" /usr/share/dnsviz/hints/named.root && shift && exec \"$@\"";
-        let mut words = vec![COMMAND_SECONDS, "sh", "-c", script, "sh", &hints];
-        words.extend([self.dnsviz.to_str().unwrap(), "probe", "-A", "-E", "-a", "."]);
-        words.extend(["-R", TYPES, "-o", &probe]);
-        words.extend(names.iter().map(String::as_str));
-        within(self.net.on(WORLD, "timeout"), &words, self.daemon.directory());
+        let mut description = vec![COMMAND_SECONDS, "sh", "-c", script, "sh", &hints];
+        description.extend([self.dnsviz.to_str().unwrap(), "probe", "-A", "-E", "-a", "."]);
+        description.extend(["-R", TYPES, "-o", &probe]);
+        description.extend(names.iter().map(String::as_str));
+        within(self.net.on(WORLD, "timeout"), &description, self.daemon.directory());
     }
 
     /// dnsviz's findings from this severity on; null if there are none.
     fn grok(&self, level: &str) -> Value {
-        let words = ["grok", "-l", level, "-r", &self.file("probe.json")];
-        let said = run(Command::new(&self.dnsviz), &words, self.daemon.directory());
-        if said.out.trim().is_empty() { Value::Null } else { serde_json::from_str(&said.out).unwrap() }
+        let description = ["grok", "-l", level, "-r", &self.file("probe.json")];
+        let output = run(Command::new(&self.dnsviz), &description, self.daemon.directory());
+        if output.out.trim().is_empty() { Value::Null } else { serde_json::from_str(&output.out).unwrap() }
     }
 }
 
 /// Runs a tool, which must succeed within its time limit.
-fn run(program: Command, words: &[&str], directory: &Path) -> Said {
+fn run(program: Command, words: &[&str], directory: &Path) -> CommandOutput {
     let mut command = Command::new("timeout");
     command.arg(COMMAND_SECONDS).arg(program.get_program());
     within(command, words, directory)
 }
 
 /// The same for a command that includes its time limit.
-fn within(mut command: Command, words: &[&str], directory: &Path) -> Said {
-    let said: Said = command.args(words).current_dir(directory).output().unwrap().into();
-    assert!(said.succeeded(), "{words:?}: {:?} {said}", said.code);
-    said
+fn within(mut command: Command, words: &[&str], directory: &Path) -> CommandOutput {
+    let output: CommandOutput = command.args(words).current_dir(directory).output().unwrap().into();
+    assert!(output.succeeded(), "{words:?}: {:?} {output}", output.code);
+    output
 }
 
 /// How often a status occurs anywhere in the JSON.

@@ -42,11 +42,11 @@ impl<'a> Demo<'a> {
         std::fs::read_to_string(&self.log).unwrap().replace("\n                     ", " ")
     }
 
-    fn until_it_says(&mut self, words: &str) {
-        until(&format!("the demo to say `{words}`"), STORY_MAX, || {
+    fn until_it_says(&mut self, description: &str) {
+        until(&format!("the demo to say `{description}`"), STORY_MAX, || {
             let text = self.text();
             assert!(!self.program.has_ended(), "{text}");
-            text.contains(words)
+            text.contains(description)
         });
     }
 

@@ -46,8 +46,8 @@ fn configure(daemon: &Daemon, dns: &str) {
 /// Reloads the running daemon with another `dns:` section.
 fn reconfigure(daemon: &Daemon, dns: &str) {
     configure(daemon, dns);
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
 }
 
 fn udp(server: SocketAddr) -> UdpSocket {
@@ -88,14 +88,14 @@ fn option(message: &Message, code: u16) -> Option<Vec<u8>> {
 /// A reply as text: `RCODE flags`, then ` edns` and its flags if there is an OPT record, then the types of
 /// the answers.
 fn gist(message: &Message) -> String {
-    let mut words = vec![message.rcode().to_string()];
-    words.extend(message.flag_names().filter(|word| *word != "qr").map(str::to_owned));
+    let mut description = vec![message.rcode().to_string()];
+    description.extend(message.flag_names().filter(|word| *word != "qr").map(str::to_owned));
     if let Some(opt) = &message.opt {
         assert_eq!(opt.version, 0, "RFC 6891 §6.1.3: the highest version that we speak");
-        words.push(format!("edns:{:04x}", opt.flags));
+        description.push(format!("edns:{:04x}", opt.flags));
     }
-    words.extend(message.sections[0].iter().map(|record| record.rtype.to_string()));
-    words.join(" ")
+    description.extend(message.sections[0].iter().map(|record| record.rtype.to_string()));
+    description.join(" ")
 }
 
 fn has_dig() -> bool {
@@ -260,16 +260,16 @@ fn passes_the_dig_tests_of_rfc_8906() {
         ("+noad +norec +tcp any", "NOERROR", "ANSWER: 1"),
         ("+noad +norec axfr +tcp", "Transfer failed", ""),
     ] {
-        let said = dig(daemon.dns(), &format!("{arguments} {APEX}"));
+        let output = dig(daemon.dns(), &format!("{arguments} {APEX}"));
         let expected = if status.contains(' ') { status.to_owned() } else { format!("status: {status}") };
-        assert!(said.contains(&expected) && said.contains(also), "{arguments}: {said}");
-        let said = said.replace("WARNING: recursion requested but not available", "");
+        assert!(output.contains(&expected) && output.contains(also), "{arguments}: {output}");
+        let output = output.replace("WARNING: recursion requested but not available", "");
         for complaint in ["Warning", "WARNING", "mismatch", "malformed packet", "bad packet", "timed out"] {
-            assert!(!said.contains(complaint), "{arguments}: {said}");
+            assert!(!output.contains(complaint), "{arguments}: {output}");
         }
     }
-    let said = dig(daemon.dns(), "+noad +norec a elsewhere.example.org");
-    assert!(said.contains("status: REFUSED") && said.contains("EDE: 20 (Not Authoritative)"), "{said}");
+    let output = dig(daemon.dns(), "+noad +norec a elsewhere.example.org");
+    assert!(output.contains("status: REFUSED") && output.contains("EDE: 20 (Not Authoritative)"), "{output}");
 }
 
 // ── options and their answers ──
@@ -405,9 +405,9 @@ fn an_exceptional_answer_has_an_extended_error() {
         let data = option(&message, EXPLANATION)?;
         Some((u16::from_be_bytes([data[0], data[1]]), String::from_utf8(data[2..].to_vec()).unwrap()))
     };
-    let expect = |code: u16, words: &str| {
-        let expected = Some((code, words.to_owned()));
-        common::until(words, PATIENCE, || told() == expected);
+    let expect = |code: u16, description: &str| {
+        let expected = Some((code, description.to_owned()));
+        common::until(description, PATIENCE, || told() == expected);
     };
     common::until("the region to be healthy", PATIENCE, || told().is_none());
     // This exit code means neither that the target is healthy nor that it has failed.
@@ -416,8 +416,8 @@ fn an_exceptional_answer_has_an_extended_error() {
     daemon.write("code", "0");
     drop(service);
     expect(0, "no region is fit to serve");
-    let said = daemon.cli(&["region", "force", "eu", "--reason", "test", "--expires", "1h"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["region", "force", "eu", "--reason", "test", "--expires", "1h"]);
+    assert!(output.succeeded(), "{output}");
     expect(0, "forced by an operator");
     // Without EDNS there is no place for an extended error.
     let plain =
@@ -473,9 +473,9 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
     assert_eq!((asks(&daemon, &old).as_str(), asks(&daemon, &new).as_str()), (good, bad));
     // A secret that cannot be read or is invalid replaces nothing.
     daemon.write("second", "not a secret");
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("is not 32 hexadecimal digits"), "{said}");
-    assert!(said.err.contains("pointsman.yaml:5:") && !said.err.contains("not a secret"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(!output.succeeded() && output.err.contains("is not 32 hexadecimal digits"), "{output}");
+    assert!(output.err.contains("pointsman.yaml:5:") && !output.err.contains("not a secret"), "{output}");
     std::fs::remove_file(daemon.directory().join("second")).unwrap();
     assert!(daemon.cli(&["reload"]).err.contains("No such file"));
     assert_eq!(asks(&daemon, &old), good);
@@ -504,10 +504,10 @@ fn clients_are_still_answered_when_cookies_are_required() {
     assert_eq!((gist(&message).as_str(), message.questions.len()), ("NOERROR edns:0000", 0));
     assert_eq!(option(&message, COOKIE).unwrap().len(), 24);
     if has_dig() {
-        let said = dig(daemon.dns(), &format!("+cookie +norec soa {APEX}"));
-        assert!(said.contains("BADCOOKIE, retrying") && said.contains("status: NOERROR"), "{said}");
-        let said = dig(daemon.dns(), &format!("+nocookie +norec soa {APEX}"));
-        assert!(said.contains("retrying in TCP mode") && said.contains("status: NOERROR"), "{said}");
+        let output = dig(daemon.dns(), &format!("+cookie +norec soa {APEX}"));
+        assert!(output.contains("BADCOOKIE, retrying") && output.contains("status: NOERROR"), "{output}");
+        let output = dig(daemon.dns(), &format!("+nocookie +norec soa {APEX}"));
+        assert!(output.contains("retrying in TCP mode") && output.contains("status: NOERROR"), "{output}");
     }
     // Cookies can be switched off, for an address shared with servers that do not have the secret.
     reconfigure(&daemon, "{cookies: {handling: off}}");
@@ -610,9 +610,9 @@ fn errors_are_shown_with_their_locations() {
          cookies: {handling: off, secrets: [{file: a}]}, unverified_udp_max: 100,\n\
          rate_limit: {responses_per_second: 0, all_per_second: 0, slip: 101, window: 1500ms, ipv4_prefix: 33, exempt: [192.0.2.1/24]}}",
     );
-    let said = daemon.cli(&["check"]);
-    assert!(!said.succeeded());
-    for (place, words) in [
+    let output = daemon.cli(&["check"]);
+    assert!(!output.succeeded());
+    for (place, description) in [
         ("5:13", "the identity has 0 octets, but must have 1 to 64"),
         ("5:29", "the identity has 70 octets"),
         ("6:36", "a cookie secret cannot be combined with `handling: off`"),
@@ -624,14 +624,14 @@ fn errors_are_shown_with_their_locations() {
         ("7:98", "33 is not between 8 and 32"),
         ("7:111", "bits set after its length: the network is 192.0.2.0/24"),
     ] {
-        let line = said.err.lines().any(|line| line.contains(&format!("pointsman.yaml:{place}")));
-        assert!(line && said.err.contains(words), "{place} {words}: {said}");
+        let line = output.err.lines().any(|line| line.contains(&format!("pointsman.yaml:{place}")));
+        assert!(line && output.err.contains(description), "{place} {description}: {output}");
     }
     assert!(binary().arg("--version").output().unwrap().status.success());
     configure(&daemon, "{rate_limit: {responses_per_second: 100, all_per_second: 99}}");
-    let said = daemon.cli(&["check"]);
-    assert!(said.err.contains("99 is below `responses_per_second`, which is 100"), "{said}");
-    assert!(said.err.contains("1000 or so"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.err.contains("99 is below `responses_per_second`, which is 100"), "{output}");
+    assert!(output.err.contains("1000 or so"), "{output}");
 }
 
 /// `check` does not read secrets, and says so.
@@ -639,16 +639,16 @@ fn errors_are_shown_with_their_locations() {
 fn check_says_that_secrets_were_not_read() {
     let daemon = Daemon::prepare("secrets");
     configure(&daemon, "{cookies: {secrets: [{file: a}, {file: b}]}}");
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && said.out.contains("2 secrets named, and not read"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded() && output.out.contains("2 secrets named, and not read"), "{output}");
     daemon.write("a", "0123456789abcdef0123456789abcdef");
-    let said = daemon.cli(&["check", "--secrets"]);
-    assert!(said.code == Some(1) && said.err.contains("1 secret cannot be read"), "{said}");
-    assert!(said.err.contains(daemon.directory().join("b").to_str().unwrap()), "{said}");
+    let output = daemon.cli(&["check", "--secrets"]);
+    assert!(output.code == Some(1) && output.err.contains("1 secret cannot be read"), "{output}");
+    assert!(output.err.contains(daemon.directory().join("b").to_str().unwrap()), "{output}");
     daemon.write("b", "0123456789abcdef0123456789abcdef");
-    let said = daemon.cli(&["check", "--secrets"]);
-    assert!(said.succeeded() && said.out.contains("2 secrets can be read"), "{said}");
-    assert!(!said.out.contains("0123456789abcdef"), "{said}");
+    let output = daemon.cli(&["check", "--secrets"]);
+    assert!(output.succeeded() && output.out.contains("2 secrets can be read"), "{output}");
+    assert!(!output.out.contains("0123456789abcdef"), "{output}");
 }
 
 // ── the engine without a socket ──

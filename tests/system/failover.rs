@@ -482,8 +482,8 @@ async fn quorum_is_lost(how: How) {
 
 /// The report begins with the first failure, and states its impact.
 fn the_report_tells_it_all(daemon: &Daemon) {
-    let said = daemon.cli(&["workflow", "report"]);
-    for words in [
+    let output = daemon.cli(&["workflow", "report"]);
+    for description in [
         "failure began",
         "failure detected",
         "clients were moved",
@@ -492,11 +492,11 @@ fn the_report_tells_it_all(daemon: &Daemon) {
         "promote",
         "clients are sent to us-east 100 %",
     ] {
-        assert!(said.succeeded() && said.out.contains(words), "{words}: {said}");
+        assert!(output.succeeded() && output.out.contains(description), "{description}: {output}");
     }
     let file = daemon.directory().join("report.html");
-    let said = daemon.cli(&["workflow", "report", "petstore-failover", "--html", file.to_str().unwrap()]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["workflow", "report", "petstore-failover", "--html", file.to_str().unwrap()]);
+    assert!(output.succeeded(), "{output}");
     let page = std::fs::read_to_string(file).unwrap();
     assert!(page.contains("<td>promote</td>") && !page.contains("src=") && !page.contains("href="), "{page}");
 }
@@ -735,10 +735,10 @@ async fn a_broken_configuration_changes_nothing() {
     world.daemon.write("pointsman.yaml", &broken);
     let table = world.daemon.status().generation;
     // The path of the control socket is in the same broken file, and the command finds it all the same.
-    let said = world.daemon.cli(&["reload"]);
-    assert_eq!(said.code, Some(1), "{said}");
-    assert!(said.err.contains(&place), "no {place} in: {}", said.err);
-    assert!(said.err.contains("the running configuration is unchanged"), "{}", said.err);
+    let output = world.daemon.cli(&["reload"]);
+    assert_eq!(output.code, Some(1), "{output}");
+    assert!(output.err.contains(&place), "no {place} in: {}", output.err);
+    assert!(output.err.contains("the running configuration is unchanged"), "{}", output.err);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
     let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not applied");
@@ -772,8 +772,8 @@ async fn a_broken_configuration_changes_nothing() {
     until("the reload to be reported", PATIENCE, || reloaded() == Some(1.0));
     assert!(world.daemon.status().generation > table);
     world.daemon.write("pointsman.yaml", &good);
-    let said = world.daemon.cli(&["reload"]);
-    assert_eq!(said.code, Some(0), "{said}");
+    let output = world.daemon.cli(&["reload"]);
+    assert_eq!(output.code, Some(0), "{output}");
     until("the old address to be answered", PATIENCE, || answers("192.0.2.10"));
     for n in 0..20 {
         let text = if n % 2 == 0 { good.replace("192.0.2.10", other) } else { good.clone() };

@@ -142,8 +142,8 @@ fn databases_are_replaced_while_the_daemon_serves() {
 
     // SIGHUP reads the files too, without waiting for the watcher.
     replace(&daemon, &std::fs::read(database("GeoLite2-Country-Test")).unwrap());
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(kinds(&daemon)[0], "GeoLite2-Country");
 
     let (asked, lost) = querier.end();
@@ -155,33 +155,36 @@ fn databases_are_replaced_while_the_daemon_serves() {
 #[test]
 fn the_geo_data_of_an_address_can_be_looked_up() {
     let daemon = prepare("geo-ask", "GeoLite2-City-Test");
-    let said: Value = daemon.cli_json(&["geo", "81.2.69.142", "192.0.2.200", "2002:5102:458e::1"]);
-    let [gb, lab, inside] = &said["addresses"].as_array().unwrap()[..] else { panic!("{said}") };
+    let output: Value = daemon.cli_json(&["geo", "81.2.69.142", "192.0.2.200", "2002:5102:458e::1"]);
+    let [gb, lab, inside] = &output["addresses"].as_array().unwrap()[..] else { panic!("{output}") };
     assert_eq!(gb["country"], "GB");
     assert_eq!(gb["subdivision"], "GB-ENG");
     assert_eq!(gb["location"], json!({"latitude": 51.5142, "longitude": -0.0931}));
     assert_eq!(lab["networks"], json!(["lab"]));
     assert_eq!(lab["network"], "192.0.2.128/25");
     assert_eq!((&inside["stands_for"], &inside["country"]), (&json!("81.2.69.142"), &json!("GB")));
-    let said = daemon.cli(&["geo", "203.0.113.1"]);
-    assert!(said.succeeded() && said.out.contains("nothing"), "{said}");
-    assert!(said.out.contains("GeoLite2-City"), "{said}");
+    let output = daemon.cli(&["geo", "203.0.113.1"]);
+    assert!(output.succeeded() && output.out.contains("nothing"), "{output}");
+    assert!(output.out.contains("GeoLite2-City"), "{output}");
 
     // Every broken file is reported with the error's location.
     replace(&daemon, b"hello\n");
     daemon.write("networks.txt", "192.0.2.0/24\n");
-    let said = daemon.cli(&["geo", "203.0.113.1"]);
-    assert_eq!(said.code, Some(1));
-    assert!(said.err.contains("not a MaxMind database") && said.err.contains("a label is missing"), "{said}");
+    let output = daemon.cli(&["geo", "203.0.113.1"]);
+    assert_eq!(output.code, Some(1));
+    assert!(
+        output.err.contains("not a MaxMind database") && output.err.contains("a label is missing"),
+        "{output}"
+    );
     daemon.write(
         "pointsman.yaml",
         &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb, no.mmdb]"),
     );
-    let said = daemon.cli(&["check"]);
-    assert!(said.err.contains("is listed twice"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.err.contains("is listed twice"), "{output}");
     daemon.write("pointsman.yaml", &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb]"));
-    let said = daemon.cli(&["check"]);
-    assert!(said.err.contains("cannot read") && said.err.contains("no.mmdb"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.err.contains("cannot read") && output.err.contains("no.mmdb"), "{output}");
 }
 
 /// dig's output for a client in this network.
@@ -214,27 +217,27 @@ services:
     );
     let check = |config: &str| {
         daemon.write("pointsman.yaml", &format!("{config}{services}"));
-        let said = daemon.cli(&["check"]);
-        assert!(said.succeeded(), "{said}");
-        said.err
+        let output = daemon.cli(&["check"]);
+        assert!(output.succeeded(), "{output}");
+        output.err
     };
-    let said = check(CONFIG);
-    for words in [
+    let output = check(CONFIG);
+    for description in [
         "no geo data or network list contains lib",
         "did you mean `lab`?",
         "`UK` is not an ISO 3166 country code",
         "did you mean `GB`?",
         "`QQ` is not an ISO 3166 country code",
     ] {
-        assert!(said.contains(words), "{words}: {said}");
+        assert!(output.contains(description), "{description}: {output}");
     }
-    assert!(!said.contains("`XK` is") && !said.contains("there is no location data"), "{said}");
+    assert!(!output.contains("`XK` is") && !output.contains("there is no location data"), "{output}");
     // There are no locations in country databases, nor without any database.
     for geo in ["databases: [country.mmdb]", "databases: []"] {
         std::fs::copy(database("GeoLite2-Country-Test"), daemon.directory().join("country.mmdb")).unwrap();
-        let said = check(&CONFIG.replace("databases: [geo.mmdb]", geo));
-        assert!(said.contains("`nearest` sends all clients to the first fit region"), "{geo}: {said}");
-        assert!(said.contains("pointsman.yaml:20:"), "{said}");
+        let output = check(&CONFIG.replace("databases: [geo.mmdb]", geo));
+        assert!(output.contains("`nearest` sends all clients to the first fit region"), "{geo}: {output}");
+        assert!(output.contains("pointsman.yaml:20:"), "{output}");
     }
 }
 
@@ -263,9 +266,10 @@ services:
     daemon.start();
     let server = daemon.dns();
     let led = |client: &str, address: &str, scope: &str| {
-        let said = dig(&program, server, client);
+        let output = dig(&program, server, client);
         let scoped = format!("CLIENT-SUBNET: {client}/{scope}");
-        said.lines().any(|line| line.ends_with(address)) && said.lines().any(|line| line.ends_with(&scoped))
+        output.lines().any(|line| line.ends_with(address))
+            && output.lines().any(|line| line.ends_with(&scoped))
     };
     let shown = |client: &str| dig(&program, server, client);
     until("both regions to be healthy", PATIENCE, || {

@@ -96,8 +96,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let units = units(&daemon, &net, &eu.command_line(), &format!("--data {}", eu.data().display()));
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
     assert_eq!(systemd.state(SERVER), "inactive");
-    let (begun, said) = systemd.ctl(&["start", SERVER]);
-    assert!(begun, "{said}");
+    let (begun, output) = systemd.ctl(&["start", SERVER]);
+    assert!(begun, "{output}");
     let runs = || eu.try_sql("SELECT 1").is_ok();
     until("the server to run", PATIENCE, runs);
     until("both regions to be healthy", PATIENCE, || {
@@ -199,8 +199,8 @@ fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Po
     assert!(reload.succeeded(), "{reload}");
     until("the rejoin to succeed", PATIENCE * 2, || {
         if let Ok(verb) = std::fs::read_link(&request) {
-            let (is_done, said) = systemd.ctl(&[verb.to_str().unwrap(), SERVER]);
-            assert!(is_done, "{said}");
+            let (is_done, output) = systemd.ctl(&[verb.to_str().unwrap(), SERVER]);
+            assert!(is_done, "{output}");
             std::fs::remove_file(&request).unwrap();
         }
         daemon.executions().iter().any(|view| view.workflow == "rejoin" && view.state == State::Succeeded)
@@ -244,8 +244,8 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
     assert!(allowed.succeeded(), "{allowed}");
     let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
-    let (begun, said) = systemd.ctl(&["start", SERVER]);
-    assert!(begun, "{said}");
+    let (begun, output) = systemd.ctl(&["start", SERVER]);
+    assert!(begun, "{output}");
     eu.until_up();
     until("the guard to have a lease", PATIENCE, || {
         etcd.ctl(0, &["get", "--prefix", "/"]).1.contains("eu/lease/")

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, Said, binary};
+use crate::common::daemon::{CommandOutput, Daemon, binary};
 use crate::common::kubelet::{CONFIG_MAP_MODE, project};
 use crate::common::kubernetes::Kubernetes;
 use crate::common::{Scratch, find_conda, ports, until};
@@ -59,7 +59,7 @@ impl Helm {
     }
 
     /// Runs a command on the chart. Without `--kubeconfig` it knows no cluster.
-    pub fn run(&self, arguments: &[&str], values: &Value) -> Said {
+    pub fn run(&self, arguments: &[&str], values: &Value) -> CommandOutput {
         let path = self.home.path().join("values.json");
         std::fs::write(&path, values.to_string()).unwrap();
         let mut helm = Command::new(&self.program);
@@ -68,9 +68,9 @@ impl Helm {
     }
 
     fn render(&self, values: &Value) -> Vec<Value> {
-        let said = self.run(&["template", "dns"], values);
-        assert!(said.succeeded(), "{said}");
-        documents(&said.out)
+        let output = self.run(&["template", "dns"], values);
+        assert!(output.succeeded(), "{output}");
+        documents(&output.out)
     }
 }
 
@@ -136,8 +136,8 @@ fn values_that_cannot_work_are_refused() {
         (sites("1m30s", "90"), "shutdown_delay"),
         (sites("mode:", secret_keys), "cannot be in a Secret"),
     ] {
-        let said = helm.run(&["template", "dns"], &values);
-        assert!(!said.succeeded() && said.err.contains(expected), "{values}: {said}");
+        let output = helm.run(&["template", "dns"], &values);
+        assert!(!output.succeeded() && output.err.contains(expected), "{values}: {output}");
     }
 }
 
@@ -184,9 +184,9 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
     let admin = kubernetes.admin();
     let apply = |values: &Value| {
         let cluster = ["--kubeconfig", admin.to_str().unwrap(), "--namespace", "edge"];
-        let said = helm.run(&[&["upgrade", "--install", "dns"], &cluster[..]].concat(), values);
-        assert!(said.succeeded(), "{said}");
-        said.out
+        let output = helm.run(&[&["upgrade", "--install", "dns"], &cluster[..]].concat(), values);
+        assert!(output.succeeded(), "{output}");
+        output.out
     };
     let notes = apply(&json!({}));
     assert!(notes.contains("dns-0 -- /usr/bin/pointsman status") && !notes.contains("WARNING"), "{notes}");

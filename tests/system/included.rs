@@ -37,9 +37,9 @@ fn load(daemon: &Daemon) -> Config {
 
 /// The errors that `check` prints, as `file:line:column: message (hint)` without the daemon's directory.
 fn errors(daemon: &Daemon) -> Vec<String> {
-    let said = daemon.cli(&["check", "-o", "json"]);
-    assert!(!said.succeeded(), "{said}");
-    let report: Value = serde_json::from_str(&said.out).unwrap();
+    let output = daemon.cli(&["check", "-o", "json"]);
+    assert!(!output.succeeded(), "{output}");
+    let report: Value = serde_json::from_str(&output.out).unwrap();
     let errors = report["diagnostics"].as_array().unwrap().iter().filter(|one| one["severity"] == "error");
     let directory = format!("{}/", daemon.directory().display());
     let show = |one: &Value| {
@@ -68,8 +68,8 @@ fn reloads_follow_added_broken_and_removed_files() {
     assert_eq!(answer("blog"), "192.0.2.3");
 
     daemon.write("conf.d/blog.yml", "services: {blog: [\n");
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("conf.d/blog.yml:1:"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(!output.succeeded() && output.err.contains("conf.d/blog.yml:1:"), "{output}");
     assert_eq!(answer("blog"), "192.0.2.3");
     assert!(daemon.cli(&["status", "-o", "json"]).out.contains("blog"), "the daemon must stay reachable");
 
@@ -78,8 +78,8 @@ fn reloads_follow_added_broken_and_removed_files() {
     assert_eq!([answer("shop"), answer("blog")], ["192.0.2.2", ""]);
 
     fs::remove_dir_all(daemon.directory().join("conf.d")).unwrap();
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("cannot include"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(!output.succeeded() && output.err.contains("cannot include"), "{output}");
     assert_eq!(answer("shop"), "192.0.2.2");
 }
 
@@ -97,8 +97,8 @@ fn files_are_read_in_order_however_they_were_saved() {
         daemon.write(&format!("conf.d/{ignored}"), "[");
     }
     symlink("nobody@host.1", daemon.directory().join("conf.d/.#a.yaml")).unwrap();
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(load(&daemon).services.names().collect::<Vec<_>>(), ["marker", "bom", "crlf"]);
 }
 
@@ -196,8 +196,11 @@ fn relative_paths_start_at_the_included_file() {
     assert_eq!(programs(&config), [at("probe"), at("conf.d/probe")]);
     let secrets: Vec<_> = config.secrets.iter().map(ToString::to_string).collect();
     assert_eq!(secrets, ["conf.d/token", "url"].map(|name| format!("file {}", at(name).display())));
-    let said = daemon.cli(&["workflow", "lint"]);
-    assert!(said.out.contains("/main.yaml is valid") && said.out.contains("/team.yaml is valid"), "{said}");
+    let output = daemon.cli(&["workflow", "lint"]);
+    assert!(
+        output.out.contains("/main.yaml is valid") && output.out.contains("/team.yaml is valid"),
+        "{output}"
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::daemon::{Daemon, Said, complete};
+use crate::common::daemon::{CommandOutput, Daemon, complete};
 use crate::common::{Scratch, find, until};
 use pointsman_base::Timestamp;
 use pointsman_sign::{Algorithm, KeyRing, KeyState, Role};
@@ -32,9 +32,10 @@ ns1  IN A   192.0.2.53
 const QUICK: &str = "dnskey_ttl: 1s, max_ttl: 1s, propagation: 0s, safety: 0s";
 
 fn tool(program: &Path, arguments: &[&str], directory: &Path) -> String {
-    let said: Said = Command::new(program).args(arguments).current_dir(directory).output().unwrap().into();
-    assert!(said.succeeded(), "{} {arguments:?}: {said}", program.display());
-    said.out
+    let output: CommandOutput =
+        Command::new(program).args(arguments).current_dir(directory).output().unwrap().into();
+    assert!(output.succeeded(), "{} {arguments:?}: {output}", program.display());
+    output.out
 }
 
 /// Fields of a DS record, with the digest in one piece and in one case.
@@ -136,9 +137,9 @@ fn keys_readable_by_other_users_are_refused() {
     let set =
         |path: &Path, mode| std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     let refused = |cure: String| {
-        let said = daemon.cli(&["check"]);
-        assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(&cure), "{said}");
+        let output = daemon.cli(&["check"]);
+        assert_eq!(output.code, Some(1), "{output}");
+        assert!(output.err.contains(&cure), "{output}");
     };
     set(&pem, 0o640);
     refused(format!("chmod 600 {}", pem.display()));
@@ -163,7 +164,7 @@ fn keys_readable_by_other_users_are_refused() {
 
 #[test]
 fn invalid_dnssec_settings_are_reported() {
-    for (dnssec, words) in [
+    for (dnssec, description) in [
         ("{keys: csk, lifetime: {zsk: 90d}}", "has no zsk"),
         ("{lifetime: {ksk: 1h}}", "shorter than one rollover takes"),
         ("{signature: {validity: 1d, refresh: 2d}}", "`refresh` of 48h is out of range"),
@@ -175,15 +176,15 @@ fn invalid_dnssec_settings_are_reported() {
         ("", "write `{}` for the defaults"),
     ] {
         let daemon = daemon("key-settings", dnssec, "");
-        let said = daemon.cli(&["check"]);
-        assert!(said.code == Some(1) && said.err.contains(words), "{dnssec}: {said}");
-        assert!(said.err.contains("pointsman.yaml:7:"), "{dnssec}: no place in {said}");
+        let output = daemon.cli(&["check"]);
+        assert!(output.code == Some(1) && output.err.contains(description), "{dnssec}: {output}");
+        assert!(output.err.contains("pointsman.yaml:7:"), "{dnssec}: no place in {output}");
     }
     // A record's TTL is longer than the waits of a rollover: `check` reports the line.
     let daemon = daemon("key-ttl", "{max_ttl: 1s}", "");
     daemon.write("child.zone", &CHILD.replace("ns1  IN", "ns1  300 IN"));
-    let said = daemon.cli(&["check"]);
-    assert!(said.code == Some(1) && said.err.contains("child.zone:5:"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.code == Some(1) && output.err.contains("child.zone:5:"), "{output}");
 }
 
 // ── lost keys ──
@@ -201,8 +202,8 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     let away = daemon.directory().join("away");
     let same = |daemon: &Daemon| assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     let refused = |daemon: &Daemon, arguments: &[&str], words: &str| {
-        let said = daemon.cli(arguments);
-        assert!(!said.succeeded() && said.err.contains(words), "{arguments:?}: {said}");
+        let output = daemon.cli(arguments);
+        assert!(!output.succeeded() && output.err.contains(words), "{arguments:?}: {output}");
     };
     let trouble = |daemon: &Daemon| daemon.status().signed_zones[0].trouble.clone();
 
@@ -254,9 +255,9 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     daemon.write("pointsman.yaml", &signed);
     daemon.stop();
     std::fs::rename(&directory, &away).unwrap();
-    let said = daemon.cli(&["serve"]);
-    assert!(said.code == Some(1) && said.err.contains("put that directory back"), "{said}");
-    assert!(said.err.contains(ZONE) && !said.err.contains("keys generate"), "{said}");
+    let output = daemon.cli(&["serve"]);
+    assert!(output.code == Some(1) && output.err.contains("put that directory back"), "{output}");
+    assert!(output.err.contains(ZONE) && !output.err.contains("keys generate"), "{output}");
     assert!(!directory.exists(), "nothing is made in its place");
     std::fs::rename(&away, &directory).unwrap();
     daemon.start();
@@ -266,15 +267,15 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     daemon.write("pointsman.yaml", &signed);
     for more in [None, Some("--ds-gone")] {
         let order: Vec<_> = ["keys", "unsign", ZONE].into_iter().chain(more).collect();
-        let said = daemon.cli(&order);
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&order);
+        assert!(output.succeeded(), "{output}");
     }
     daemon.write("pointsman.yaml", &signed.replace(&format!(", dnssec: {settings}"), ""));
     let mut last = None;
     for _ in 0..60 {
-        let said = daemon.cli(&["reload"]);
-        let done = said.succeeded();
-        last = Some(said);
+        let output = daemon.cli(&["reload"]);
+        let done = output.succeeded();
+        last = Some(output);
         if done {
             break;
         }
@@ -312,8 +313,8 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     is_dark(&daemon);
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.1"]);
     std::fs::remove_file(&keys).unwrap();
-    let said = daemon.cli(&["reload", "--zone", ZONE]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload", "--zone", ZONE]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(signers(daemon.dns()).len(), 1, "it is not unsigned for a moment");
     until_states(&daemon, &["ready"]);
     let served = answered(daemon.dns(), RecordType::DNSKEY);
@@ -324,11 +325,11 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     std::fs::rename(&directory, &away).unwrap();
     let unsigned = config.replace(&format!(", dnssec: {settings}"), "");
     let forged = "validators reject its answers as bogus";
-    for (text, words) in [(&unsigned, forged), (&config, "put that directory back")] {
+    for (text, description) in [(&unsigned, forged), (&config, "put that directory back")] {
         daemon.write("pointsman.yaml", text);
-        let said = daemon.cli(&["upgrade"]);
-        assert!(!said.succeeded() && said.err.contains("the current daemon keeps running"), "{said}");
-        assert!(daemon.log().contains(words), "{}", daemon.log());
+        let output = daemon.cli(&["upgrade"]);
+        assert!(!output.succeeded() && output.err.contains("the current daemon keeps running"), "{output}");
+        assert!(daemon.log().contains(description), "{}", daemon.log());
         assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     }
 
@@ -346,17 +347,17 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         until("the log to tell", PATIENCE, || {
             daemon.event("zone.refused").to_string().contains("put that directory back")
         });
-        let said = daemon.cli(&["status"]);
-        assert!(said.out.contains(&format!("{ZONE}. cannot be loaded")), "{said}");
+        let output = daemon.cli(&["status"]);
+        assert!(output.out.contains(&format!("{ZONE}. cannot be loaded")), "{output}");
         daemon.stop();
     }
     daemon.start();
     // The other zones can be reloaded; a reload of this one says what is missing.
     daemon.write("other.zone", &other("192.0.2.2"));
     for order in [&["reload"][..], &["reload", "--zone", ZONE]] {
-        let said = daemon.cli(order);
-        assert!(!said.succeeded() && said.err.contains("put that directory back"), "{said}");
-        assert!(said.err.contains("SERVFAIL"), "{said}");
+        let output = daemon.cli(order);
+        assert!(!output.succeeded() && output.err.contains("put that directory back"), "{output}");
+        assert!(output.err.contains("SERVFAIL"), "{output}");
     }
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.2"]);
     is_dark(&daemon);
@@ -367,16 +368,16 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     // The zone is not answered now, so it may be served unsigned; the log warns that validators reject its answers.
     // To be signed again it needs its old keys.
     daemon.write("pointsman.yaml", &unsigned);
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded() && daemon.log().contains(forged), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded() && daemon.log().contains(forged), "{output}");
     assert_eq!(answered(daemon.dns(), RecordType::SOA).len(), 1);
     daemon.write("pointsman.yaml", &config);
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("put that directory back"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(!output.succeeded() && output.err.contains("put that directory back"), "{output}");
 
     std::fs::rename(&away, &directory).unwrap();
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     assert_eq!(signers(daemon.dns()).len(), 1);
     until_states(&daemon, &["ready"]);
@@ -384,8 +385,8 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     // While the keys are there, a damaged note has no effect.
     daemon.stop();
     std::fs::write(&note, "").unwrap();
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && said.err.contains("signed_zones.json is damaged"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded() && output.err.contains("signed_zones.json is damaged"), "{output}");
     daemon.start();
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     daemon.stop();
@@ -395,8 +396,8 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     daemon.write("pointsman.yaml", &unsigned);
     let is_missed = || daemon.cli(&["check"]).err.contains(forged);
     assert!(is_missed());
-    let said = daemon.cli(&["keys", "unsign", ZONE, "--ds-gone"]);
-    assert!(said.succeeded() && !is_missed(), "{said}");
+    let output = daemon.cli(&["keys", "unsign", ZONE, "--ds-gone"]);
+    assert!(output.succeeded() && !is_missed(), "{output}");
 }
 
 /// An operator who moves a zone to other servers takes its keys along.
@@ -410,23 +411,23 @@ fn a_zone_can_be_removed_together_with_its_keys() {
     let signed = std::fs::read_to_string(daemon.directory().join("pointsman.yaml")).unwrap();
     let entry = format!("{{name: {ZONE}, file: child.zone, dnssec: {settings}}}");
     daemon.write("pointsman.yaml", &signed.replace(&entry, ""));
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("is no longer among the zones"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(!output.succeeded() && output.err.contains("is no longer among the zones"), "{output}");
     std::fs::rename(&directory, daemon.directory().join("away")).unwrap();
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     // The zone may come back with other keys.
     daemon.write("pointsman.yaml", &signed);
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded() && directory.exists(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded() && directory.exists(), "{output}");
 }
 
 /// A configuration that is refused leaves no new keys behind.
 #[test]
 fn keys_are_created_only_when_all_secrets_are_readable() {
     let daemon = daemon("key-refused", "{}", "keys: {t.example: {secret: {file: nowhere}}}\n");
-    let said = daemon.cli(&["serve"]);
-    assert!(said.code == Some(1) && said.err.contains("nowhere"), "{said}");
+    let output = daemon.cli(&["serve"]);
+    assert!(output.code == Some(1) && output.err.contains("nowhere"), "{output}");
     assert!(!daemon.directory().join("state/keys").exists());
 }
 
@@ -437,12 +438,12 @@ fn keys_are_created_only_if_the_configuration_is_accepted() {
     let mut daemon = daemon("key-refused-late", "{}", "");
     let signed = std::fs::read_to_string(daemon.config()).unwrap();
     let unsigned = signed.replace(", dnssec: {}", "");
-    let refused = |daemon: &Daemon, text: &str, order: &str, words: &str| {
+    let refused = |daemon: &Daemon, text: &str, order: &str, description: &str| {
         daemon.write("pointsman.yaml", text);
-        let said = daemon.cli(&[order]);
-        assert!(!said.succeeded() && said.err.contains(words), "{order}: {said}");
+        let output = daemon.cli(&[order]);
+        assert!(!output.succeeded() && output.err.contains(description), "{order}: {output}");
         for made in ["state/keys", "state/signed_zones.json"] {
-            assert!(!daemon.directory().join(made).exists(), "{order} has made {made}: {said}");
+            assert!(!daemon.directory().join(made).exists(), "{order} has made {made}: {output}");
         }
     };
     let promise = format!(
@@ -470,8 +471,8 @@ services:
     );
     daemon.write("pointsman.yaml", &unsigned);
     for order in ["check", "reload"] {
-        let said = daemon.cli(&[order]);
-        assert!(said.succeeded(), "{order}: {said}");
+        let output = daemon.cli(&[order]);
+        assert!(output.succeeded(), "{order}: {output}");
     }
 }
 
@@ -494,8 +495,8 @@ fn existing_keys_keep_signing_when_key_files_cannot_be_written() {
     daemon.start();
     assert_eq!(signers(daemon.dns()), before);
     std::fs::remove_dir(&note).unwrap();
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(signers(daemon.dns()), before);
 }
 
@@ -514,13 +515,13 @@ fn a_zone_may_go_unsigned_before_its_key_is_announced_to_the_parent() {
     };
     let (tag, first) = key();
     daemon.write("pointsman.yaml", &signed.replace(", dnssec: {parent: {servers: []}}", ""));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert!(answered(daemon.dns(), RecordType::DNSKEY).is_empty());
     let between = pointsman_io::Clock.now().wall;
     daemon.write("pointsman.yaml", &signed);
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     until_states(&daemon, &["published"]);
     let (same, again) = key();
     assert_eq!(same, tag);
@@ -548,8 +549,8 @@ fn reloading_one_zone_restores_no_old_key() {
     assert_eq!((rolled.0.len(), rolled.1.len()), (2, 1));
     assert!(first.0 != rolled.0 && first.1 != rolled.1);
     for zone in ["other.test", ZONE] {
-        let said = daemon.cli(&["reload", "--zone", zone]);
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&["reload", "--zone", zone]);
+        assert!(output.succeeded(), "{output}");
         assert_eq!(in_zone(&daemon), rolled, "after {zone} was taken over");
     }
 }
@@ -566,7 +567,7 @@ fn reloading_one_zone_validates_as_much_as_a_full_reload() {
     daemon.start();
     let next = "ns1 NSEC @ A RRSIG NSEC\n";
     let dnskey = "ns1 DNSKEY 256 3 15 l02Woi0iS8Aa25FQkUd9RMzZHJpBoRQwAQEX1SxZJA4=\n";
-    for (zone, file, sound, line, words) in [
+    for (zone, file, sound, line, description) in [
         (ZONE, "child.zone", CHILD, next, "a record of type NSEC in a zone that is signed here"),
         (ZONE, "child.zone", CHILD, dnskey, "a record of type DNSKEY in a zone that is signed here"),
         (ZONE, "child.zone", CHILD, "host 2 IN A 192.0.2.1\n", "a TTL of 2s in a signed zone"),
@@ -575,13 +576,13 @@ fn reloading_one_zone_validates_as_much_as_a_full_reload() {
     ] {
         daemon.write(file, &format!("{sound}{line}"));
         for order in [&["check"][..], &["reload"], &["reload", "--zone", zone]] {
-            let said = daemon.cli(order);
-            assert!(!said.succeeded() && said.err.contains(words), "{order:?}: {said}");
-            assert!(said.err.contains(&format!("{file}:6:")), "{order:?}: no place in {said}");
+            let output = daemon.cli(order);
+            assert!(!output.succeeded() && output.err.contains(description), "{order:?}: {output}");
+            assert!(output.err.contains(&format!("{file}:6:")), "{order:?}: no place in {output}");
         }
         daemon.write(file, sound);
-        let said = daemon.cli(&["reload", "--zone", zone]);
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&["reload", "--zone", zone]);
+        assert!(output.succeeded(), "{output}");
     }
 }
 
@@ -592,11 +593,11 @@ fn with_several_sites_keys_come_from_an_operator() {
     let mut daemon =
         daemon("key-sites", &format!("{{{QUICK}, parent: {{servers: []}}}}"), "sites: [fra1, iad1]\n");
     std::fs::create_dir_all(daemon.directory().join("state")).unwrap();
-    let said = daemon.cli(&["check"]);
-    assert!(said.err.contains(ZONE) && !said.err.contains("keys generate"), "{said}");
-    assert_eq!(said.code, Some(1));
-    let said = daemon.cli(&["keys", "generate", ZONE]);
-    assert!(said.succeeded() && said.out.contains("to all sites"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.err.contains(ZONE) && !output.err.contains("keys generate"), "{output}");
+    assert_eq!(output.code, Some(1));
+    let output = daemon.cli(&["keys", "generate", ZONE]);
+    assert!(output.succeeded() && output.out.contains("to all sites"), "{output}");
     daemon.start();
     let file = daemon.directory().join("state/keys").join(ZONE).join("keys.json");
     let before = std::fs::read(&file).unwrap();
@@ -610,8 +611,8 @@ fn with_several_sites_keys_come_from_an_operator() {
     // The daemon loads the keys that an operator distributes.
     let shown = || daemon.status().signed_zones.first().map(|zone| zone.keys[0].state);
     until("the daemon to follow the files", PATIENCE, || shown() == Some(KeyState::Ready));
-    let said = daemon.cli(&["keys", "ds-seen", ZONE, "1"]);
-    assert!(said.code == Some(1) && said.err.contains("there is no key 1"), "{said}");
+    let output = daemon.cli(&["keys", "ds-seen", ZONE, "1"]);
+    assert!(output.code == Some(1) && output.err.contains("there is no key 1"), "{output}");
 }
 
 // ── rollovers ──
@@ -643,10 +644,10 @@ fn a_key_is_rolled_while_everything_validates() {
     assert_eq!((says(&daemon, "agrees"), says(&daemon, "differs")), (Some(1.0), Some(0.0)));
 
     let eye = Eye::open(&delv, daemon.directory(), &ds.out, daemon.dns());
-    let said = daemon.cli(&["keys", "roll", ZONE]);
-    assert!(said.succeeded(), "{said}");
-    let said = daemon.cli(&["keys", "roll", ZONE]);
-    assert!(said.code == Some(1) && said.err.contains("only one rollover can run at a time"), "{said}");
+    let output = daemon.cli(&["keys", "roll", ZONE]);
+    assert!(output.succeeded(), "{output}");
+    let output = daemon.cli(&["keys", "roll", ZONE]);
+    assert!(output.code == Some(1) && output.err.contains("only one rollover can run at a time"), "{output}");
     until_states(&daemon, &["active", "ready"]);
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY).len(), 2);
     let new = daemon.cli(&["keys", "ds", ZONE]);
@@ -706,8 +707,8 @@ fn a_zone_signing_key_is_rolled() {
     assert!(daemon.cli(&["keys", "roll", ZONE]).succeeded());
     until_states(&daemon, &["ready", "removed", "active"]);
     assert_ne!(signer(&daemon), old);
-    let said = daemon.cli(&["keys", "roll", ZONE, "--role", "ksk"]);
-    assert!(said.code == Some(1) && said.err.contains("no active ksk"), "{said}");
+    let output = daemon.cli(&["keys", "roll", ZONE, "--role", "ksk"]);
+    assert!(output.code == Some(1) && output.err.contains("no active ksk"), "{output}");
 }
 
 // ── the setup ──
@@ -823,8 +824,8 @@ store: {embedded: {path: state}}
 
     fn delegate(&mut self, ds: &str) {
         self.write(ds);
-        let said = self.daemon.cli(&["reload"]);
-        assert!(said.succeeded(), "{said}");
+        let output = self.daemon.cli(&["reload"]);
+        assert!(output.succeeded(), "{output}");
     }
 }
 
@@ -852,9 +853,9 @@ impl Eye {
                         .args(["-a", file.to_str().unwrap(), &format!("+root={ZONE}"), ZONE, rtype])
                         .output()
                         .unwrap();
-                    let said = Said::from(output);
-                    if !said.out.contains("; fully validated") {
-                        broken.push(format!("{rtype}: {said}"));
+                    let printed = CommandOutput::from(output);
+                    if !printed.out.contains("; fully validated") {
+                        broken.push(format!("{rtype}: {printed}"));
                     }
                     count.fetch_add(1, Ordering::Relaxed);
                 }

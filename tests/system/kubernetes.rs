@@ -58,8 +58,11 @@ fn ready(op: &Op) -> String {
 }
 
 #[track_caller]
-fn is_applied(outcome: &Outcome, words: &str) {
-    assert!(matches!(outcome, Outcome::Applied { detail, .. } if detail.contains(words)), "{outcome:?}");
+fn is_applied(outcome: &Outcome, description: &str) {
+    assert!(
+        matches!(outcome, Outcome::Applied { detail, .. } if detail.contains(description)),
+        "{outcome:?}"
+    );
 }
 
 #[test]
@@ -116,12 +119,12 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
         "nobody has asked for more"
     );
 
-    for (found, words) in [
+    for (found, description) in [
         (ready(&op(&kubernetes.kubeconfig("guest"), 100, &[])), "forbidden"),
         (ready(&op(&kubernetes.kubeconfig("stranger"), 100, &[])), "Unauthorized"),
         (ready(&op(&admin, 100, &[("deployment/wep", 2)])), "\"wep\" not found"),
     ] {
-        assert!(found.contains(words), "{found}");
+        assert!(found.contains(description), "{found}");
     }
     over.store(true, Ordering::Relaxed);
     node.join().unwrap();
@@ -323,8 +326,8 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
         command.args(["--rfc2136-zone=a.test", "--rfc2136-tsig-keyname=transfer-key", "--rfc2136-tsig-axfr"]);
         command.args(["--rfc2136-tsig-secret-alg=hmac-sha256", &format!("--rfc2136-tsig-secret={SECRET}")]);
         let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success() && !said.contains("level=error"), "{said}\n{}", daemon.log());
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success() && !printed.contains("level=error"), "{printed}\n{}", daemon.log());
     };
     for address in ["192.0.2.80", "192.0.2.81"] {
         let status = json!({"loadBalancer": {"ingress": [{"ip": address}]}});

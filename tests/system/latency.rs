@@ -11,7 +11,7 @@ use flate2::read::GzEncoder;
 use pointsman_io::Clock;
 use serde_json::Value;
 
-use crate::common::daemon::{Daemon, Said, complete};
+use crate::common::daemon::{CommandOutput, Daemon, complete};
 use crate::common::{find, until};
 
 pub const PATIENCE: Duration = Duration::from_secs(20);
@@ -47,7 +47,7 @@ fn samples(networks: u8, eu: u16, us: u16) -> String {
     (0..networks).map(pair).collect::<Vec<_>>().concat()
 }
 
-fn build(daemon: &Daemon, samples: &str, more: &[&str]) -> Said {
+fn build(daemon: &Daemon, samples: &str, more: &[&str]) -> CommandOutput {
     daemon.write("samples", samples);
     daemon.cli(&[&["latency", "build", daemon.directory().join("samples").to_str().unwrap()], more].concat())
 }
@@ -61,8 +61,8 @@ fn trouble(daemon: &Daemon) -> String {
 }
 
 #[track_caller]
-fn assert_says(said: &Said, text: &str) {
-    assert!(said.out.contains(text) || said.err.contains(text), "no `{text}` in {said}");
+fn assert_says(output: &CommandOutput, text: &str) {
+    assert!(output.out.contains(text) || output.err.contains(text), "no `{text}` in {output}");
 }
 
 #[test]
@@ -130,8 +130,8 @@ fn compressed_csv_gives_the_same_map_and_seconds_give_none() {
         GzEncoder::new(csv.as_bytes(), Compression::fast()).read_to_end(&mut compressed).unwrap();
     }
     fs::remove_file(daemon.directory().join("latency.map")).unwrap();
-    let said = from(&compressed);
-    assert!(said.succeeded() && !said.err.contains("export.gz"), "{said}");
+    let output = from(&compressed);
+    assert!(output.succeeded() && !output.err.contains("export.gz"), "{output}");
     assert_eq!(map(&daemon), expected);
 
     assert_says(&from(&compressed[..compressed.len() - 20]), "cannot read");
@@ -153,8 +153,8 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     assert_says(&daemon.cli(&["diff", old.to_str().unwrap(), new.to_str().unwrap()]), "such as 127.0.0.0/21");
     let refusal = trouble(&daemon);
     let hash = refusal.split("--accept ").nth(1).unwrap().split('`').next().unwrap();
-    let said = daemon.cli(&["reload", "--accept", hash]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload", "--accept", hash]);
+    assert!(output.succeeded(), "{output}");
     until("the map to be used", PATIENCE, || daemon.addresses(NAME) == [EU]);
 }
 
@@ -171,7 +171,7 @@ fn answers_of_a_signed_zone_validate_with_each_map() {
     let ask = |program, arguments: &[&str]| {
         let mut command = Command::new(program);
         command.args(["@127.0.0.1", "-p", &daemon.dns().port().to_string()]).args(arguments);
-        Said::from(command.output().unwrap())
+        CommandOutput::from(command.output().unwrap())
     };
     let keys = ask(&dig, &["gtm.example.com", "DNSKEY", "+short"]).out;
     let key = keys.lines().find(|key| key.starts_with("257 ")).unwrap().splitn(4, ' ').collect::<Vec<_>>();
@@ -182,8 +182,8 @@ fn answers_of_a_signed_zone_validate_with_each_map() {
     for (eu, us, address) in [(80, 35, US), (35, 80, EU)] {
         assert!(build(&daemon, &samples(1, eu, us), &[]).succeeded());
         until("the map to be loaded", PATIENCE, || daemon.addresses(NAME) == [address]);
-        let said = ask(&delv, &["-a", anchor.to_str().unwrap(), "+root=gtm.example.com", NAME]);
-        assert!(said.out.contains("fully validated") && said.out.contains(address), "{said}");
+        let output = ask(&delv, &["-a", anchor.to_str().unwrap(), "+root=gtm.example.com", NAME]);
+        assert!(output.out.contains("fully validated") && output.out.contains(address), "{output}");
         let scope = if address == US { "127.0.0.0/24/24" } else { "127.0.0.0/24/0" };
         assert_says(&ask(&dig, &[NAME, "+dnssec", "+subnet=127.0.0.0/24"]), scope);
     }
@@ -194,9 +194,9 @@ fn bad_input_is_reported_and_never_replaces_the_map() {
     let daemon = prepare("latency-input", "");
     let now = Clock.now().wall.as_second();
     let bad = format!("nonsense\n{}\n{now} 127.0.0.1 mars 5\n1 127.0.0.1 eu-west 5\n", "x".repeat(50_000));
-    let said = build(&daemon, &(bad + &samples(1, 80, 35)), &["-o", "json"]);
-    assert_says(&said, "samples:3: the configuration has no region `mars`");
-    let report: Value = serde_json::from_str(&said.out).unwrap();
+    let output = build(&daemon, &(bad + &samples(1, 80, 35)), &["-o", "json"]);
+    assert_says(&output, "samples:3: the configuration has no region `mars`");
+    let report: Value = serde_json::from_str(&output.out).unwrap();
     let counts = ["valid", "malformed", "outside_window"].map(|key| report["lines"][key].as_u64().unwrap());
     assert_eq!((counts, &report["fastest"]["us-east"]), ([60, 3, 1], &Value::from(1)));
 
@@ -216,8 +216,8 @@ fn bad_input_is_reported_and_never_replaces_the_map() {
         (other.clone(), &["missing.log"], 3, "cannot read missing.log"),
         (other.clone(), &["--dry-run"], 0, "would write"),
     ] {
-        let said = build(&daemon, &samples, more);
-        assert_says(&said, text);
-        assert_eq!((said.code, map(&daemon)), (Some(code), before.clone()), "{said}");
+        let output = build(&daemon, &samples, more);
+        assert_says(&output, text);
+        assert_eq!((output.code, map(&daemon)), (Some(code), before.clone()), "{output}");
     }
 }

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use pointsman_io::Clock;
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, Said, binary, complete};
+use crate::common::daemon::{CommandOutput, Daemon, binary, complete};
 use crate::common::servers::Server;
 use crate::common::{Program, Scratch, find, http, ports, until};
 
@@ -93,7 +93,7 @@ regions:
     }
 }
 
-fn end(child: Child) -> Said {
+fn end(child: Child) -> CommandOutput {
     child.wait_with_output().unwrap().into()
 }
 
@@ -269,8 +269,8 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
         ("sum(busy) / 0", 3, "inf is not a load"),
         ("sum(", 3, "Prometheus refuses the query"),
     ] {
-        let said = probe(query);
-        assert!(said.code == Some(code) && said.out.contains(message), "{query}: {said}");
+        let output = probe(query);
+        assert!(output.code == Some(code) && output.out.contains(message), "{query}: {output}");
     }
     has_errors.store(false, Ordering::Relaxed);
     until("a series to end", PATIENCE, || probe("errors").out.contains("no result"));

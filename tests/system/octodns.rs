@@ -51,14 +51,15 @@ zones: {{a.test.: {{sources: [files], targets: [pointsman]}}}}
     let sync = |more: &[&str]| {
         let mut command = Command::new(&sync);
         let output = command.arg("--config-file").arg(files.join("config.yaml")).args(more).output().unwrap();
-        let said = [output.stdout, output.stderr].map(|said| String::from_utf8_lossy(&said).into_owned());
-        assert!(output.status.success(), "{}\n{}", said.concat(), daemon.log());
-        said.concat()
+        let printed =
+            [output.stdout, output.stderr].map(|printed| String::from_utf8_lossy(&printed).into_owned());
+        assert!(output.status.success(), "{}\n{}", printed.concat(), daemon.log());
+        printed.concat()
     };
     sync(&["--doit", "--force"]);
     let answered = |name: &str, rtype: &str| {
-        let said = dig(dns, &["+short", name, rtype]).unwrap();
-        let mut lines: Vec<_> = said.lines().map(str::to_owned).collect();
+        let printed = dig(dns, &["+short", name, rtype]).unwrap();
+        let mut lines: Vec<_> = printed.lines().map(str::to_owned).collect();
         lines.sort();
         lines
     };

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::client::addresses;
-use crate::common::daemon::{BINARY, Daemon, Said, binary, complete, pointsman};
+use crate::common::daemon::{BINARY, CommandOutput, Daemon, binary, complete, pointsman};
 use crate::common::{Program, Scratch, find, lacks, now, ports, until};
 use pointsman_wire::{Message, Name, RecordType, ask};
 use rustix::process::{Pid, Resource, Rlimit};
@@ -301,14 +301,14 @@ fn a_deleted_state_directory_is_reported() {
     world.start();
     let daemon = &world.daemon;
     std::fs::remove_dir_all(daemon.directory().join("state")).unwrap();
-    let said = daemon.cli(&["region", "hold", "us-east", "--expires", "1h", "--reason", "test"]);
-    assert!(said.out.contains("a restart forgets it") && said.out.contains("was deleted"), "{said}");
+    let output = daemon.cli(&["region", "hold", "us-east", "--expires", "1h", "--reason", "test"]);
+    assert!(output.out.contains("a restart forgets it") && output.out.contains("was deleted"), "{output}");
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(0.0));
     assert_eq!(daemon.addresses("storefront.gtm.example.com"), [EU]);
     world.daemon.stop();
     world.start();
-    let said = world.daemon.cli(&["status"]);
-    assert!(said.out.contains("the state directory was created"), "{said}");
+    let output = world.daemon.cli(&["status"]);
+    assert!(output.out.contains("the state directory was created"), "{output}");
 }
 
 #[test]
@@ -317,15 +317,15 @@ fn a_wait_stage_ends_when_its_execution_is_cancelled() {
     let text = "version: 1\nname: petstore-failover\nstages:\n  rest: {agent: wait, spec: {for: 1h}}\n";
     world.daemon.write("petstore-failover.yaml", text);
     world.start();
-    let said =
+    let output =
         world.daemon.cli(&["workflow", "run", "petstore-failover", "--from", "eu-west", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    assert!(output.succeeded(), "{output}");
     until("the stage to wait", PATIENCE, || {
         world.daemon.log().contains("petstore-failover")
             && world.daemon.executions()[0].stages[0].state.as_str() == "running"
     });
-    let said = world.daemon.cli(&["workflow", "cancel", "petstore-failover", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = world.daemon.cli(&["workflow", "cancel", "petstore-failover", "--reason", "test"]);
+    assert!(output.succeeded(), "{output}");
     until("the execution to be over", PATIENCE, || world.daemon.executions()[0].state.is_over());
 }
 
@@ -469,24 +469,24 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     // The port is in use: the message names it, and the solution.
     let dns = daemon.dns();
     let port = dns.port();
-    let said = ended(run(&format!("dns: [\"{dns}\"], control: second.sock")));
-    assert!(said.contains(&format!("cannot listen on {dns} (TCP): Address already in use")), "{said}");
-    assert!(said.contains(&format!("ss -lntp sport = :{port}")), "{said}");
+    let output = ended(run(&format!("dns: [\"{dns}\"], control: second.sock")));
+    assert!(output.contains(&format!("cannot listen on {dns} (TCP): Address already in use")), "{output}");
+    assert!(output.contains(&format!("ss -lntp sport = :{port}")), "{output}");
     let http = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = http.local_addr().unwrap();
-    let said = ended(run(&format!("dns: [\"127.0.0.1:0\"], http: \"{taken}\", control: second.sock")));
-    assert!(said.contains(&format!("cannot listen on {taken} (`listen: http:`)")), "{said}");
+    let output = ended(run(&format!("dns: [\"127.0.0.1:0\"], http: \"{taken}\", control: second.sock")));
+    assert!(output.contains(&format!("cannot listen on {taken} (`listen: http:`)")), "{output}");
     // The control socket stays with the daemon that has it.
-    let said = ended(run("dns: [\"127.0.0.1:0\"], control: control.sock"));
-    assert!(said.contains("another daemon listens on"), "{said}");
+    let output = ended(run("dns: [\"127.0.0.1:0\"], control: control.sock"));
+    assert!(output.contains("another daemon listens on"), "{output}");
     assert_eq!(daemon.health("eu-west"), "healthy");
 
     // The store is in use: the start is refused, and the message names the process. A second daemon would not
     // know the dials.
-    let said = ended(run("dns: [\"127.0.0.1:0\"], control: second.sock"));
+    let output = ended(run("dns: [\"127.0.0.1:0\"], control: second.sock"));
     let refusal = format!("is in use by another process (most likely process {})", daemon.pid());
-    assert!(said.contains(&refusal), "{said}");
-    assert!(!said.contains("daemon.serving"), "{said}");
+    assert!(output.contains(&refusal), "{output}");
+    assert!(!output.contains("daemon.serving"), "{output}");
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(1.0), "the first has noticed nothing");
 }
 
@@ -574,8 +574,8 @@ fn serves_on_the_sockets_that_systemd_passes() {
     world.daemon.launch(command);
     until("the tool to listen", PATIENCE, || TcpStream::connect(address).is_ok());
     assert!(!world.daemon.ends_well());
-    let said = world.daemon.log();
-    assert!(said.contains(&format!("systemd passed only one of UDP and TCP for {address}")), "{said}");
+    let output = world.daemon.log();
+    assert!(output.contains(&format!("systemd passed only one of UDP and TCP for {address}")), "{output}");
 }
 
 #[test]
@@ -618,7 +618,7 @@ fn repository() -> &'static Path {
 }
 
 /// Runs a tool in the repository with this standard input.
-fn tool(program: &Path, arguments: &[&str], input: &str) -> Said {
+fn tool(program: &Path, arguments: &[&str], input: &str) -> CommandOutput {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(repository());
     let mut child =
@@ -786,8 +786,8 @@ fn the_unit_is_valid_and_hardened() {
 #[test]
 fn the_committed_configuration_is_valid_and_check_prints_its_guarantees() {
     let output = pointsman(&repository().join("config/pointsman.yaml"), &["check"]);
-    let said = output.to_string();
-    assert!(output.succeeded(), "{said}");
+    let printed = output.to_string();
+    assert!(output.succeeded(), "{printed}");
     for bound in [
         "config/pointsman.yaml is valid: 2 regions, 6 checks, 2 clusters with 8 members",
         "a broken eu-west is known within",
@@ -798,9 +798,9 @@ fn the_committed_configuration_is_valid_and_check_prints_its_guarantees() {
         "without eu-west: 100 of 200 (50 %)",
         "an operator is asked before another is promoted",
     ] {
-        assert!(said.contains(bound), "`{bound}` is not in:\n{said}");
+        assert!(printed.contains(bound), "`{bound}` is not in:\n{printed}");
     }
-    assert!(output.err.is_empty(), "no warnings: {said}");
+    assert!(output.err.is_empty(), "no warnings: {printed}");
 }
 
 #[test]
@@ -813,8 +813,8 @@ fn the_committed_configuration_can_be_copied_to_where_the_unit_expects_it() {
         "",
     );
     assert!(copied.succeeded(), "{copied}");
-    let said = pointsman(&there.join("pointsman.yaml"), &["check"]);
-    assert!(said.succeeded() && said.err.is_empty(), "{said}");
+    let output = pointsman(&there.join("pointsman.yaml"), &["check"]);
+    assert!(output.succeeded() && output.err.is_empty(), "{output}");
 }
 
 /// A committed file with one place changed, and the expected message.
@@ -1020,11 +1020,11 @@ fn every_error_is_shown_with_its_location_and_a_fix() {
         break_it(&scratch, broken);
         for command in [&["check"][..], &["serve", "--log", "json"]] {
             let output = pointsman(&config, command);
-            let said = &output.err;
-            let about = format!("{command:?} with `{}` for `{}`:\n{said}", broken.to, broken.from);
+            let printed = &output.err;
+            let about = format!("{command:?} with `{}` for `{}`:\n{printed}", broken.to, broken.from);
             assert_eq!(output.code, Some(1), "{about}");
             assert!(output.out.is_empty(), "{about}");
-            let error = said.split("error: ").find(|error| error.contains(broken.says));
+            let error = printed.split("error: ").find(|error| error.contains(broken.says));
             let error = error.unwrap_or_else(|| panic!("not told `{}`: {about}", broken.says));
             // The message shows the location, the line, and a marker below the error.
             let place = format!("--> {}:{}\n", scratch.path().join(broken.file).display(), broken.at);
@@ -1050,16 +1050,16 @@ fn devices_and_endless_pipes_are_refused() {
         for endless in [Path::new("/dev/zero"), &pipe] {
             std::fs::remove_file(&path).unwrap();
             std::os::unix::fs::symlink(endless, &path).unwrap();
-            let said = pointsman(&config, &["check"]);
-            assert_eq!(said.code, Some(1), "{said}");
-            assert!(said.err.contains("it is not a regular file") && said.err.contains(at), "{said}");
+            let output = pointsman(&config, &["check"]);
+            assert_eq!(output.code, Some(1), "{output}");
+            assert!(output.err.contains("it is not a regular file") && output.err.contains(at), "{output}");
         }
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, text).unwrap();
     }
     // A file named on the command line may be a pipe, but its size is limited.
-    let said = pointsman(Path::new("/dev/zero"), &["check"]);
-    assert!(said.code == Some(3) && said.err.contains("it has more than 67108864 bytes"), "{said}");
+    let output = pointsman(Path::new("/dev/zero"), &["check"]);
+    assert!(output.code == Some(3) && output.err.contains("it has more than 67108864 bytes"), "{output}");
 }
 
 /// The exit code tells scripts whether a file is invalid or is missing.
@@ -1070,9 +1070,12 @@ fn a_missing_file_has_another_exit_code_than_an_invalid_one() {
     for command in
         [&["check"][..], &["keys", "list"], &["workflow", "lint"], &["query", "www.x.test"], &["serve"]]
     {
-        let said = pointsman(&none, command);
-        assert!(said.code == Some(3) && said.err.contains("cannot read the file"), "{command:?}: {said}");
-        assert!(!said.err.contains("errors") && !said.err.contains("1 error"), "{command:?}: {said}");
+        let output = pointsman(&none, command);
+        assert!(
+            output.code == Some(3) && output.err.contains("cannot read the file"),
+            "{command:?}: {output}"
+        );
+        assert!(!output.err.contains("errors") && !output.err.contains("1 error"), "{command:?}: {output}");
     }
 }
 
@@ -1081,21 +1084,21 @@ fn a_missing_file_has_another_exit_code_than_an_invalid_one() {
 fn all_errors_are_reported_at_once() {
     let in_config = ["`fra1`", "serve_al", "eu-wset", "sslmode", "no records"];
     let beside_it = ["petstroe", "raeder", "CNAMEE", "soon"];
-    for words in [&in_config[..], &beside_it] {
+    for description in [&in_config[..], &beside_it] {
         let scratch = Scratch::new("all-broken");
         let config = copy_of_the_set(&scratch);
-        let fits = |broken: &&Broken| words.iter().any(|word| broken.says.contains(word));
+        let fits = |broken: &&Broken| description.iter().any(|word| broken.says.contains(word));
         let together: Vec<_> = BROKEN.iter().filter(fits).collect();
-        assert_eq!(together.len(), words.len());
+        assert_eq!(together.len(), description.len());
         for broken in &together {
             break_it(&scratch, broken);
         }
         let output = pointsman(&config, &["check"]);
-        let said = &output.err;
+        let printed = &output.err;
         assert_eq!(output.code, Some(1));
         for broken in &together {
-            assert!(said.contains(broken.says), "`{}` is missing:\n{said}", broken.says);
+            assert!(printed.contains(broken.says), "`{}` is missing:\n{printed}", broken.says);
         }
-        assert!(said.contains(&format!(": {} errors\n", together.len())), "{said}");
+        assert!(printed.contains(&format!(": {} errors\n", together.len())), "{printed}");
     }
 }

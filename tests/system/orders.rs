@@ -8,7 +8,7 @@ use std::time::Duration;
 use pointsman_base::SecretRef;
 use pointsman_workflow::{ExecutionView, State};
 
-use crate::common::daemon::{BINARY, Daemon, Said, complete};
+use crate::common::daemon::{BINARY, CommandOutput, Daemon, complete};
 use crate::common::postgres::Postgres;
 use crate::common::shop::Shop;
 use crate::common::until;
@@ -110,17 +110,17 @@ clusters:
 
 /// Runs the command at the end of a refusal in a shell, as an operator would paste it.
 #[track_caller]
-fn paste(said: &Said) -> Said {
-    let command = said.to_string();
+fn paste(output: &CommandOutput) -> CommandOutput {
+    let command = output.to_string();
     let command = command.trim_end().lines().last().unwrap().to_owned();
-    assert!(command.starts_with(&format!("  {BINARY} --config ")), "{said}");
+    assert!(command.starts_with(&format!("  {BINARY} --config ")), "{output}");
     Command::new("sh").args(["-c", &command]).env_clear().current_dir("/").output().unwrap().into()
 }
 
 /// Checks that a guard has refused the order for this reason, and names the flag that overrides it.
 #[track_caller]
-fn refused(said: &Said, why: &str, flag: &str) {
-    assert!(said.code == Some(1) && said.err.contains(why) && said.err.contains(flag), "{said}");
+fn refused(output: &CommandOutput, why: &str, flag: &str) {
+    assert!(output.code == Some(1) && output.err.contains(why) && output.err.contains(flag), "{output}");
 }
 
 const DIAL: &str = "stages: {dial: {agent: dial, spec: {service: shop}}}\n";
@@ -142,12 +142,12 @@ async fn clients_are_not_sent_to_an_unfit_region() {
     let why = "ams is not fit to take over: unreachable (ams/service/http: status 503";
     refused(&daemon.cli(&["dial", "shop", "ams=100", "--reason", "it's time"]), why, "--even-if-unfit");
     let run = ["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--reason", "it's time"];
-    let said = daemon.cli(&run);
-    refused(&said, why, "--even-if-unfit");
+    let output = daemon.cli(&run);
+    refused(&output, why, "--even-if-unfit");
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.10"]);
 
-    let said = paste(&said);
-    assert!(said.succeeded(), "{said}");
+    let output = paste(&output);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(world.wait_for_the_end().state, State::Succeeded);
     assert_eq!(daemon.addresses(SHOP), ["198.51.100.10"]);
     // The incident that the workflow has opened ends with it.
@@ -155,11 +155,11 @@ async fn clients_are_not_sent_to_an_unfit_region() {
     until("the incident to be resolved", PATIENCE, || actions() == ["trigger", "resolve"]);
     // The execution and the journal show what was overridden.
     let noted = format!("it's time (--even-if-unfit: {why}");
-    let said = daemon.cli(&["workflow", "show", "failover"]);
-    assert!(said.out.contains(&noted), "{said}");
+    let output = daemon.cli(&["workflow", "show", "failover"]);
+    assert!(output.out.contains(&noted), "{output}");
     world.daemon.stop();
-    let said = world.daemon.cli(&["workflow", "show", "failover"]);
-    assert!(said.out.contains(&noted) && said.err.contains("its journal"), "{said}");
+    let output = world.daemon.cli(&["workflow", "show", "failover"]);
+    assert!(output.out.contains(&noted) && output.err.contains("its journal"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,24 +206,27 @@ async fn writing_clients_are_not_sent_to_a_standby() {
     // A probe that is delayed on a busy machine makes the region unknown for a moment, and then another guard
     // refuses the order.
     let order = ["dial", "shop", "ams=100", "--reason", "wrong window", "--owner", "o'neill"];
-    let refusal = || Some(daemon.cli(&order)).filter(|said| !said.err.contains("not fit"));
+    let refusal = || Some(daemon.cli(&order)).filter(|output| !output.err.contains("not fit"));
     until("ams to be measured", PATIENCE, || refusal().is_some());
-    let said = refusal().unwrap();
-    refused(&said, "`shop-db` in ams is a standby; its writer is in fra", "--even-if-standby");
-    let said = paste(&said);
-    assert!(said.succeeded(), "{said}");
-    let said = daemon.cli(&["explain", "shop"]);
-    assert!(said.out.contains("o'neill") && said.out.contains("(--even-if-standby: `shop-db`"), "{said}");
+    let output = refusal().unwrap();
+    refused(&output, "`shop-db` in ams is a standby; its writer is in fra", "--even-if-standby");
+    let output = paste(&output);
+    assert!(output.succeeded(), "{output}");
+    let output = daemon.cli(&["explain", "shop"]);
+    assert!(
+        output.out.contains("o'neill") && output.out.contains("(--even-if-standby: `shop-db`"),
+        "{output}"
+    );
     assert!(daemon.cli(&["dial", "shop", "fra=100", "--reason", "back"]).succeeded());
 
     // The supported way is a workflow that promotes the region.
-    let said = daemon.cli(&["workflow", "run", "failover", "--from", "fra", "--reason", "drill"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["workflow", "run", "failover", "--from", "fra", "--reason", "drill"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(world.wait_for_the_end().state, State::Succeeded);
     assert_eq!(ams.times_promoted(), 1);
     until("the daemon to see the new writer", PATIENCE, || {
-        let said = daemon.cli(&["dial", "shop", "fra=100", "--reason", "back"]);
-        said.code == Some(1) && said.err.contains("`shop-db` in fra is fenced; its writer is in ams")
+        let output = daemon.cli(&["dial", "shop", "fra=100", "--reason", "back"]);
+        output.code == Some(1) && output.err.contains("`shop-db` in fra is fenced; its writer is in ams")
     });
 }
 
@@ -234,8 +237,8 @@ const TRIGGERS: &str = ", when: [\
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failback_needs_approval() {
     let mut world = World::new("orders-cooldown", "", "", DIAL, TRIGGERS).await;
-    let said = world.daemon.cli(&["check"]);
-    assert!(said.out.contains("left less than 1h ago needs an operator"), "{said}");
+    let output = world.daemon.cli(&["check"]);
+    assert!(output.out.contains("left less than 1h ago needs an operator"), "{output}");
     world.start();
     world.fra.set_healthy(false);
     until("the shop to be in ams", PATIENCE, || world.daemon.addresses(SHOP) == ["198.51.100.10"]);
@@ -259,14 +262,15 @@ async fn a_failback_needs_approval() {
     let (_, command) = asked.split_once("`pointsman ").unwrap();
     let command = format!("{BINARY} {}", command.trim_end_matches('`'));
     assert_eq!(world.daemon.metric("pointsman_trigger{workflow=\"failover\",state=\"blocked\"}"), Some(1.0));
-    let said = world.daemon.cli(&["workflow", "list"]);
+    let output = world.daemon.cli(&["workflow", "list"]);
     assert!(
-        said.out.contains("blocked") && said.out.contains("workflow run failover --from ams --to fra"),
-        "{said}"
+        output.out.contains("blocked") && output.out.contains("workflow run failover --from ams --to fra"),
+        "{output}"
     );
     assert_eq!(world.daemon.addresses(SHOP), ["198.51.100.10"]);
-    let said: Said = Command::new("sh").args(["-c", &command]).env_clear().output().unwrap().into();
-    assert!(said.succeeded(), "{said}");
+    let output: CommandOutput =
+        Command::new("sh").args(["-c", &command]).env_clear().output().unwrap().into();
+    assert!(output.succeeded(), "{output}");
     until("the shop to be in fra", PATIENCE, || world.daemon.addresses(SHOP) == ["192.0.2.10"]);
     until("people to hear that it is over", PATIENCE, || {
         let resolves = |told: &serde_json::Value| {
@@ -283,29 +287,29 @@ async fn maintenance_is_one_command() {
     world.start();
     let drain = ["region", "drain", "fra", "--expires", "1h", "--reason", "switch upgrade"];
     // If only this region is drained, its writer stays there, and the output says so.
-    let said = world.daemon.cli(&drain);
+    let output = world.daemon.cli(&drain);
     let command = "workflow run failover --from fra --to ams --reason 'switch upgrade'";
     assert!(
-        said.succeeded()
-            && said.out.contains("still there until you move it: shop and the writer of shop-db"),
-        "{said}"
+        output.succeeded()
+            && output.out.contains("still there until you move it: shop and the writer of shop-db"),
+        "{output}"
     );
-    assert!(said.out.trim_end().ends_with(command), "{said}");
-    let said = world.daemon.cli(&["status"]);
-    assert!(said.out.contains("still there: shop, the writer of shop-db"), "{said}");
+    assert!(output.out.trim_end().ends_with(command), "{output}");
+    let output = world.daemon.cli(&["status"]);
+    assert!(output.out.contains("still there: shop, the writer of shop-db"), "{output}");
     assert!(world.daemon.cli(&["region", "release", "fra", "--reason", "not yet"]).succeeded());
 
-    let said = world.daemon.cli(&[&drain[..], &["--move"]].concat());
-    assert!(said.succeeded() && said.err.contains("dial: applied"), "{said}");
-    assert!(said.out.starts_with("fra: drain by") && said.out.lines().count() == 1, "{said}");
+    let output = world.daemon.cli(&[&drain[..], &["--move"]].concat());
+    assert!(output.succeeded() && output.err.contains("dial: applied"), "{output}");
+    assert!(output.out.starts_with("fra: drain by") && output.out.lines().count() == 1, "{output}");
     assert_eq!((ams.times_promoted(), world.daemon.addresses(SHOP)), (1, vec!["198.51.100.10".to_owned()]));
     // The server restarts, and no workflow starts.
     fra.shut_down();
     world.fra.set_healthy(false);
     world.wait_for("fra", "unreachable");
     until("the trigger to say why it rests", PATIENCE, || {
-        let said = world.daemon.cli(&["workflow", "list"]);
-        said.out.contains("nothing to move out of fra")
+        let output = world.daemon.cli(&["workflow", "list"]);
+        output.out.contains("nothing to move out of fra")
     });
     assert_eq!(world.daemon.executions().len(), 1);
     assert!(world.fra.told().is_empty(), "{:?}", world.fra.told());

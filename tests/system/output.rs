@@ -41,11 +41,11 @@ fn target() -> (TcpListener, u16) {
 #[test]
 fn check_lists_alike_services_together() {
     let daemon = prepare("output-check", [1, 2], 300);
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && said.out.lines().count() < 25, "{said}");
-    assert!(said.out.contains("\n  s0 (") && said.out.contains("\n  299 services: s1, "), "{said}");
-    let ttls = said.out.lines().filter(|line| line.contains("(TTL)"));
-    assert!(ttls.zip([" 2 s ", " 5 s "]).filter(|(line, ttl)| line.contains(ttl)).count() == 2, "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded() && output.out.lines().count() < 25, "{output}");
+    assert!(output.out.contains("\n  s0 (") && output.out.contains("\n  299 services: s1, "), "{output}");
+    let ttls = output.out.lines().filter(|line| line.contains("(TTL)"));
+    assert!(ttls.zip([" 2 s ", " 5 s "]).filter(|(line, ttl)| line.contains(ttl)).count() == 2, "{output}");
     assert_eq!(daemon.cli(&["check", "--all-services"]).out.matches("(TTL)").count(), 300);
     assert_eq!(daemon.cli_json::<Vec<serde_json::Value>>(&["check"]).len(), 300);
 }
@@ -59,31 +59,31 @@ fn status_puts_problems_first_and_takes_a_filter() {
         let regions = daemon.cli_json::<Status>(&["status"]).regions;
         regions.iter().map(|region| region.health.to_string()).eq(["healthy", "unreachable"])
     });
-    let said = daemon.cli(&["status"]);
-    assert!(said.out.lines().nth(1).unwrap().starts_with("us has been unreachable for "), "{said}");
+    let output = daemon.cli(&["status"]);
+    assert!(output.out.lines().nth(1).unwrap().starts_with("us has been unreachable for "), "{output}");
     for heading in ["REGION", "CHECK"] {
-        let first_row = said.out.lines().skip_while(|line| !line.starts_with(heading)).nth(1).unwrap();
-        assert!(first_row.starts_with("us"), "{said}");
+        let first_row = output.out.lines().skip_while(|line| !line.starts_with(heading)).nth(1).unwrap();
+        assert!(first_row.starts_with("us"), "{output}");
     }
-    assert!(said.out.contains("and 10 more without a problem"), "{said}");
+    assert!(output.out.contains("and 10 more without a problem"), "{output}");
 
-    let said = daemon.cli(&["status", "--problems"]);
+    let output = daemon.cli(&["status", "--problems"]);
     assert!(
-        said.out.contains("\nus/reach") && !said.out.contains("\neu") && !said.out.contains("SERVICE"),
-        "{said}"
+        output.out.contains("\nus/reach") && !output.out.contains("\neu") && !output.out.contains("SERVICE"),
+        "{output}"
     );
-    let said = daemon.cli(&["status", "NAME59.gtm"]);
+    let output = daemon.cli(&["status", "NAME59.gtm"]);
     assert!(
-        said.out.contains("\ns59 ") && !said.out.contains("\ns5 ") && !said.out.contains("REGION"),
-        "{said}"
+        output.out.contains("\ns59 ") && !output.out.contains("\ns5 ") && !output.out.contains("REGION"),
+        "{output}"
     );
-    assert!(said.code == Some(1) && said.out.contains("us has been unreachable"), "{said}");
+    assert!(output.code == Some(1) && output.out.contains("us has been unreachable"), "{output}");
     assert!(daemon.cli(&["status", "nothing"]).out.contains("no entry matches nothing"));
     assert_eq!(daemon.cli_json::<Status>(&["status", "s59"]).services.len(), 1);
     assert_eq!(daemon.cli_json::<Status>(&["status"]).services.len(), 60);
 
-    let said = daemon.cli(&["explain", "s1"]);
-    assert!(said.out.starts_with("s1 answers eu with TTL "), "{said}");
+    let output = daemon.cli(&["explain", "s1"]);
+    assert!(output.out.starts_with("s1 answers eu with TTL "), "{output}");
 }
 
 #[test]
@@ -103,8 +103,8 @@ fn starting_and_steering_say_what_happens_next() {
     for (command, next) in
         [("pause", "no other stage starts"), ("resume", "continues"), ("cancel", "next safe point")]
     {
-        let said = daemon.cli(&["workflow", command, "--reason", "test"]);
-        assert!(said.succeeded() && said.err.contains(next) && said.err.contains(&follow), "{said}");
+        let output = daemon.cli(&["workflow", command, "--reason", "test"]);
+        assert!(output.succeeded() && output.err.contains(next) && output.err.contains(&follow), "{output}");
     }
     let drill = daemon.cli(&["workflow", "drill", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
     assert!(drill.err.contains("moves 1 % of the clients, and moves them back after 15 min"), "{drill}");
@@ -115,9 +115,9 @@ fn results_and_errors_are_json_on_request() {
     let (_target, port) = target();
     let mut daemon = prepare("output-json", [port, port], 1);
     let json = |daemon: &Daemon, line: &str, code: i32| -> Value {
-        let said = daemon.cli(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>());
-        assert_eq!(said.code, Some(code), "{said}");
-        serde_json::from_str(&said.out).unwrap_or_else(|why| panic!("{line}: {why}: {said}"))
+        let output = daemon.cli(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>());
+        assert_eq!(output.code, Some(code), "{output}");
+        serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{line}: {why}: {output}"))
     };
     assert!(json(&daemon, "status", 3)["error"].is_string());
     daemon.start();

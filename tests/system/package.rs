@@ -17,9 +17,10 @@ impl Debian {
         command.arg(&self.0).args(["sh", "-c", line]).env_clear();
         command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("DEBIAN_FRONTEND", "noninteractive");
         let output = command.output().unwrap();
-        let said = [output.stdout, output.stderr].map(|said| String::from_utf8_lossy(&said).into_owned());
-        assert!(output.status.success(), "{line}: {}", said.concat());
-        said.concat()
+        let printed =
+            [output.stdout, output.stderr].map(|printed| String::from_utf8_lossy(&printed).into_owned());
+        assert!(output.status.success(), "{line}: {}", printed.concat());
+        printed.concat()
     }
 
     fn has(&self, path: &str) -> bool {

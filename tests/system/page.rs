@@ -141,10 +141,10 @@ fn every_dashboard_expression_has_a_result() {
         let query = format!("query={expression}");
         let url = format!("http://127.0.0.1:{port}/api/v1/query");
         until(&format!("a result of {expression}"), Duration::from_secs(60), || {
-            let said = curl(&["--data-urlencode", &query, &url]);
-            serde_json::from_str::<serde_json::Value>(&said).is_ok_and(|said| {
-                assert_ne!(said["status"], "error", "{said}");
-                said["data"]["result"].as_array().is_some_and(|result| !result.is_empty())
+            let output = curl(&["--data-urlencode", &query, &url]);
+            serde_json::from_str::<serde_json::Value>(&output).is_ok_and(|output| {
+                assert_ne!(output["status"], "error", "{output}");
+                output["data"]["result"].as_array().is_some_and(|result| !result.is_empty())
             })
         });
     }

@@ -167,8 +167,8 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
             hazards: None,
         };
         let outcome = agents.perform(&call).await;
-        let (kind, words) = outcome.kind_and_text();
-        format!("{kind}: {words}")
+        let (kind, description) = outcome.kind_and_text();
+        format!("{kind}: {description}")
     };
     let is_ready_and_unchanged = async || {
         let before = fetch(server, "a.test", &[]).unwrap();

@@ -88,9 +88,9 @@ async fn an_old_sample_counts_as_missing() {
         "max_over_time(gone[5m])",
         "gone > 10",
     ] {
-        let said = ask(query, recent).await;
+        let output = ask(query, recent).await;
         // The rate of a single sample is empty.
-        assert!(said.starts_with(none), "{query}: {said}");
+        assert!(output.starts_with(none), "{query}: {output}");
     }
     assert_eq!(ask("gone", "").await, "fail: 9 is above 5");
     assert_eq!(ask("gone", ", stale_after: 4m").await, "fail: 9 is above 5");
@@ -169,13 +169,16 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
         matches!(ask("query: count(up)\nbelow: 2").await, Finding::Pass(_))
     })
     .await;
-    let words = |finding: &Finding| format!("{}: {}", finding.as_str(), finding.describe());
+    let description = |finding: &Finding| format!("{}: {}", finding.as_str(), finding.describe());
 
     let up = ask("query: 'up{job=\"itself\"}'\nbelow: 1").await;
-    assert_eq!(words(&up), "pass: 1 is not below 1");
+    assert_eq!(description(&up), "pass: 1 is not below 1");
     let any = ask("query: up\nbelow: 1").await;
-    assert!(words(&any).starts_with("fail: 0 is below 1 (1 of 2 series are below; the worst: {"), "{any:?}");
-    assert!(words(&any).contains("job=gone"), "{any:?}");
+    assert!(
+        description(&any).starts_with("fail: 0 is below 1 (1 of 2 series are below; the worst: {"),
+        "{any:?}"
+    );
+    assert!(description(&any).contains("job=gone"), "{any:?}");
     let all = ask("query: up\nbelow: 1\nseries: all").await;
     assert!(matches!(all, Finding::Pass(_)), "{all:?}");
     // Values unrelated to quorum: load, lag, an error ratio.
@@ -184,22 +187,22 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
             .await;
     assert!(matches!(rate, Finding::Pass(_)), "{rate:?}");
     let scalar = ask("query: scalar(sum(up))\nabove: 0.5").await;
-    assert_eq!(words(&scalar), "fail: 1 is above 0.5");
+    assert_eq!(description(&scalar), "fail: 1 is above 0.5");
     let none = ask("query: absent_metric\nabove: 1").await;
-    assert_eq!(words(&none), "unknown: the query has no result");
+    assert_eq!(description(&none), "unknown: the query has no result");
     let none = ask("query: absent_metric\nabove: 1\nno_data: fail").await;
-    assert_eq!(words(&none), "fail: the query has no result");
+    assert_eq!(description(&none), "fail: the query has no result");
     let bad = ask("query: 'sum('\nabove: 1").await;
-    assert!(words(&bad).starts_with("unknown: Prometheus refuses the query (status 400)"), "{bad:?}");
+    assert!(description(&bad).starts_with("unknown: Prometheus refuses the query (status 400)"), "{bad:?}");
     let range = ask("query: 'up[1m]'\nabove: 1").await;
-    assert_eq!(words(&range), "unknown: the query gives ranges, not values");
+    assert_eq!(description(&range), "unknown: the query gives ranges, not values");
 
     // Refused credentials say nothing about the target, and neither does a Prometheus that is down.
     let wrong = format!("basic: {{user: probe, password: {{file: {}}}}}", at("wrong").display());
     let denied = run(port, scratch.path(), &format!("{wrong}\nquery: up\nbelow: 1")).await;
-    assert!(words(&denied).starts_with("unknown: status 401"), "{denied:?}");
+    assert!(description(&denied).starts_with("unknown: status 401"), "{denied:?}");
     let nobody = run_as(port, scratch.path(), "", &format!("{basic}\nquery: up\nbelow: 1")).await;
-    assert!(words(&nobody).contains("does not accept our certificate"), "{nobody:?}");
+    assert!(description(&nobody).contains("does not accept our certificate"), "{nobody:?}");
     let gone = run(ports::free(), scratch.path(), "query: up\nbelow: 1").await;
     assert!(matches!(gone, Finding::Unknown(_)), "{gone:?}");
 }

@@ -74,8 +74,8 @@ services:
     #[track_caller]
     fn report(&self, report: &Value) {
         std::thread::sleep(Duration::from_millis(110));
-        let (status, words) = self.send("orders", "hunter2", &report.to_string());
-        assert_eq!(status, 200, "{words}");
+        let (status, description) = self.send("orders", "hunter2", &report.to_string());
+        assert_eq!(status, 200, "{description}");
     }
 
     #[track_caller]
@@ -116,8 +116,8 @@ fn answers_follow_pushed_reports() {
     site.until_west("unknown");
     assert_eq!(site.daemon.region("west")["last_known"], "unreachable");
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
-    let words = "(a report is valid for 2s); the last one says fail: disk full";
-    assert!(site.why().contains(words), "{}", site.why());
+    let description = "(a report is valid for 2s); the last one says fail: disk full";
+    assert!(site.why().contains(description), "{}", site.why());
 
     // After ten intervals the log reports that once, and once more when it is over.
     let lines = |event: &str| site.daemon.log().matches(&format!("\"{event}\"")).count();
@@ -148,8 +148,8 @@ fn answers_follow_pushed_reports() {
 fn only_reports_with_the_token_are_accepted() {
     let site = Site::start("push-token", "ttl: 1s");
     let good = pass().to_string();
-    let (status, words) = site.send("orders", "", &good);
-    assert_eq!(status, 401, "{words}");
+    let (status, description) = site.send("orders", "", &good);
+    assert_eq!(status, 401, "{description}");
     let wrong = site.send("orders", "hunter3", &good);
     assert_eq!(wrong.0, 401);
     assert_eq!(site.send("nobody", "hunter2", &good), wrong, "who guesses names learns nothing");
@@ -169,8 +169,8 @@ fn only_reports_with_the_token_are_accepted() {
     std::thread::sleep(Duration::from_millis(110));
     assert_eq!(site.send("orders", "correct horse", &good).0, 200);
     std::fs::remove_file(site.daemon.directory().join("token")).unwrap();
-    let (status, words) = site.send("orders", "correct horse", &good);
-    assert_eq!(status, 503, "our own trouble: {words}");
+    let (status, description) = site.send("orders", "correct horse", &good);
+    assert_eq!(status, 503, "our own trouble: {description}");
 
     let mut slow = TcpStream::connect(site.http).unwrap();
     site.daemon.write("token", "hunter2");
@@ -205,8 +205,11 @@ fn a_sequence_number_that_was_too_high_does_not_fail_the_region() {
         refused += 1;
         std::thread::sleep(Duration::from_millis(300));
         let report = json!({"status": "pass", "sequence": refused});
-        let (status, words) = site.send("orders", "hunter2", &report.to_string());
-        assert!(status == 200 || status == 409 && words.contains("has grown for 2s"), "{status} {words}");
+        let (status, description) = site.send("orders", "hunter2", &report.to_string());
+        assert!(
+            status == 200 || status == 409 && description.contains("has grown for 2s"),
+            "{status} {description}"
+        );
         status == 200
     });
     assert!(refused > 3, "a replay is refused");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pointsman_workflow::{ExecutionView, State};
 
-use crate::common::daemon::{Daemon, Said, complete};
+use crate::common::daemon::{CommandOutput, Daemon, complete};
 use crate::common::postgres::Postgres;
 use crate::common::shop::Shop;
 use crate::common::until;
@@ -119,7 +119,7 @@ channels:
     }
 
     /// Runs a printed line in a shell, as an operator would paste it.
-    fn paste(&self, line: &str) -> Said {
+    fn paste(&self, line: &str) -> CommandOutput {
         let program = Path::new(crate::common::daemon::BINARY).parent().unwrap();
         let mut shell = Command::new("/bin/sh");
         shell.env_clear().env("PATH", program).current_dir("/").args(["-c", line]);
@@ -178,8 +178,8 @@ async fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
     world.fra.kill();
     until("another execution", PATIENCE, || world.newest().is_some_and(|view| view.id != asked.id));
     world.wait_for(State::Paused);
-    let said = world.daemon.cli(&["workflow", "approve", "--reason", "fra is gone"]);
-    assert!(said.succeeded(), "{said}");
+    let output = world.daemon.cli(&["workflow", "approve", "--reason", "fra is gone"]);
+    assert!(output.succeeded(), "{output}");
     world.wait_for(State::Succeeded);
     until("the new writer to be seen", PATIENCE, || {
         world.newest().unwrap().headline.starts_with("Applications can write to `shop-db` in ams since ")
@@ -217,7 +217,7 @@ async fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently()
     world.daemon.start();
     world.wait_for_health("fra", "unreachable");
     until("the trigger to be held up", PATIENCE, || {
-        world.daemon.status().workflows[0].words.contains("pointsman store adopt")
+        world.daemon.status().workflows[0].description.contains("pointsman store adopt")
     });
     let adopted = world
         .paste(&format!("pointsman -c {} store adopt --reason restored", world.daemon.config().display()));

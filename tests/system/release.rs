@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::common::daemon::{Said, ZONE, tested};
+use crate::common::daemon::{CommandOutput, ZONE, tested};
 use crate::common::{Program, Scratch, cache, client, find, find_conda, lacks, ports, until};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -29,9 +29,9 @@ impl Drop for Container {
 }
 
 fn run(command: &mut Command) -> String {
-    let said: Said = command.output().unwrap().into();
-    assert!(said.succeeded(), "{command:?}: {said}");
-    said.out
+    let output: CommandOutput = command.output().unwrap().into();
+    assert!(output.succeeded(), "{command:?}: {output}");
+    output.out
 }
 
 fn release(out: &Path) -> Command {

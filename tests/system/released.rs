@@ -15,7 +15,7 @@ use pointsman_workflow::State;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-use crate::common::daemon::{BINARY, Daemon, Said, at_time, tested, with_system_resolver};
+use crate::common::daemon::{BINARY, CommandOutput, Daemon, at_time, tested, with_system_resolver};
 use crate::common::net::Net;
 use crate::common::{Scratch, find_foreign, ports, until};
 use crate::history::{explain, history, topics};
@@ -136,10 +136,10 @@ fn configurations_are_still_accepted() {
     std::os::unix::fs::symlink(tests, configurations.join("shipped/tests")).unwrap();
     let mut count = 0;
     for name in ["shipped/config/pointsman.yaml", "shipped/config/reference.yaml", "odd/pointsman.yaml"] {
-        let said: Said =
+        let output: CommandOutput =
             Command::new(tested()).arg("check").arg(configurations.join(name)).output().unwrap().into();
-        assert_eq!(said.code, Some(0), "{name}: {said}");
-        count += said.out.lines().count();
+        assert_eq!(output.code, Some(0), "{name}: {output}");
+        count += output.out.lines().count();
     }
     assert!(count > 50, "it says what they guarantee");
 }
@@ -152,8 +152,8 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
         let arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
         let mut command = at_time(&tested(), time).unwrap();
         command.current_dir(daemon.directory()).args(["--config", "pointsman.yaml"]).args(arguments);
-        let said = Said::from(command.output().unwrap());
-        return (said.code.unwrap().into(), if said.out.is_empty() { said.err } else { said.out });
+        let output = CommandOutput::from(command.output().unwrap());
+        return (output.code.unwrap().into(), if output.out.is_empty() { output.err } else { output.out });
     }
     if let Some(arguments) = step["curl"].as_array() {
         let mut curl = Command::new("curl");
@@ -166,8 +166,9 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
             "-w",
             "\n%{http_code}",
         ]);
-        let said = Said::from(curl.args(arguments.iter().map(|it| it.as_str().unwrap())).output().unwrap());
-        let (body, code) = said.out.rsplit_once('\n').unwrap();
+        let output =
+            CommandOutput::from(curl.args(arguments.iter().map(|it| it.as_str().unwrap())).output().unwrap());
+        let (body, code) = output.out.rsplit_once('\n').unwrap();
         return (code.parse().unwrap(), body.to_owned());
     }
     let answer = match step["order"].as_str() {
@@ -182,9 +183,9 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
 /// Newer guards may refuse an old order and name the flag that overrides them: the order is then repeated
 /// with that flag.
 fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
-    let (code, said) = ask(daemon, time, step);
-    let flag = said.split_whitespace().find(|word| word.starts_with("--even-if-"));
-    let Some(flag) = flag.filter(|_| step["code"] != code) else { return (code, said) };
+    let (code, output) = ask(daemon, time, step);
+    let flag = output.split_whitespace().find(|word| word.starts_with("--even-if-"));
+    let Some(flag) = flag.filter(|_| step["code"] != code) else { return (code, output) };
     let mut step = step.clone();
     match step["cli"].as_array_mut() {
         Some(arguments) => arguments.push(json!(flag)),
@@ -271,29 +272,29 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
     let (mut written, mut lost) = (String::new(), Vec::new());
     for line in text.lines() {
         let mut step: Value = serde_json::from_str(line).unwrap();
-        let (code, said) = ask_all_the_same(daemon, time, &step);
-        let said = match serde_json::from_str::<Value>(&said) {
+        let (code, output) = ask_all_the_same(daemon, time, &step);
+        let output = match serde_json::from_str::<Value>(&output) {
             Ok(value) if value.is_object() || value.is_array() => value,
-            _ if step["get"] == "/metrics" => json!(series(&said)),
-            _ => json!(said),
+            _ if step["get"] == "/metrics" => json!(series(&output)),
+            _ => json!(output),
         };
         if bless {
-            (step["code"], step["said"]) = (json!(code), said);
+            (step["code"], step["said"]) = (json!(code), output);
             written += &format!("{step}\n");
             continue;
         }
         let asked =
             step.as_object().unwrap().iter().next().map(|(kind, what)| format!("{kind} {what}")).unwrap();
         if step["code"] != code {
-            lost.push(format!("{asked}: {code}, and was {}: {said}", step["code"]));
+            lost.push(format!("{asked}: {code}, and was {}: {output}", step["code"]));
         }
         match step["get"] == "/metrics" {
             true => {
                 let entries =
                     |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
-                lost.extend(entries(&step["said"]).difference(&entries(&said)).cloned());
+                lost.extend(entries(&step["said"]).difference(&entries(&output)).cloned());
             }
-            false => keeps(&step["said"], &said, &asked, &mut lost),
+            false => keeps(&step["said"], &output, &asked, &mut lost),
         }
     }
     daemon.stop();
@@ -359,14 +360,14 @@ fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     let nowhere = config.replace("control: control.sock", "control: pointsman.yaml/control.sock");
     std::fs::write(daemon.config(), nowhere).unwrap();
     let control = daemon.control();
-    let said = daemon.cli(&["upgrade", "--control", control.to_str().unwrap()]);
+    let output = daemon.cli(&["upgrade", "--control", control.to_str().unwrap()]);
     std::fs::write(daemon.config(), config).unwrap();
-    assert!(said.code == Some(1) && said.err.contains("ended before it was serving"), "{said}");
+    assert!(output.code == Some(1) && output.err.contains("ended before it was serving"), "{output}");
     is_whole(daemon);
     assert!(daemon.status().automation.enabled, "{:?}", daemon.status().automation);
     // The old process still accepts orders and writes them.
-    let said = daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
+    assert!(output.succeeded(), "{output}");
 
     // The successor had opened the store, but left nothing in the journal that an old version would have to read.
     daemon.stop();
@@ -398,10 +399,10 @@ fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
 fn is_upgraded(released: &Path) {
     let Some(mut it) = Replaceable::start("released-upgrade", released) else { return };
     install(&it.daemon, BINARY.as_ref());
-    let said = it.daemon.cli(&["upgrade"]);
-    assert!(said.succeeded(), "{said}");
+    let output = it.daemon.cli(&["upgrade"]);
+    assert!(output.succeeded(), "{output}");
     assert!(it.daemon.ends_well());
     is_whole(&it.daemon);
-    let said = it.daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
-    assert!(said.succeeded(), "{said}");
+    let output = it.daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
+    assert!(output.succeeded(), "{output}");
 }

@@ -60,10 +60,10 @@ fn address() -> SocketAddr {
 fn test(address: SocketAddr, token: &Path, more: &[&str]) -> (bool, String) {
     let mut command = binary();
     command.args(["agent", "test", &format!("http://{address}"), "--token"]).arg(token).args(more);
-    let said = command.output().unwrap();
+    let output = command.output().unwrap();
     (
-        said.status.success(),
-        String::from_utf8(said.stdout).unwrap() + &String::from_utf8(said.stderr).unwrap(),
+        output.status.success(),
+        String::from_utf8(output.stdout).unwrap() + &String::from_utf8(output.stderr).unwrap(),
     )
 }
 
@@ -79,16 +79,16 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
     for address in [shipped, example] {
         // Twice: what an agent remembers of an earlier test must not matter.
         for _ in 0..2 {
-            let (passed, said) = test(address, &token, &[]);
-            assert!(passed && said.lines().count() == 9, "{address}:\n{said}");
+            let (passed, output) = test(address, &token, &[]);
+            assert!(passed && output.lines().count() == 9, "{address}:\n{output}");
         }
     }
     // No agent listens at this address.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = other.local_addr().unwrap();
     drop(other);
-    let (passed, said) = test(place, &token, &[]);
-    assert!(!passed && said.contains("connection refused"), "{said}");
+    let (passed, output) = test(place, &token, &[]);
+    assert!(!passed && output.contains("connection refused"), "{output}");
 }
 
 #[test]
@@ -105,11 +105,11 @@ fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
             std::fs::remove_dir_all(directory.join("agent")).unwrap();
         }
         agent = Agent::shipped(directory, address);
-        let (passed, said) = tested.join().unwrap();
+        let (passed, output) = tested.join().unwrap();
         assert_eq!(
-            (passed, said.matches("FAILED").count()),
+            (passed, output.matches("FAILED").count()),
             if forgets { (false, 3) } else { (true, 0) },
-            "{said}"
+            "{output}"
         );
     }
 }
@@ -166,9 +166,9 @@ fn a_non_loopback_listener_needs_a_certificate() {
     let mut command = binary();
     let arguments =
         ["agent", "run", "--listen", "0.0.0.0:0", "--token", "/etc/hostname", "--state", "/nowhere"];
-    let said = command.args(arguments).output().unwrap();
-    assert_eq!(said.status.code(), Some(1));
-    assert!(String::from_utf8(said.stderr).unwrap().contains("add `--certificate` and `--key`"));
+    let output = command.args(arguments).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8(output.stderr).unwrap().contains("add `--certificate` and `--key`"));
 }
 
 /// A workflow runs a program in the source region. The agent is killed while the program runs, and again before it can
@@ -228,10 +228,10 @@ fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
         let asked = daemon.executions().remove(0).decisions.remove(0).what;
         assert!(asked.starts_with("unresolved") && asked.ends_with(" 3"), "{asked}");
         assert_eq!(std::fs::read_to_string(done).unwrap(), "ran\n");
-        let said = daemon.cli(&["workflow", "cancel", "--reason", "enough"]);
+        let output = daemon.cli(&["workflow", "cancel", "--reason", "enough"]);
         assert!(
-            said.succeeded() && said.err.contains("is not over") && said.err.contains("resolve"),
-            "{said}"
+            output.succeeded() && output.err.contains("is not over") && output.err.contains("resolve"),
+            "{output}"
         );
     }
 }
@@ -269,8 +269,8 @@ fn begin(daemon: &mut Daemon) {
     until("both regions to be healthy", PATIENCE, || {
         ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
     });
-    let said = daemon.cli(&["workflow", "run", "move", "--from", "west", "--reason", "work"]);
-    assert_eq!(said.code, Some(0), "{}", said.err);
+    let output = daemon.cli(&["workflow", "run", "move", "--from", "west", "--reason", "work"]);
+    assert_eq!(output.code, Some(0), "{}", output.err);
 }
 
 fn script(path: &Path, text: &str) {

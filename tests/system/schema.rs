@@ -28,9 +28,9 @@ struct Verdicts {
 }
 
 fn schema(kind: &str) -> Value {
-    let said = pointsman(Path::new("/nowhere"), &["schema", kind]);
-    assert!(said.succeeded(), "{said}");
-    serde_json::from_str(&said.out).unwrap()
+    let output = pointsman(Path::new("/nowhere"), &["schema", kind]);
+    assert!(output.succeeded(), "{output}");
+    serde_json::from_str(&output.out).unwrap()
 }
 
 /// `None`: the validator is not installed.

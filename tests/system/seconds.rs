@@ -51,14 +51,14 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
         until("all to be well", Duration::from_secs(20), || daemon.health(&format!("r{host}")) == "healthy");
     }
 
-    let said = daemon.cli(&["check"]).out.replace(" s ", "s ");
+    let output = daemon.cli(&["check"]).out.replace(" s ", "s ");
     let promised = |host: usize, which: usize| {
-        let line = said.lines().find(|line| line.contains(&format!("a broken r{host} is known within")));
-        let spans = line.unwrap_or_else(|| panic!("{said}")).split_whitespace();
+        let line = output.lines().find(|line| line.contains(&format!("a broken r{host} is known within")));
+        let spans = line.unwrap_or_else(|| panic!("{output}")).split_whitespace();
         spans.filter_map(|word| parse_span(word).ok()).nth(which).unwrap()
     };
     let (refused, silent) = (promised(REFUSES, 1), promised(SILENT, 0));
-    assert!(refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10), "{said}");
+    assert!(refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10), "{output}");
 
     servers[0].kill();
     until("the dead one to be known", refused + SLACK, || {
@@ -88,8 +88,8 @@ services:
 "
         );
         daemon.write("pointsman.yaml", &complete(&text));
-        let said = daemon.cli(&["check"]);
-        (said.succeeded(), said.to_string().contains("promises an rto"))
+        let output = daemon.cli(&["check"]);
+        (output.succeeded(), output.to_string().contains("promises an rto"))
     };
     assert_eq!(check("1m"), (false, true));
     assert_eq!(check("2m"), (true, true));

@@ -71,9 +71,9 @@ workflows:
         let token = format!("Authorization: Bearer {token}");
         let mut curl = Command::new("curl");
         curl.args(["-s", "-w", "\n%{http_code}", "-d", body, "-H", &token, &url]);
-        let said = String::from_utf8(curl.output().unwrap().stdout).unwrap();
-        let (said, status) = said.rsplit_once('\n').unwrap();
-        (status.to_owned(), said.to_owned())
+        let output = String::from_utf8(curl.output().unwrap().stdout).unwrap();
+        let (output, status) = output.rsplit_once('\n').unwrap();
+        (status.to_owned(), output.to_owned())
     }
 }
 
@@ -132,13 +132,13 @@ fn another_program_starts_a_workflow_with_its_token() {
             "`pattern`",
         ),
     ] {
-        let (found, said) = site.ask(workflow, token, body);
-        assert!(found == status && said.contains(why), "{body}: {found} {said}");
+        let (found, output) = site.ask(workflow, token, body);
+        assert!(found == status && output.contains(why), "{body}: {found} {output}");
     }
     assert!(site.daemon.executions().is_empty(), "nothing has started");
 
-    let (status, said) = site.ask("move", "hunter2", body);
-    assert!(status == "200" && said.contains("move-"), "{status} {said}");
+    let (status, output) = site.ask("move", "hunter2", body);
+    assert!(status == "200" && output.contains("move-"), "{status} {output}");
     until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state == State::Succeeded);
     let Cause::Person(by) = site.daemon.executions()[0].cause.clone() else { panic!("nothing has flipped") };
     assert_eq!((by.who.as_str(), by.why.as_str()), ("webhook", "work is announced (with file=webhook)"));
@@ -159,8 +159,11 @@ fn a_schedule_starts_a_drill() {
     assert_eq!((drill.workflow.as_str(), by.who.as_str()), ("move-drill", "schedule"));
     assert!(!site.daemon.directory().join("nobody").exists(), "a drill runs no program");
     assert_eq!(site.daemon.event("schedule.started")["workflow"], "move");
-    let said = site.daemon.cli(&["workflow", "list"]);
-    assert!(said.out.contains("a drill ") && said.out.contains("(next: 2030-01-08T09:00:00Z)"), "{said}");
+    let output = site.daemon.cli(&["workflow", "list"]);
+    assert!(
+        output.out.contains("a drill ") && output.out.contains("(next: 2030-01-08T09:00:00Z)"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -171,9 +174,12 @@ fn a_plan_lists_obstacles_and_changes_nothing() {
     for order in [&["automation", "off"][..], &["region", "drain", "east"]] {
         assert!(site.daemon.cli(&[order, &["--expires", "1h", "--reason", "work"]].concat()).succeeded());
     }
-    let said = plan();
-    let (_, obstacles) = said.split_once("It could not be carried out now").expect(&said);
-    assert!(obstacles.contains("automation") && obstacles.contains("east is not fit to take over"), "{said}");
+    let output = plan();
+    let (_, obstacles) = output.split_once("It could not be carried out now").expect(&output);
+    assert!(
+        obstacles.contains("automation") && obstacles.contains("east is not fit to take over"),
+        "{output}"
+    );
     assert!(site.daemon.executions().is_empty() && !site.daemon.directory().join("nobody").exists());
 }
 
@@ -202,8 +208,8 @@ finally:
     );
     site.daemon.write("move.yaml", &text);
     for command in [&["reload"][..], &["workflow", "run", "move", "--from", "west", "--reason", "test"]] {
-        let said = site.daemon.cli(command);
-        assert!(said.succeeded(), "{said}");
+        let output = site.daemon.cli(command);
+        assert!(output.succeeded(), "{output}");
     }
     until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state.is_over());
     let stages = site.daemon.executions().remove(0).stages;

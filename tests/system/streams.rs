@@ -225,8 +225,11 @@ fn kdig_is_answered_over_every_transport() {
         ] {
             let port = address.port().to_string();
             let shared = ["@127.0.0.1", "-p", &port, "+time=5", "+retry=0", name, rtype];
-            let said = run(&kdig, &[&shared, &how[..]].concat());
-            assert!(said.contains(wanted) && !said.contains("WARNING"), "{how:?} {name} {rtype}:\n{said}");
+            let output = run(&kdig, &[&shared, &how[..]].concat());
+            assert!(
+                output.contains(wanted) && !output.contains("WARNING"),
+                "{how:?} {name} {rtype}:\n{output}"
+            );
         }
     }
     let counts = served.server.stop();
@@ -247,15 +250,18 @@ fn dig_is_answered_over_tls_and_https() {
     for (address, how) in [(served.tls, "+tls"), (served.https, "+https"), (served.https, "+https-get")] {
         let port = address.port().to_string();
         let shared = ["@127.0.0.1", "-p", &port, "+norec", "+time=5", "+tries=1", how, &ca, &host];
-        let said = run(&dig, &[&shared[..], &["+short", "shop.example.com", "A"]].concat());
-        assert_eq!(said, "storefront.example.com.\n192.0.2.10\n", "{how}");
+        let output = run(&dig, &[&shared[..], &["+short", "shop.example.com", "A"]].concat());
+        assert_eq!(output, "storefront.example.com.\n192.0.2.10\n", "{how}");
         // dig parses the whole reply, including the OPT record and the case of the name.
-        let said = run(
+        let output = run(
             &dig,
             &[&shared[..], &["+cookie", "+nsid", "+padding=128", "HoSt.example.com", "TXT"]].concat(),
         );
-        assert!(said.contains("HoSt.example.com.") && said.contains("udp: 1232"), "{how}: {said}");
-        assert!(!said.contains("malformed") && !said.to_lowercase().contains("warning"), "{how}: {said}");
+        assert!(output.contains("HoSt.example.com.") && output.contains("udp: 1232"), "{how}: {output}");
+        assert!(
+            !output.contains("malformed") && !output.to_lowercase().contains("warning"),
+            "{how}: {output}"
+        );
     }
 }
 
@@ -331,17 +337,17 @@ fn https_errors_explain_the_invalid_request() {
     };
     let (query, long) = (data("query"), data("long"));
     let posted = ["--data-binary", &query, "--header", "content-type: application/dns-message"];
-    let said = ask("/dns-query", &posted);
+    let printed = ask("/dns-query", &posted);
     assert!(
-        said.starts_with("http/2 200") && said.contains("content-type: application/dns-message"),
-        "{said}"
+        printed.starts_with("http/2 200") && printed.contains("content-type: application/dns-message"),
+        "{printed}"
     );
     // The cache lifetime is the service's TTL, and `private` because the answer is for this client only.
-    assert!(said.contains("cache-control: private, max-age=20\r\n"), "{said}");
+    assert!(printed.contains("cache-control: private, max-age=20\r\n"), "{printed}");
     // The GET request from RFC 8484 §4.1.1: without a content type, because it has no content.
     let get = "/dns-query?dns=AAABAAABAAAAAAAABGhvc3QHZXhhbXBsZQNjb20AAAEAAQ";
-    let said = ask(get, &["--header", "accept: application/dns-message"]);
-    assert!(said.starts_with("http/2 200") && said.contains("max-age=300"), "{said}");
+    let printed = ask(get, &["--header", "accept: application/dns-message"]);
+    assert!(printed.starts_with("http/2 200") && printed.contains("max-age=300"), "{printed}");
     let unfit = [
         ("/", &posted[..], 404),
         ("/dns-query", &["--request", "PUT"], 405),
@@ -352,8 +358,8 @@ fn https_errors_explain_the_invalid_request() {
         ("/dns-query?dns=rubbish!", &[], 400),
     ];
     for (path, more, status) in unfit {
-        let said = ask(path, more);
-        assert!(said.starts_with(&format!("http/2 {status}")), "{path} {more:?}: {said}");
+        let printed = ask(path, more);
+        assert!(printed.starts_with(&format!("http/2 {status}")), "{path} {more:?}: {printed}");
     }
     served.counted(Counter::HttpsUnfit, unfit.len() as u64);
     // The body is the DNS message, byte for byte.
@@ -753,10 +759,10 @@ fn quic_answers_from_the_address_that_was_asked() {
              ip addr add 10.0.0.1/32 dev lo && ip addr add 10.0.0.2/32 dev lo && exec {} --exact {THIS}",
             this.display()
         );
-        let said =
+        let output =
             Command::new("unshare").args(["-rn", "sh", "-c", &script]).env(INSIDE, "1").output().unwrap();
-        let out = String::from_utf8_lossy(&said.stdout) + String::from_utf8_lossy(&said.stderr);
-        assert!(said.status.success() && out.contains("1 passed"), "{out}");
+        let out = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && out.contains("1 passed"), "{out}");
         return;
     }
     let pki = Pki::new();
@@ -968,9 +974,12 @@ tls: {{certificate: {}, key: {}}}
     assert_eq!(daemon.metric("pointsman_query_events_total{event=\"tls\"}"), Some(2.0));
     // A certificate and a key that do not match are reported like any other configuration error, and change nothing.
     std::fs::write(pki.path("server.key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
-    let said = daemon.cli(&["check"]);
-    assert!(!said.succeeded() && said.to_string().contains("is not the key of the certificate"), "{said}");
-    assert!(said.to_string().contains("pointsman.yaml:13:"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(
+        !output.succeeded() && output.to_string().contains("is not the key of the certificate"),
+        "{output}"
+    );
+    assert!(output.to_string().contains("pointsman.yaml:13:"), "{output}");
     daemon.hang_up();
     until("the reload to be refused", PATIENCE, || {
         daemon.log().contains("is not the key of the certificate")

@@ -136,8 +136,8 @@ services:
     until("both verdicts", PATIENCE, || {
         daemon.health("fra") == "unreachable" && daemon.health("ams") == "healthy"
     });
-    let said = daemon.cli(&["workflow", "run", "move", "--from", "fra", "--to", "ams", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["workflow", "run", "move", "--from", "fra", "--to", "ams", "--reason", "test"]);
+    assert!(output.succeeded(), "{output}");
     daemon
 }
 
@@ -234,7 +234,7 @@ fn ends_when_its_terminal_is_closed() {
 #[test]
 fn refuses_output_that_is_not_a_terminal() {
     let (daemon, message) = (absent(), "`top` needs a terminal; `status` prints the same once");
-    let said = daemon.cli(&["top"]);
-    assert_eq!((said.code, said.out.as_str(), said.err.trim_end()), (Some(1), "", message));
+    let output = daemon.cli(&["top"]);
+    assert_eq!((output.code, output.out.as_str(), output.err.trim_end()), (Some(1), "", message));
     assert_eq!(daemon.cli_json::<serde_json::Value>(&["top"]), serde_json::json!({"error": message}));
 }

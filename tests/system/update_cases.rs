@@ -67,9 +67,9 @@ pub fn serial(daemon: &Daemon, zone: &str) -> u32 {
 }
 
 fn reload(daemon: &Daemon) -> String {
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
-    said.out
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
+    output.out
 }
 
 #[test]
@@ -253,8 +253,8 @@ fn check_refuses_a_key_file_that_serve_would_refuse() {
     configure(&daemon, BY_KEY, "");
     assert!(daemon.cli(&["check", "--secrets"]).succeeded());
     daemon.write("transfer.key", &format!("key \"k\" {{\n\tsecret \"{SECRET}\";\n}};\n"));
-    let said = daemon.cli(&["check", "--secrets"]);
-    assert!(!said.succeeded() && said.to_string().contains("not base 64"), "{said}");
+    let output = daemon.cli(&["check", "--secrets"]);
+    assert!(!output.succeeded() && output.to_string().contains("not base 64"), "{output}");
 }
 
 #[test]

@@ -63,12 +63,12 @@ fn a_signed_zone_stays_signed() {
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
     let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors).unwrap();
-    let Some(said) =
+    let Some(output) =
         nsupdate(daemon.dns(), "signed.example.com", false, "update add new.signed.example.com 60 TXT fresh")
     else {
         return;
     };
-    assert_eq!(said, "", "{}", daemon.log());
+    assert_eq!(output, "", "{}", daemon.log());
     let answer = resolve(unbound.address, "new.signed.example.com", RecordType::TXT);
     assert!(is_secure(&answer) && !answer.sections[0].is_empty(), "{answer}\n{}", daemon.log());
     let soa = resolve(unbound.address, "signed.example.com", RecordType::SOA);
@@ -101,15 +101,15 @@ fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
     let mut daemon = prepare("updates", "{key: transfer-key, names: [\"_acme-challenge.*\"], types: [TXT]}");
     daemon.start();
     let add = "update add _acme-challenge.www.a.test 60 TXT \"token\"";
-    let Some(said) = nsupdate(daemon.dns(), "a.test", false, add) else { return };
-    assert_eq!(said, "", "{}", daemon.log());
+    let Some(output) = nsupdate(daemon.dns(), "a.test", false, add) else { return };
+    assert_eq!(output, "", "{}", daemon.log());
     let token = |daemon: &Daemon| records(daemon.dns()).iter().any(|record| record.contains("\"token\""));
     assert!(token(&daemon), "served when it is answered");
     for refused in
         ["update add www.a.test 60 TXT \"x\"", "update add _acme-challenge.a.test 60 SRV 0 0 1 www.a.test."]
     {
-        let said = nsupdate(daemon.dns(), "a.test", true, refused).unwrap();
-        assert!(said.contains("REFUSED"), "{refused}: {said}");
+        let output = nsupdate(daemon.dns(), "a.test", true, refused).unwrap();
+        assert!(output.contains("REFUSED"), "{refused}: {output}");
     }
     daemon.kill();
     daemon.start();

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::common::daemon::{BINARY, Daemon, Said, complete};
+use crate::common::daemon::{BINARY, CommandOutput, Daemon, complete};
 use crate::common::servers::certificates;
 use crate::common::{client, ports, until};
 use crate::history::{explain, history, moment};
@@ -107,7 +107,7 @@ services:
         world
     }
 
-    fn upgrade(&self) -> Said {
+    fn upgrade(&self) -> CommandOutput {
         self.daemon.cli(&["upgrade"])
     }
 
@@ -154,15 +154,15 @@ services:
     /// Drains a region, which requires a store that can be written to.
     #[track_caller]
     fn drain(&self, region: &str) {
-        let said =
+        let output =
             self.daemon.cli(&["region", "drain", region, "--expires", "1h", "--reason", "upgrade test"]);
-        assert!(said.succeeded(), "{said}");
+        assert!(output.succeeded(), "{output}");
     }
 
     #[track_caller]
     fn release(&self, region: &str) {
-        let said = self.daemon.cli(&["region", "release", region, "--reason", "upgrade test"]);
-        assert!(said.succeeded(), "{said}");
+        let output = self.daemon.cli(&["region", "release", region, "--reason", "upgrade test"]);
+        assert!(output.succeeded(), "{output}");
     }
 
     /// The main process that was last reported to the service manager.
@@ -192,8 +192,8 @@ fn listen_as_manager(socket: UnixDatagram) -> Arc<AtomicI32> {
     std::thread::spawn(move || {
         let mut buffer = [0; 4096];
         while let Ok(len) = socket.recv(&mut buffer) {
-            let said = String::from_utf8_lossy(&buffer[..len]);
-            let id = said.lines().find_map(|line| line.strip_prefix("MAINPID=")?.parse().ok());
+            let output = String::from_utf8_lossy(&buffer[..len]);
+            let id = output.lines().find_map(|line| line.strip_prefix("MAINPID=")?.parse().ok());
             id.inspect(|id| told.store(*id, Ordering::Relaxed));
         }
     });
@@ -220,10 +220,10 @@ pub fn install_script(daemon: &Daemon, script: &str) {
     install(daemon, &file);
 }
 
-fn successor_of(said: &Said) -> Pid {
-    assert!(said.succeeded(), "{said}");
-    let id = said.out.split_whitespace().nth(1).and_then(|id| id.parse().ok());
-    Pid::from_raw(id.unwrap_or_else(|| panic!("{said}"))).unwrap()
+fn successor_of(output: &CommandOutput) -> Pid {
+    assert!(output.succeeded(), "{output}");
+    let id = output.out.split_whitespace().nth(1).and_then(|id| id.parse().ok());
+    Pid::from_raw(id.unwrap_or_else(|| panic!("{output}"))).unwrap()
 }
 
 /// Clients that send queries at a steady rate, each from a port of its own, so that the sockets of all
@@ -437,8 +437,8 @@ fn a_successor_signs_zones_before_the_handover() {
     // This successor dies after it was allowed to open the store.
     let before = signed();
     install_script(&world.daemon, "echo prepared >&0; read go; exit 3");
-    let said = world.upgrade();
-    assert!(said.code == Some(1) && said.err.contains("ended before it was serving"), "{said}");
+    let output = world.upgrade();
+    assert!(output.code == Some(1) && output.err.contains("ended before it was serving"), "{output}");
     for _ in 0..10 {
         assert!(is_signed(world.dns));
         std::thread::sleep(Duration::from_millis(100));
@@ -480,8 +480,8 @@ fn neither_a_reload_nor_a_new_table_loses_a_query() {
     for turn in 0..10 {
         world.drain("eu-west");
         world.daemon.write("gtm.example.com.zone", &format!("{zone}new{turn} A 192.0.2.99\n"));
-        let said = world.daemon.cli(&["reload"]);
-        assert!(said.succeeded(), "{said}");
+        let output = world.daemon.cli(&["reload"]);
+        assert!(output.succeeded(), "{output}");
         assert_eq!(client::addresses(world.dns, &format!("new{turn}.gtm.example.com")), ["192.0.2.99"]);
         world.release("eu-west");
     }
@@ -493,10 +493,13 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     let mut world = World::start("upgrade-fails");
     let config = std::fs::read_to_string(world.daemon.config()).unwrap();
     let load = Load::start_with(world.dns, world.connections());
-    let refused = |words: &str| {
-        let said = world.upgrade();
-        assert_eq!(said.code, Some(1), "{said}");
-        assert!(said.err.contains(words) && said.err.contains("the current daemon keeps running"), "{said}");
+    let refused = |description: &str| {
+        let output = world.upgrade();
+        assert_eq!(output.code, Some(1), "{output}");
+        assert!(
+            output.err.contains(description) && output.err.contains("the current daemon keeps running"),
+            "{output}"
+        );
         // The old process answers and has its store: it writes an order.
         world.drain("us-east");
         assert_eq!(world.duty("us-east"), "drained");
@@ -517,17 +520,17 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     // The program is fine, but the configuration has an error.
     install(&world.daemon, BINARY.as_ref());
     world.daemon.write("pointsman.yaml", &config.replace("mode: act", "mode: act\nmood: bad"));
-    let said = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
-    assert_eq!(said.code, Some(1), "{said}");
-    assert!(said.err.contains("ended before it was prepared"), "{said}");
+    let output = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
+    assert_eq!(output.code, Some(1), "{output}");
+    assert!(output.err.contains("ended before it was prepared"), "{output}");
     // The successor answers queries already, and then cannot create its control socket.
     world.daemon.write(
         "pointsman.yaml",
         &config.replace("control: control.sock", "control: pointsman.yaml/control.sock"),
     );
-    let said = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
-    assert_eq!(said.code, Some(1), "{said}");
-    assert!(said.err.contains("ended before it was serving"), "{said}");
+    let output = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
+    assert_eq!(output.code, Some(1), "{output}");
+    assert!(output.err.contains("ended before it was serving"), "{output}");
     world.daemon.write("pointsman.yaml", &config);
     // After all these failures an upgrade to a working program succeeds.
     successor_of(&world.upgrade());
@@ -556,7 +559,8 @@ fn a_second_daemon_does_not_act_as_a_successor() {
     daemon.write("pointsman.yaml", "version: 1\nmode: observe\nsite: {name: a}\nlisten: {dns: []}\n");
     let mut command = Command::new(BINARY);
     command.env_clear().env("POINTSMAN_SUCCEEDS", "1").stdin(Stdio::null());
-    let said: Said = command.args(["serve", "--config"]).arg(daemon.config()).output().unwrap().into();
-    assert_eq!(said.code, Some(3), "{said}");
-    assert!(said.err.contains("POINTSMAN_SUCCEEDS"), "{said}");
+    let output: CommandOutput =
+        command.args(["serve", "--config"]).arg(daemon.config()).output().unwrap().into();
+    assert_eq!(output.code, Some(3), "{output}");
+    assert!(output.err.contains("POINTSMAN_SUCCEEDS"), "{output}");
 }

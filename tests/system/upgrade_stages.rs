@@ -82,8 +82,8 @@ workflows:
 
     /// Starts a workflow, and waits until its first stage is running.
     fn run(&self, workflow: &str) {
-        let said = self.daemon.cli(&["workflow", "run", workflow, "--from", "eu", "--reason", "test"]);
-        assert!(said.succeeded(), "{said}");
+        let output = self.daemon.cli(&["workflow", "run", workflow, "--from", "eu", "--reason", "test"]);
+        assert!(output.succeeded(), "{output}");
         until("the stage to run", PATIENCE, || {
             let executions = self.daemon.executions();
             executions.iter().any(|it| it.workflow == workflow && it.stages[0].state == StageState::Running)
@@ -139,8 +139,8 @@ async fn the_daemon_keeps_working_and_hands_over_between_two_stages() {
     world.eu.set_healthy(false);
     until("the checks to move the answer", PATIENCE, || world.answers("www") == [US]);
     until("the failover to run", PATIENCE, || world.answers("shop") == [US]);
-    let said = world.daemon.cli(&["region", "drain", "eu", "--expires", "1h", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = world.daemon.cli(&["region", "drain", "eu", "--expires", "1h", "--reason", "test"]);
+    assert!(output.succeeded(), "{output}");
     // The prepared successor has read the zone without this record.
     world.daemon.write("gtm.example.com.zone", &format!("{ZONE}new A 192.0.2.99\n"));
     assert!(world.daemon.cli(&["reload"]).succeeded());
@@ -161,9 +161,9 @@ async fn an_upgrade_is_refused_at_its_time_limit_or_cancelled_and_does_not_wait_
     let mut world = World::start("upgrade-refused", BINARY.as_ref(), None).await;
     world.run("pause");
     world.run("move");
-    let said = world.daemon.cli(&["upgrade", "--wait", "1s"]);
-    assert_eq!(said.code, Some(1), "{said}");
-    assert!(said.err.contains("refused after waiting 1s for the running stage move-"), "{said}");
+    let output = world.daemon.cli(&["upgrade", "--wait", "1s"]);
+    assert_eq!(output.code, Some(1), "{output}");
+    assert!(output.err.contains("refused after waiting 1s for the running stage move-"), "{output}");
 
     world.waiting_upgrade().kill();
     until("the upgrade to be cancelled", PATIENCE, || world.daemon.log().contains("requested it has ended"));
@@ -208,8 +208,8 @@ async fn the_command_waits_on_behalf_of_a_released_daemon() {
     // The successor is the released program too, so only the command can wait.
     let world = World::start("upgrade-old-daemon", &released, None).await;
     world.run("move");
-    let said = world.daemon.cli(&["upgrade", "--wait", "1s"]);
-    assert!(said.code == Some(1) && said.err.contains("refused after waiting 1s"), "{said}");
+    let output = world.daemon.cli(&["upgrade", "--wait", "1s"]);
+    assert!(output.code == Some(1) && output.err.contains("refused after waiting 1s"), "{output}");
     let mut upgrade = world.waiting_upgrade();
     std::thread::sleep(STOP_WAIT * 3 / 2);
     world.daemon.write("second", "");
@@ -234,6 +234,6 @@ async fn the_successor_waits_on_behalf_of_a_released_daemon() {
     world.finish_move();
 
     let mut command = command_of(&released);
-    let said = command.arg("--config").arg(world.daemon.config()).arg("upgrade").output().unwrap();
-    assert!(said.status.success(), "the released command upgrades the current daemon: {said:?}");
+    let output = command.arg("--config").arg(world.daemon.config()).arg("upgrade").output().unwrap();
+    assert!(output.status.success(), "the released command upgrades the current daemon: {output:?}");
 }

@@ -12,7 +12,7 @@ use pointsman_test_support::repository;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::common::daemon::{Daemon, Said, complete, pointsman};
+use crate::common::daemon::{CommandOutput, Daemon, complete, pointsman};
 use crate::common::servers::Server;
 use crate::common::until;
 
@@ -143,9 +143,9 @@ fn health<'a>(prediction: &'a Value, region: &str) -> &'a Value {
 #[track_caller]
 fn predict(config: &Path, losses: &[&str]) -> Value {
     let losses = losses.iter().flat_map(|loss| ["--lose", *loss]);
-    let said = pointsman(config, &["what-if", "-o", "json"].into_iter().chain(losses).collect::<Vec<_>>());
-    assert!(said.succeeded(), "{said}");
-    serde_json::from_str(&said.out).unwrap()
+    let output = pointsman(config, &["what-if", "-o", "json"].into_iter().chain(losses).collect::<Vec<_>>());
+    assert!(output.succeeded(), "{output}");
+    serde_json::from_str(&output.out).unwrap()
 }
 
 fn example(name: &str) -> PathBuf {
@@ -165,8 +165,8 @@ async fn the_daemon_does_what_was_predicted_from_its_state() {
     let mut world = World::new("what-if-live").await;
     world.start();
     let order = |words: &[&str]| {
-        let said = world.daemon.cli(&[words, &["--reason", "a test"]].concat());
-        assert!(said.succeeded(), "{said}");
+        let output = world.daemon.cli(&[words, &["--reason", "a test"]].concat());
+        assert!(output.succeeded(), "{output}");
     };
     let live = || world.daemon.cli_json::<Value>(&["what-if", "--lose", "fra", "--live"]);
     order(&["dial", "shop", "fra=100"]);
@@ -277,8 +277,8 @@ async fn sites_need_evidence_a_leader_and_their_store() {
             (&json!("ams"), &json!("fra"))
         );
     }
-    let said = world.daemon.cli(&["what-if", "--lose", "fra", "--lose", "ams", "--lose", "site:lon1"]);
-    assert!(said.code == Some(1) && said.err.contains("no site would be left"), "{said}");
+    let output = world.daemon.cli(&["what-if", "--lose", "fra", "--lose", "ams", "--lose", "site:lon1"]);
+    assert!(output.code == Some(1) && output.err.contains("no site would be left"), "{output}");
     assert_eq!(etcd.connections(), 0);
 }
 
@@ -292,16 +292,16 @@ async fn the_text_stays_short_with_many_services() {
     });
     let config = std::fs::read_to_string(world.daemon.config()).unwrap();
     world.daemon.write("pointsman.yaml", &config.replace("services:\n", &services));
-    let said = world.daemon.cli(&["what-if", "--lose", "fra"]);
+    let output = world.daemon.cli(&["what-if", "--lose", "fra"]);
     assert!(
-        said.succeeded() && said.out.lines().count() < 60 && said.out.contains("1002 services"),
-        "{said}"
+        output.succeeded() && output.out.lines().count() < 60 && output.out.contains("1002 services"),
+        "{output}"
     );
-    assert!(said.out.contains("failover/dial"), "{said}");
+    assert!(output.out.contains("failover/dial"), "{output}");
 }
 
 /// Runs scenarios against the shipped configuration.
-fn test(scenarios: &str, more: &[&str]) -> Said {
+fn test(scenarios: &str, more: &[&str]) -> CommandOutput {
     let scratch = Daemon::prepare("scenarios");
     scratch.write("scenarios.yaml", scenarios);
     let file = scratch.directory().join("scenarios.yaml");
@@ -318,8 +318,8 @@ fn the_shipped_scenarios_pass() {
     let page = std::fs::read_to_string(repository().join("docs/reference/scenarios.md")).unwrap();
     let in_manual = page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     for scenarios in [&std::fs::read_to_string(example("scenarios.yaml")).unwrap(), in_manual] {
-        let said = test(scenarios, &[]);
-        assert!(said.succeeded() && !said.out.contains("UNCERTAIN"), "{said}");
+        let output = test(scenarios, &[]);
+        assert!(output.succeeded() && !output.out.contains("UNCERTAIN"), "{output}");
     }
 }
 
@@ -337,18 +337,18 @@ fn every_false_assertion_fails_at_its_place() {
         "workflow: petstore-failover, is: blocked, within: 1m",
         "workflow: petstore-failover, is: succeeded, within: 1m",
     ];
-    let said = test(&losing_eu_west(&assertions), &["-o", "json"]);
-    let result: Value = serde_json::from_str(&said.out).unwrap();
+    let output = test(&losing_eu_west(&assertions), &["-o", "json"]);
+    let result: Value = serde_json::from_str(&output.out).unwrap();
     let lines =
         result["scenarios"][0]["failures"].as_array().unwrap().iter().map(|it| it["line"].as_u64().unwrap());
-    assert!(said.code == Some(1) && result["passed"] == false && lines.eq(6..16), "{said}");
-    let said = test(&losing_eu_west(&assertions[..1]), &[]);
+    assert!(output.code == Some(1) && result["passed"] == false && lines.eq(6..16), "{output}");
+    let output = test(&losing_eu_west(&assertions[..1]), &[]);
     for part in [
         "scenarios.yaml:6:9",
         "storefront answers [us-east] within 2s",
         "[eu-west] at first, [us-east] after",
     ] {
-        assert!(said.out.contains(part), "{part}: {said}");
+        assert!(output.out.contains(part), "{part}: {output}");
     }
 }
 
@@ -367,18 +367,18 @@ fn errors_in_a_scenario_file_have_their_place() {
         ("region: eu-west, is: healthy, untill: 1m", "untill"),
     ];
     for (assertion, message) in wrong {
-        let said = test(&losing_eu_west(&[assertion]), &["-o", "json"]);
-        let error = &serde_json::from_str::<Value>(&said.out).unwrap()["diagnostics"][0];
-        assert!(said.code == Some(1) && error["line"] == 6, "{said}");
-        assert!(error["message"].as_str().unwrap().contains(message), "{said}");
+        let output = test(&losing_eu_west(&[assertion]), &["-o", "json"]);
+        let error = &serde_json::from_str::<Value>(&output.out).unwrap()["diagnostics"][0];
+        assert!(output.code == Some(1) && error["line"] == 6, "{output}");
+        assert!(error["message"].as_str().unwrap().contains(message), "{output}");
     }
     for (scenarios, message) in [
         ("[]", "no scenario"),
         ("[{name: a, lose: [eu-west], expect: []}]", "no assertion"),
         ("[{name: a, lose: [\"quorum:petstore-db\"], expect: []}]", "does not decide by a majority"),
     ] {
-        let said = test(&format!("version: 1\nscenarios: {scenarios}\n"), &[]);
-        assert!(said.code == Some(1) && said.err.contains(message), "{said}");
+        let output = test(&format!("version: 1\nscenarios: {scenarios}\n"), &[]);
+        assert!(output.code == Some(1) && output.err.contains(message), "{output}");
     }
 }
 
@@ -398,6 +398,6 @@ workflows: [{file: wait.yaml}]
         "workflow: wait, is: not_started, until: 1m",
     ];
     daemon.write("scenarios.yaml", &losing_eu_west(&assertions).replace("eu-west", "fra"));
-    let said = daemon.cli(&["test", daemon.directory().join("scenarios.yaml").to_str().unwrap()]);
-    assert!(said.code == Some(1) && said.err.matches("so this cannot fail").count() == 3, "{said}");
+    let output = daemon.cli(&["test", daemon.directory().join("scenarios.yaml").to_str().unwrap()]);
+    assert!(output.code == Some(1) && output.err.matches("so this cannot fail").count() == 3, "{output}");
 }

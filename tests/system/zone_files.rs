@@ -80,21 +80,21 @@ fn a_start_serves_the_last_valid_version_of_a_broken_file() {
     );
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"a.test.\"}"), Some(1.0));
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"b.test.\"}"), Some(0.0));
-    let said = daemon.cli(&["status"]);
+    let output = daemon.cli(&["status"]);
     assert!(
-        said.out.contains("a.test. is served as it was before") && !said.out.contains("b.test. is"),
-        "{said}"
+        output.out.contains("a.test. is served as it was before") && !output.out.contains("b.test. is"),
+        "{output}"
     );
-    let said = daemon.cli(&["check"]);
-    assert!(!said.succeeded() && said.err.contains("a.zone:5:8"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(!output.succeeded() && output.err.contains("a.zone:5:8"), "{output}");
 
     // The old version survives the next start too, and is replaced by the first valid file.
     daemon.stop();
     daemon.start();
     assert_eq!(daemon.addresses("more.a.test"), ["192.0.2.7"]);
     daemon.write("a.zone", &zone("192.0.2.3", ""));
-    let said = daemon.cli(&["reload", "--zone", "a.test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "a.test"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.3"]);
     assert!(refused(&daemon).iter().all(|(_, why)| why.is_none()));
     daemon.stop();
@@ -129,8 +129,8 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     daemon.write("b.zone", &zone("192.0.2.300", ""));
     daemon.write("c.zone", &zone("192.0.2.1", ""));
     // `check` reports every error, and no part of a broken zone is served.
-    let said = daemon.cli(&["check"]);
-    assert!(!said.succeeded() && said.err.contains("b.zone:5:8"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(!output.succeeded() && output.err.contains("b.zone:5:8"), "{output}");
     daemon.start();
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.1"]);
     assert_eq!(daemon.addresses("host.c.b.test"), ["192.0.2.1"]);
@@ -153,29 +153,32 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     assert!(zones[1].refused.as_ref().unwrap().contains("b.zone:5:8") && zones[1].withheld.is_some());
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"b.test.\"}"), Some(1.0));
     assert_eq!(daemon.metric("pointsman_zone_records{zone=\"b.test.\"}"), Some(0.0));
-    let said = daemon.cli(&["status"]);
-    assert!(said.out.contains("b.test. cannot be loaded, and queries for it get SERVFAIL"), "{said}");
+    let output = daemon.cli(&["status"]);
+    assert!(output.out.contains("b.test. cannot be loaded, and queries for it get SERVFAIL"), "{output}");
 
     // The broken zone does not block reloads of the others, and a zone that breaks now keeps its served version.
     daemon.write("a.zone", &zone("192.0.2.2", ""));
     daemon.write("c.zone", &zone("192.0.2.400", ""));
-    let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("b.zone:5:8") && said.err.contains("SERVFAIL"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(
+        !output.succeeded() && output.err.contains("b.zone:5:8") && output.err.contains("SERVFAIL"),
+        "{output}"
+    );
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
     assert_eq!(daemon.addresses("host.c.b.test"), ["192.0.2.1"]);
     assert_eq!(told(&daemon, "host.b.test", RecordType::A), DARK);
     // A configuration with a new zone that is broken is refused as a whole, so that nothing served is lost.
     daemon.write("pointsman.yaml", &config.replace("regions:", "  - {name: d.test, file: d.zone}\nregions:"));
-    let said = daemon.cli(&["reload"]);
+    let output = daemon.cli(&["reload"]);
     assert!(
-        said.err.contains("d.zone") && said.err.contains("the running configuration is unchanged"),
-        "{said}"
+        output.err.contains("d.zone") && output.err.contains("the running configuration is unchanged"),
+        "{output}"
     );
     daemon.write("pointsman.yaml", &config);
 
     daemon.write("b.zone", &zone("192.0.2.3", "c NS ns.c"));
-    let said = daemon.cli(&["reload", "--zone", "b.test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "b.test"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(daemon.addresses("host.b.test"), ["192.0.2.3"]);
     assert_eq!(daemon.addresses("www.b.test"), ["192.0.2.10"]);
     assert_eq!(told(&daemon, "x.y.b.test", RecordType::A), (Rcode::NXDOMAIN, None));
@@ -269,14 +272,14 @@ fn no_upgrade_begins_before_all_served_zones_are_saved() {
     std::fs::write(kept.join("gone.test"), "").unwrap();
     daemon.write("a.zone", &zone("192.0.2.2", ""));
     daemon.write("b.zone", &zone("192.0.2.2", ""));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     // The other zones are saved, and the file of a zone that was removed is deleted.
     assert!(std::fs::read_to_string(kept.join("b.test")).unwrap().contains("host.b.test. 60 A 192.0.2.2\n"));
     assert!(!kept.join("gone.test").exists());
-    let said = daemon.cli(&["upgrade"]);
-    assert!(!said.succeeded() && said.err.contains("state/zones/a.test"), "{said}");
-    assert!(said.err.contains("the current daemon keeps running"), "{said}");
+    let output = daemon.cli(&["upgrade"]);
+    assert!(!output.succeeded() && output.err.contains("state/zones/a.test"), "{output}");
+    assert!(output.err.contains("the current daemon keeps running"), "{output}");
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
     daemon.stop();
 }
@@ -297,9 +300,9 @@ fn a_reload_applies_all_valid_files() {
     let mut daemon = prepare("reload");
     daemon.start();
     let again = |daemon: &Daemon, expected: &str| {
-        let said = daemon.cli(&["reload"]);
-        assert!(!said.succeeded() && said.err.contains(expected), "{said}");
-        assert!(said.err.contains("everything else: applied"), "{said}");
+        let output = daemon.cli(&["reload"]);
+        assert!(!output.succeeded() && output.err.contains(expected), "{output}");
+        assert!(output.err.contains("everything else: applied"), "{output}");
     };
     // One zone file is broken, and the configuration has another answer for a service.
     daemon.write("a.zone", &zone("192.0.2.300", ""));
@@ -322,14 +325,17 @@ fn a_reload_applies_all_valid_files() {
     // An error in the configuration belongs to no zone: nothing is applied, neither by a reload nor at a start.
     daemon.write("a.zone", &zone("192.0.2.5", ""));
     daemon.write("pointsman.yaml", &CONFIG.replace("[www.b.test]", "[www.c.test]"));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.err.contains("is in none of the zones") && said.err.contains("is unchanged"), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(
+        output.err.contains("is in none of the zones") && output.err.contains("is unchanged"),
+        "{output}"
+    );
     assert_eq!(answers(&daemon), ["192.0.2.3", "192.0.2.2", "192.0.2.20"]);
 
     daemon.write("pointsman.yaml", CONFIG);
     daemon.write("b.zone", &zone("192.0.2.4", ""));
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
     assert_eq!(answers(&daemon), ["192.0.2.5", "192.0.2.4", "192.0.2.10"]);
     assert!(refused(&daemon).iter().all(|(_, why)| why.is_none()));
     // The served version of a zone is saved before the reload reports success.
@@ -352,14 +358,14 @@ fn a_zone_change_that_would_hide_a_child_zone_is_not_applied() {
         daemon.write("a.zone", &zone("192.0.2.1", cut));
         daemon.start();
         daemon.write("a.zone", &zone("192.0.2.2", more));
-        let said = daemon.cli(&["reload"]);
-        assert!(!said.succeeded() && said.err.contains(expected), "{said}");
-        assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.1"], "{said}");
-        assert!(refused(&daemon)[0].1.is_some(), "{said}");
-        assert_eq!(daemon.addresses("www.b.c.a.test"), ["192.0.2.10"], "{said}");
+        let output = daemon.cli(&["reload"]);
+        assert!(!output.succeeded() && output.err.contains(expected), "{output}");
+        assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.1"], "{output}");
+        assert!(refused(&daemon)[0].1.is_some(), "{output}");
+        assert_eq!(daemon.addresses("www.b.c.a.test"), ["192.0.2.10"], "{output}");
         daemon.write("a.zone", &zone("192.0.2.2", cut));
-        let said = daemon.cli(&["reload"]);
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&["reload"]);
+        assert!(output.succeeded(), "{output}");
         assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
         daemon.stop();
     }
@@ -384,9 +390,9 @@ fn octets_of_another_encoding_reach_the_wire() {
     let mut config = CONFIG.as_bytes().to_vec();
     config.extend(b"# f\xfcr alle\n");
     std::fs::write(daemon.config(), config).unwrap();
-    let said = daemon.cli(&["check"]);
+    let output = daemon.cli(&["check"]);
     let place = format!("pointsman.yaml:{}:4", CONFIG.lines().count() + 1);
-    assert!(said.err.contains("this is not UTF-8") && said.err.contains(&place), "{said}");
+    assert!(output.err.contains("this is not UTF-8") && output.err.contains(&place), "{output}");
     daemon.stop();
 }
 
@@ -419,8 +425,8 @@ fn an_include_is_found_beside_a_zone_that_is_named_without_a_directory() {
     daemon.write("a.zone", &zone("192.0.2.1", "$INCLUDE more"));
     daemon.write("more", "x A 192.0.2.7\n");
     for place in ["pointsman.yaml", "./pointsman.yaml"] {
-        let said = binary().current_dir(daemon.directory()).args(["check", place]).output().unwrap();
-        assert!(said.status.success(), "{place}: {}", String::from_utf8_lossy(&said.stderr));
+        let output = binary().current_dir(daemon.directory()).args(["check", place]).output().unwrap();
+        assert!(output.status.success(), "{place}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }
 
@@ -450,8 +456,8 @@ fn internationalised_names_are_shown_in_punycode_and_unicode() {
     let config = CONFIG.replace("names: [www.b.test]", "names: [bücher.b.test]");
     daemon.write("pointsman.yaml", &config);
     daemon.start();
-    let said = daemon.cli(&["explain", "bücher.b.test"]);
-    assert!(said.out.contains("xn--bcher-kva.b.test. (bücher.b.test)"), "{said}");
+    let output = daemon.cli(&["explain", "bücher.b.test"]);
+    assert!(output.out.contains("xn--bcher-kva.b.test. (bücher.b.test)"), "{output}");
 }
 
 /// A secondary that verifies the zone's digest (ZONEMD) would refuse a zone whose serial has changed since.
@@ -461,13 +467,13 @@ fn a_zonemd_digest_is_transferred_only_with_the_unchanged_zone() {
     let digest = format!("@ ZONEMD 1 1 1 {}", "ab".repeat(48));
     daemon.write("a.zone", &zone("192.0.2.1", &digest));
     let digests = || daemon.cli(&["query", "a.test", "ZONEMD"]).out.matches("IN\tZONEMD\t1 1 1").count();
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && !said.err.contains("ZONEMD"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded() && !output.err.contains("ZONEMD"), "{output}");
     assert_eq!(digests(), 1);
     daemon.write("pointsman.yaml", &CONFIG.replace("file: a.zone", "file: a.zone, serial: increment"));
-    let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && said.err.contains("this ZONEMD record is left out"), "{said}");
-    assert!(said.err.contains("a.zone:6:1"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(output.succeeded() && output.err.contains("this ZONEMD record is left out"), "{output}");
+    assert!(output.err.contains("a.zone:6:1"), "{output}");
     assert_eq!(digests(), 0);
     let others = daemon.cli(&["query", "host.a.test", "A"]);
     assert!(others.out.contains("192.0.2.1"), "{others}");

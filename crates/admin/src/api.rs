@@ -151,7 +151,9 @@ pub(super) async fn report(
 }
 
 pub(super) async fn present(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    within(shared.handle.query(|daemon, running| daemon.present(running.now))).await.map(Json)
+    within(shared.handle.query(|daemon, running| pointsman_report::live_state(&daemon, running.now)))
+        .await
+        .map(Json)
 }
 
 pub(super) async fn obligations(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {

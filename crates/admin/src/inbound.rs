@@ -95,9 +95,9 @@ async fn receive_report(inbox: &Inbox, name: &str, request: Request<Body>) -> Re
     authorize(request.headers(), place.as_ref()).await?;
     let place = place.ok_or(Refusal::Unexpected)?;
     let body = body(request, REPORT_BYTES_MAX).await?;
-    let said =
+    let message =
         PushReport::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
-    Ok(inbox.report(name, &place, said, Clock.mono())?)
+    Ok(inbox.report(name, &place, message, Clock.mono())?)
 }
 
 /// `POST /v1/alertmanager/NAME`: Alertmanager sends a notification.

@@ -146,8 +146,8 @@ mod tests {
         // All three are connected, and no slot is free.
         sleep(Duration::from_millis(50)).await;
         let all = async { [ask(address).await, ask(address).await, ask(address).await] };
-        for said in timeout(Duration::from_secs(20), all).await.expect("room was made") {
-            assert!(said.starts_with("HTTP/1.1 200") && said.ends_with("here"), "{said}");
+        for message in timeout(Duration::from_secs(20), all).await.expect("room was made") {
+            assert!(message.starts_with("HTTP/1.1 200") && message.ends_with("here"), "{message}");
         }
         // The client that does not read has been disconnected too: three others are served at once.
         sleep(Duration::from_millis(1500)).await;
@@ -178,13 +178,13 @@ mod tests {
         let _silent =
             [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
         let all = async { [ask(address).await, ask(address).await] };
-        for said in timeout(Duration::from_secs(10), all).await.expect("room was made") {
-            assert!(said.ends_with("here"), "{said}");
+        for message in timeout(Duration::from_secs(10), all).await.expect("room was made") {
+            assert!(message.ends_with("here"), "{message}");
         }
         // A client that waits for its answer is not disconnected.
-        let mut said = String::new();
-        asks.read_to_string(&mut said).await.unwrap();
-        assert!(said.ends_with("slow"), "{said}");
+        let mut message = String::new();
+        asks.read_to_string(&mut message).await.unwrap();
+        assert!(message.ends_with("slow"), "{message}");
     }
 
     #[tokio::test]
@@ -200,15 +200,15 @@ mod tests {
                 sleep(IDLE / 10).await;
             }
         });
-        let said = timeout(Duration::from_secs(20), ask(address)).await.expect("room was made");
-        assert!(said.ends_with("here"), "{said}");
+        let message = timeout(Duration::from_secs(20), ask(address)).await.expect("room was made");
+        assert!(message.ends_with("here"), "{message}");
     }
 
     async fn ask(address: std::net::SocketAddr) -> String {
-        let mut said = String::new();
+        let mut message = String::new();
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();
-        stream.read_to_string(&mut said).await.unwrap();
-        said
+        stream.read_to_string(&mut message).await.unwrap();
+        message
     }
 }

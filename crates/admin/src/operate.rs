@@ -86,7 +86,7 @@ pub(super) async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<imp
 
 pub(super) async fn upgrade(State(reloader): State<Arc<Reloader>>, Query(asked): Query<Upgrade>) -> Response {
     match reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)).await {
-        Ok(Ok(said)) => Json(OrderAnswer { said, kind: None, repeated: false }).into_response(),
+        Ok(Ok(message)) => Json(OrderAnswer { message, kind: None, repeated: false }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
     }

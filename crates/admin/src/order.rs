@@ -27,7 +27,8 @@ const ORDER_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderAnswer {
     /// Description of the result for the operator.
-    pub said: String,
+    #[serde(rename = "said")]
+    pub message: String,
     /// Where the order is stored; `None` for an upgrade, and from an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<AcceptedKind>,
@@ -140,7 +141,7 @@ pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -
     let request = OrderRequest { received: Some(Clock.now().wall), ..order.into() };
     match tokio::time::timeout(ORDER_WAIT, handle.order(request)).await {
         Ok(Ok(Ok(Accepted { kind, message, repeated }))) => {
-            Json(OrderAnswer { said: message, kind: Some(kind), repeated }).into_response()
+            Json(OrderAnswer { reported: message, kind: Some(kind), repeated }).into_response()
         }
         Ok(Ok(Err(refused))) => refusal(StatusCode::CONFLICT, &refused),
         Ok(Err(gone)) => {

@@ -90,7 +90,8 @@ pub(super) async fn confirm(
 ) -> Result<Response, Denied> {
     let request = asked.request(&caller)?;
     let confirmed = async move { reloader.confirm(request.by).await };
-    Ok(respond(async { confirmed.await.map(|said| Reloaded { said, review: Default::default() }) }).await)
+    Ok(respond(async { confirmed.await.map(|message| Reloaded { message, review: Default::default() }) })
+        .await)
 }
 
 pub(super) async fn roll_back(

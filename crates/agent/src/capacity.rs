@@ -67,8 +67,9 @@ async fn apply(
 
 /// URL to ask for the progress: the hook's `Location`, if that has the same origin, else the hook itself.
 fn status_url(url: &Url, answer: &Answer) -> Url {
-    let said = answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).and_then(|to| url.join(to).ok());
-    said.filter(|said| said.origin() == url.origin()).unwrap_or_else(|| url.clone())
+    let message =
+        answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).and_then(|to| url.join(to).ok());
+    message.filter(|message| message.origin() == url.origin()).unwrap_or_else(|| url.clone())
 }
 
 async fn wait(

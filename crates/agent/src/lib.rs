@@ -15,6 +15,7 @@ mod exec;
 mod guard;
 mod http;
 mod notify;
+mod executable;
 mod ready;
 mod remote;
 mod scale;

@@ -17,6 +17,7 @@ use rustls::pki_types::ServerName;
 
 use super::web::{text, url};
 use super::{Agents, CallResult, database, not_applied, scale};
+use crate::executable::can_run;
 
 /// Time limit for checking one target.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -135,17 +136,4 @@ async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline:
             Err::<(), Outcome>(not_applied(why, Retry::Never))
         }
     }
-}
-
-/// Whether a program exists and is executable.
-pub(super) fn can_run(program: &str) -> bool {
-    let path = std::env::var("PATH").unwrap_or_default();
-    match program.contains('/') {
-        true => is_program(Path::new(program)),
-        false => path.split(':').any(|directory| is_program(&Path::new(directory).join(program))),
-    }
-}
-
-fn is_program(path: &Path) -> bool {
-    path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }

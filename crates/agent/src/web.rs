@@ -101,8 +101,8 @@ pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> Call
 /// The outcome for an answer other than the expected one.
 pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
     let status = answer.status.as_u16();
-    let said = excerpt(answer);
-    let description = format!("{} answers {status}{said}", place(&answer.url));
+    let message = excerpt(answer);
+    let description = format!("{} answers {status}{message}", place(&answer.url));
     match status {
         412 if is_stale_token(answer) => Outcome::Stale { reason: description },
         409 if attempt > 1 => unknown(format!("{description}; an earlier attempt may still be running")),

@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        for (said, shown) in [
+        for (message, shown) in [
             ("as it is: ü, 語, \"", "as it is: ü, 語, \""),
             ("\x1b]0;owned\x07\x1b[2J", "\\x1b]0;owned\\x07\\x1b[2J"),
             ("\u{9b}31m\x7f\0", "\\x9b31m\\x7f\\x00"),
             ("one\r\nlevel=info two\t", "one\\r\\nlevel=info two\\t"),
             ("\u{202e}ssap\u{2069}\u{2028}\u{200f}", "\\u{202e}ssap\\u{2069}\\u{2028}\\u{200f}"),
         ] {
-            assert_eq!(legible(said), shown);
+            assert_eq!(legible(message), shown);
         }
         assert_eq!(legible_lines("one\ntwo\r\x1b[1m"), "one\ntwo\\r\\x1b[1m");
         assert!(matches!(legible("fine"), Cow::Borrowed("fine")));

@@ -57,19 +57,19 @@ impl Absent {
         parts.join(", ")
     }
 
-    /// Standing of a group that can commit. `words` is the reason.
-    pub(super) fn standing_with_margin(&self, is_intact: bool, words: String) -> (Standing, String) {
+    /// Standing of a group that can commit. `description` is the reason.
+    pub(super) fn standing_with_margin(&self, is_intact: bool, description: String) -> (Standing, String) {
         match is_intact {
-            true => (Standing::Quorum, words),
-            false => (Standing::Degraded, format!("{words}; none can be spared{}", self.bracketed())),
+            true => (Standing::Quorum, description),
+            false => (Standing::Degraded, format!("{description}; none can be spared{}", self.bracketed())),
         }
     }
 
     /// The counts in brackets, to append to another text; empty if no member is absent.
     pub(super) fn bracketed(&self) -> String {
         match self.describe() {
-            words if words.is_empty() => words,
-            words => format!(" ({words})"),
+            description if description.is_empty() => description,
+            description => format!(" ({description})"),
         }
     }
 }
@@ -104,11 +104,11 @@ pub(super) fn standing_without_answers(
     absent: &Absent,
     views: &[NodeView],
 ) -> (Standing, String) {
-    let words = absent.describe();
+    let description = absent.describe();
     let error = first_error(views).map_or(String::new(), |why| format!(": {why}"));
     match absent.hidden() {
-        0 => (Standing::Unreachable, format!("no {they} answers ({words}){error}")),
-        _ => (Standing::Unknown, format!("no {they} could be judged ({words}){error}")),
+        0 => (Standing::Unreachable, format!("no {they} answers ({description}){error}")),
+        _ => (Standing::Unknown, format!("no {they} could be judged ({description}){error}")),
     }
 }
 
@@ -146,12 +146,12 @@ pub(super) fn may_have_hidden_quorum(case: &Case<'_>, absent: &Absent, turnout: 
 
 /// Standing of a region whose answering members are out of the group: lost, unless another member there is
 /// alive without reporting its state, since that one may still be in the group.
-pub(super) fn lost_unless_hidden(there: &Absent, words: String) -> (Standing, String) {
+pub(super) fn lost_unless_hidden(there: &Absent, description: String) -> (Standing, String) {
     match there.hidden() {
-        0 => (Standing::NoQuorum, words),
+        0 => (Standing::NoQuorum, description),
         _ => (
             Standing::Unknown,
-            format!("{words}; other members there do not report their state{}", there.bracketed()),
+            format!("{description}; other members there do not report their state{}", there.bracketed()),
         ),
     }
 }

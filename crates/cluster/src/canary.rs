@@ -105,10 +105,10 @@ fn region_standing(
             past.cut_off.remove(&region);
             let absent = Absent::count(case.views_of(members_there));
             let error = first_error(case.views_of(members_there)).unwrap_or("no answer");
-            let words = format!("{error}{}", absent.bracketed());
+            let description = format!("{error}{}", absent.bracketed());
             match absent.silent == members_there.len() {
-                true => (Standing::Unreachable, words),
-                false => (Standing::Unknown, words),
+                true => (Standing::Unreachable, description),
+                false => (Standing::Unknown, description),
             }
         }
     }

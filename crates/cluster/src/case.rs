@@ -68,13 +68,18 @@ impl<'a> Case<'a> {
     }
 
     /// Standing of a state that has lasted for `lasting`: `electing` within the time to truth, `then` afterwards.
-    pub(super) fn in_time(&self, lasting: Duration, words: String, then: Standing) -> (Standing, String) {
+    pub(super) fn in_time(
+        &self,
+        lasting: Duration,
+        description: String,
+        then: Standing,
+    ) -> (Standing, String) {
         match lasting <= self.cluster.time_to_truth {
             true => {
                 self.waits_for(self.now + (self.cluster.time_to_truth - lasting));
-                (Standing::Electing, format!("{words}, for {}", rounded_span(lasting)))
+                (Standing::Electing, format!("{description}, for {}", rounded_span(lasting)))
             }
-            false => (then, words),
+            false => (then, description),
         }
     }
 }

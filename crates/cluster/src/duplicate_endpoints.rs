@@ -91,12 +91,12 @@ impl DuplicateEndpoints {
         }
         for places in self.0.values() {
             let names: Vec<String> = places.iter().map(|place| case.place(*place).to_string()).collect();
-            let words = format!("; {} are the same server: list it once", names.join(" and "));
-            judgement.reason.push_str(&words);
+            let description = format!("; {} are the same server: list it once", names.join(" and "));
+            judgement.reason.push_str(&description);
             let regions: BTreeSet<_> = places.iter().map(|place| case.group.members[*place].region).collect();
             for region in regions {
                 if let Some((_, reason)) = judgement.regions.get_mut(&region) {
-                    reason.push_str(&words);
+                    reason.push_str(&description);
                 }
             }
         }
@@ -179,10 +179,10 @@ mod tests {
             let judged = bench.round("aabc", etcd(Some('a'), 3));
             assert_eq!(standings(&judged), [Quorum; 4], "{judged:?}");
             assert_eq!((judged.evidence.voters, judged.evidence.margin), (3, 1));
-            let words = "http://m0:1 and http://m1:1 are the same server: list it once";
-            assert!(judged.reason.ends_with(words), "{}", judged.reason);
-            assert!(judged.regions[&RegionId(1)].1.ends_with(words));
-            assert!(!judged.regions[&RegionId(2)].1.ends_with(words));
+            let description = "http://m0:1 and http://m1:1 are the same server: list it once";
+            assert!(judged.reason.ends_with(description), "{}", judged.reason);
+            assert!(judged.regions[&RegionId(1)].1.ends_with(description));
+            assert!(!judged.regions[&RegionId(2)].1.ends_with(description));
         }
         // Server `a` is down: half of the names, but only one voter of three.
         assert_eq!(bench.round("xxbc", etcd(None, 4)).verdict, Electing);

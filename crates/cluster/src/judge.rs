@@ -64,9 +64,9 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
 /// Escapes text that comes from the members: leader names, states and errors.
 fn legible_judgement(mut judgement: Judgement) -> Judgement {
     let regions = judgement.regions.values_mut().map(|(_, reason)| reason);
-    for words in regions.chain([&mut judgement.reason]).chain(&mut judgement.evidence.leader) {
-        if let Cow::Owned(fit) = legible(words) {
-            *words = fit;
+    for description in regions.chain([&mut judgement.reason]).chain(&mut judgement.evidence.leader) {
+        if let Cow::Owned(fit) = legible(description) {
+            *description = fit;
         }
     }
     judgement

@@ -41,13 +41,13 @@ impl LagHistory {
 
     /// Combines the region's standing in the group with its lag.
     pub fn weigh(&mut self, standing: Finding, bound: LagBound, lag: Option<Lag>, now: Mono) -> Finding {
-        let words = match &standing {
+        let description = match &standing {
             Finding::Unknown(_) => return standing,
             Finding::Fail(_) => {
                 *self = Self::behind();
                 return standing;
             }
-            Finding::Pass(words) | Finding::Hold(words) => words,
+            Finding::Pass(description) | Finding::Hold(description) => description,
         };
         match lag {
             Some(lag) if lag.exceeds(bound.max) => {
@@ -55,7 +55,7 @@ impl LagHistory {
                 Finding::Fail(format!("{lag} behind, more than {}", bound.max))
             }
             _ if !self.behind => standing,
-            None => Finding::Hold(format!("{words}; its lag is unknown")),
+            None => Finding::Hold(format!("{description}; its lag is unknown")),
             Some(lag) => {
                 let lasting = now.since(*self.within_since.get_or_insert(now));
                 if lasting >= bound.lasting {
@@ -131,12 +131,12 @@ mod tests {
     use crate::{DatabaseFacts, RaftFacts, RedisFacts, SentinelFacts};
 
     fn finds(keeping: &mut LagHistory, standing: char, lag: Option<u64>, second: u64) -> char {
-        let words = || "standing".to_owned();
+        let description = || "standing".to_owned();
         let standing = match standing {
-            'p' => Finding::Pass(words()),
-            'f' => Finding::Fail(words()),
-            'h' => Finding::Hold(words()),
-            _ => Finding::Unknown(words()),
+            'p' => Finding::Pass(description()),
+            'f' => Finding::Fail(description()),
+            'h' => Finding::Hold(description()),
+            _ => Finding::Unknown(description()),
         };
         let bound = LagBound { max: Lag::Bytes(100), lasting: Duration::from_secs(3) };
         let found = keeping.weigh(standing, bound, lag.map(Lag::Bytes), Mono(Duration::from_secs(second)));

@@ -37,7 +37,7 @@ mod tests;
 mod member_report;
 mod duplicate_endpoints;
 mod view;
-mod words;
+mod describe;
 
 pub use database::{LogGap, LogMark, WriterLog};
 pub use facts::{

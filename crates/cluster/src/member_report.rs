@@ -45,7 +45,7 @@ pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberR
     let report = |((history, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
         voter: case.place(position).to_string(),
         says: view.as_str().to_owned(),
-        words: view.describe().chars().take(DESCRIPTION_CHARS_MAX).collect(),
+        description: view.describe().chars().take(DESCRIPTION_CHARS_MAX).collect(),
         answered_ago: ago(history.answered),
         leader: history.leader.as_deref().map(|leader| legible(leader).into_owned()),
         term: history.term,

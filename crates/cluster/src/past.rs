@@ -67,12 +67,13 @@ impl Past {
 
     /// Standing of a group in which too many members refuse connections for a quorum. It is lost, or unknown if it
     /// was never seen with a quorum, since its address may be wrong.
-    pub(super) fn refused(&self, words: String) -> (Standing, String) {
+    pub(super) fn refused(&self, description: String) -> (Standing, String) {
         match self.seen_well {
-            true => (Standing::NoQuorum, words),
-            false => {
-                (Standing::Unknown, format!("{words}; it was never seen working: is the address right?"))
-            }
+            true => (Standing::NoQuorum, description),
+            false => (
+                Standing::Unknown,
+                format!("{description}; it was never seen working: is the address right?"),
+            ),
         }
     }
 
@@ -82,13 +83,14 @@ impl Past {
         &mut self,
         case: &Case<'_>,
         (region, local): (RegionId, &[usize]),
-        words: &str,
+        description: &str,
     ) -> (Standing, String) {
         let since = *self.cut_off.entry(region).or_insert(case.now);
-        let (standing, words) = case.in_time(case.now.since(since), words.to_owned(), Standing::NoQuorum);
+        let (standing, description) =
+            case.in_time(case.now.since(since), description.to_owned(), Standing::NoQuorum);
         match standing {
-            Standing::NoQuorum => lost_alone(case, local, &words),
-            _ => (standing, words),
+            Standing::NoQuorum => lost_alone(case, local, &description),
+            _ => (standing, description),
         }
     }
 
@@ -118,7 +120,7 @@ impl Past {
 }
 
 /// Standing of a region that is out of a working group.
-fn lost_alone(case: &Case<'_>, local: &[usize], words: &str) -> (Standing, String) {
+fn lost_alone(case: &Case<'_>, local: &[usize], description: &str) -> (Standing, String) {
     let there = Absent::count(case.views_of(local));
-    lost_unless_hidden(&there, format!("{words}; the rest of the group is working"))
+    lost_unless_hidden(&there, format!("{description}; the rest of the group is working"))
 }

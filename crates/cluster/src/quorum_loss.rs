@@ -17,9 +17,9 @@ pub(super) fn without_quorum(
     past: &mut Past,
     absent: &Absent,
     turnout: Turnout,
-    words: String,
+    description: String,
 ) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
-    without_quorum_among(case, past, absent, turnout, |_| true, words)
+    without_quorum_among(case, past, absent, turnout, |_| true, description)
 }
 
 /// Like [`without_quorum`], for groups with non-voting members, which may be cut off while the voters keep their
@@ -30,13 +30,13 @@ pub(super) fn without_quorum_among(
     absent: &Absent,
     turnout: Turnout,
     may_vote: impl Fn(usize) -> bool,
-    words: String,
+    description: String,
 ) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
     let mut regions = BTreeMap::new();
     if !may_have_hidden_quorum(case, absent, turnout) {
-        return (Standing::NoQuorum, words, regions);
+        return (Standing::NoQuorum, description, regions);
     }
-    let unknown = format!("{words}; the others may still have a quorum");
+    let unknown = format!("{description}; the others may still have a quorum");
     if case.group.inside.is_some() {
         return (Standing::Unknown, unknown, regions);
     }
@@ -48,7 +48,7 @@ pub(super) fn without_quorum_among(
         let there = Absent::count(case.views_of(&local));
         let standing = if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
             past.cut_off.entry(region).or_insert(case.now);
-            lost_unless_hidden(&there, words.clone())
+            lost_unless_hidden(&there, description.clone())
         } else {
             let there = there.describe();
             (

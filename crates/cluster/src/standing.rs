@@ -120,7 +120,8 @@ pub struct MemberReport {
     /// What it reported in this round, or how it failed to, in one word.
     pub says: String,
     /// The same in full, but cut off if it is very long.
-    pub words: String,
+    #[serde(rename = "words")]
+    pub description: String,
     /// Seconds since it last answered; `None` if it never has since this process started.
     pub answered_ago: Option<u64>,
     /// The leader in its last answer; `None` if it knew of none, or the system does not report it.

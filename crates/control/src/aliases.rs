@@ -32,7 +32,7 @@ pub(super) async fn run(handle: Handle) {
     loop {
         let Some(handle) = weak.upgrade() else { return };
         let query = handle.query(|daemon, running| {
-            (daemon.due_aliases(running.now.mono), Arc::clone(&daemon.setup().config))
+            (daemon.aliases().due_aliases(running.now.mono), Arc::clone(&daemon.setup().config))
         });
         let Ok(((due, next), config)) = query.await else { return };
         // Release the handle while resolvers are slow, or it would keep the channel open.

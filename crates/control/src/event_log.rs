@@ -19,12 +19,12 @@ pub(super) fn log(event: &Event) {
         Event::Started { version, epoch: None } => {
             warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
         }
-        Event::Relocated { words } => {
-            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {words}")
+        Event::Relocated { description } => {
+            info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {description}")
         }
-        Event::Reloaded { words, owner, reason, .. } => {
+        Event::Reloaded { description, owner, reason, .. } => {
             let (owner, reason) = (owner.as_deref(), reason.as_deref());
-            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {words}")
+            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {description}")
         }
         Event::Verdict { check, from, to, reason } => {
             info!(target: LOG_TARGET, event = kind, %check, from = from.as_str(), to = to.as_str(), "{check}: {}: {reason}", to.as_str());
@@ -33,26 +33,34 @@ pub(super) fn log(event: &Event) {
             info!(target: LOG_TARGET, event = kind, %group, to = to.as_str(), margin = evidence.margin, "{group}: {}: {reason}", to.as_str());
         }
         Event::Flip { region, from, to, generation, why } => {
-            let words = format!("{region}: {from} -> {to}: {why}");
+            let description = format!("{region}: {from} -> {to}: {why}");
             match to.is_bad() {
-                true => warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
-                false => info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{words}"),
+                true => {
+                    warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}")
+                }
+                false => {
+                    info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}")
+                }
             }
         }
-        Event::Blind { blind: true, words } => {
+        Event::Blind { blind: true, description } => {
             error!(
                 target: LOG_TARGET, event = kind,
-                "this site is blind (it assumes that its own network has failed): {words}; it holds its answers and starts no workflow"
+                "this site is blind (it assumes that its own network has failed): {description}; it holds its answers and starts no workflow"
             );
         }
-        Event::Blind { blind: false, words } => {
-            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {words}")
+        Event::Blind { blind: false, description } => {
+            info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {description}")
         }
         Event::Place { service, region, from, to, why } => {
-            let words = format!("{service} in {region}: {from} -> {to}: {why}");
+            let description = format!("{service} in {region}: {from} -> {to}: {why}");
             match to.is_bad() {
-                true => warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
-                false => info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{words}"),
+                true => {
+                    warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}")
+                }
+                false => {
+                    info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}")
+                }
             }
         }
         Event::Duty { region, from, to } => {
@@ -126,41 +134,43 @@ pub(super) fn log(event: &Event) {
             let by = by.as_deref().unwrap_or("time");
             info!(target: LOG_TARGET, event = kind, %service, %by, "the policy of {service} decides again: {reason}");
         }
-        Event::Overridden { region, word, owner, reason, expires } => {
-            warn!(target: LOG_TARGET, event = kind, %region, %word, %owner, %expires, "{region}: {word} by {owner} until {expires}: {reason}");
+        Event::Overridden { region, kind: override_kind, owner, reason, expires } => {
+            warn!(target: LOG_TARGET, event = kind, %region, word = %override_kind, %owner, %expires, "{region}: {override_kind} by {owner} until {expires}: {reason}");
         }
-        Event::Released { region, word, owner, reason } => {
+        Event::Released { region, kind: override_kind, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
-            let word = word.as_deref().unwrap_or("held places");
-            info!(target: LOG_TARGET, event = kind, %region, %owner, "{region}: {word} released by {owner}: {reason}");
+            let override_kind = override_kind.as_deref().unwrap_or("held places");
+            info!(target: LOG_TARGET, event = kind, %region, %owner, "{region}: {override_kind} released by {owner}: {reason}");
         }
         Event::Automation { enabled, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
             let state = if *enabled { "on" } else { "off" };
             warn!(target: LOG_TARGET, event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
         }
-        Event::Adopted { epoch, owner, reason, words } => {
-            warn!(target: LOG_TARGET, event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {words}");
+        Event::Adopted { epoch, owner, reason, description } => {
+            warn!(target: LOG_TARGET, event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {description}");
         }
-        Event::Database { cluster, what, words } => {
-            let words = words.replace('\n', " ");
+        Event::Database { cluster, what, description } => {
+            let description = description.replace('\n', " ");
             match what {
                 DatabaseEvent::Alert(alert) => {
-                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{words}")
+                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}")
                 }
                 DatabaseEvent::Resolved(alert) => {
-                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{words}")
+                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}")
                 }
                 DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
-                    warn!(target: LOG_TARGET, event = kind, %cluster, "{words}");
+                    warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
                 }
             }
         }
-        Event::Trigger { workflow, state, words } => match state.as_str() {
+        Event::Trigger { workflow, state, description } => match state.as_str() {
             "blocked" => {
-                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {words}")
+                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {description}")
             }
-            _ => info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {words}"),
+            _ => {
+                info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {description}")
+            }
         },
         Event::Leader { leads: true, site, epoch, .. } => {
             info!(target: LOG_TARGET, event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
@@ -171,7 +181,9 @@ pub(super) fn log(event: &Event) {
         Event::OrderDropped { reason } => {
             warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
         }
-        Event::Sites { words, .. } => warn!(target: LOG_TARGET, event = kind, "{}", words.replace('\n', " ")),
+        Event::Sites { description, .. } => {
+            warn!(target: LOG_TARGET, event = kind, "{}", description.replace('\n', " "))
+        }
         Event::Store { healthy: true, .. } => {
             info!(target: LOG_TARGET, event = kind, "the store accepts writes again")
         }

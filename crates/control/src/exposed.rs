@@ -29,7 +29,7 @@ pub(super) async fn look_up(
 ) -> Lookup {
     let (families, via) = match places(object, config, net).await {
         Ok(places) => families(places, resolvers).await,
-        Err(said) => ([said.clone(), said], Vec::new()),
+        Err(message) => ([message.clone(), message], Vec::new()),
     };
     Lookup { target, families, via }
 }

@@ -51,13 +51,13 @@ impl Fences {
         let (now, setup) = (Clock.now(), daemon.setup());
         self.last = Some(now.mono);
         // While role changes are armed, a promotion may be changing the bars.
-        let rebuilds =
-            setup.config.store.etcd.is_some() && (daemon.wants_fences() || daemon.disarmed().is_some());
+        let rebuilds = setup.config.store.etcd.is_some()
+            && (daemon.wants_fences() || daemon.arming().disarmed().is_some());
         let mut tasks = JoinSet::new();
         for op in databases(&setup.config, &setup.workflows) {
             // No guard runs for a cluster that chooses its writer itself.
             let history = (rebuilds && op.spanning_patroni().is_none())
-                .then(|| daemon.writer_history(&op.cluster, now));
+                .then(|| daemon.oversight().writer_history(daemon.situation(), &op.cluster, now));
             tasks.spawn(read_database(self.agents.clone(), op, history, setup.config.site.name.clone()));
         }
         let term = self.term;

@@ -237,9 +237,9 @@ impl Handle {
 
     /// Gives an operator's order. Returns its result once the order is written to the store.
     pub async fn order(&self, order: impl Into<OrderRequest>) -> Result<Reply, DaemonStopped> {
-        let (reply, said) = oneshot::channel();
+        let (reply, message) = oneshot::channel();
         self.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
-        said.await.map_err(|_| DaemonStopped)
+        message.await.map_err(|_| DaemonStopped)
     }
 
     /// Applies a new configuration, with its zones updated and signed. [`Self::saved`] has to follow.
@@ -249,17 +249,17 @@ impl Handle {
         compiled: Compiled,
         change: (String, By),
     ) -> Result<Result<Vec<String>, String>, DaemonStopped> {
-        let (reply, said) = oneshot::channel();
+        let (reply, message) = oneshot::channel();
         let config = Arc::clone(&setup.config);
         self.messages
             .send(ControlMessage::Reconfigure(setup, compiled, change, reply))
             .await
             .map_err(|_| DaemonStopped)?;
-        let said = said.await.map_err(|_| DaemonStopped)?;
-        if said.is_ok() {
+        let message = message.await.map_err(|_| DaemonStopped)?;
+        if message.is_ok() {
             self.config.send_replace(config);
         }
-        Ok(said)
+        Ok(message)
     }
 
     /// Applies other services of Kubernetes objects. Returns `false` if the caller must try again later.
@@ -268,13 +268,13 @@ impl Handle {
         setup: Arc<Setup>,
         compiled: Compiled,
     ) -> Result<bool, DaemonStopped> {
-        let (reply, said) = oneshot::channel();
+        let (reply, message) = oneshot::channel();
         let config = Arc::clone(&setup.config);
         self.messages
             .send(ControlMessage::Redeclare(setup, compiled, reply))
             .await
             .map_err(|_| DaemonStopped)?;
-        let is_applied = said.await.map_err(|_| DaemonStopped)?;
+        let is_applied = message.await.map_err(|_| DaemonStopped)?;
         if is_applied {
             self.config.send_replace(config);
         }
@@ -343,9 +343,9 @@ impl Handle {
     /// Swaps the geo databases of the running configuration. Returns `false` if another configuration runs by
     /// now than the one (`base`) that they were read for.
     pub(super) async fn relocate(&self, base: Arc<Setup>, setup: Arc<Setup>) -> Result<bool, DaemonStopped> {
-        let (reply, said) = oneshot::channel();
+        let (reply, message) = oneshot::channel();
         self.messages.send(ControlMessage::Relocate(base, setup, reply)).await.map_err(|_| DaemonStopped)?;
-        said.await.map_err(|_| DaemonStopped)
+        message.await.map_err(|_| DaemonStopped)
     }
 
     /// Records why newer geo databases cannot be loaded; `None` clears the error.
@@ -365,9 +365,9 @@ impl Handle {
 
     /// Hands over to a new process. Returns when that process serves, or when the upgrade has failed.
     pub(super) async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
-        let (reply, said) = oneshot::channel();
+        let (reply, message) = oneshot::channel();
         self.messages.send(ControlMessage::Upgrade(wait, reply)).await.map_err(|_| DaemonStopped)?;
-        said.await.map_err(|_| DaemonStopped)
+        message.await.map_err(|_| DaemonStopped)
     }
 
     /// What the requested upgrade waits for; `None` if no upgrade waits.

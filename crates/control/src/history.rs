@@ -29,18 +29,22 @@ impl HistorySource {
     /// The daemon has no store.
     pub fn of(daemon: &Daemon, running: &Running) -> Result<Self, String> {
         let journal = running.journal.clone().ok_or_else(|| {
-            format!("the daemon has no store: {}", daemon.store_trouble().unwrap_or("it is being upgraded"))
+            format!(
+                "the daemon has no store: {}",
+                daemon.storage().store_trouble().unwrap_or("it is being upgraded")
+            )
         })?;
-        let trouble = daemon.store_trouble().map(|why| format!("the newest entries may be missing: {why}"));
-        let lost = Some(daemon.facts_given_up()).filter(|count| *count > 0);
+        let trouble =
+            daemon.storage().store_trouble().map(|why| format!("the newest entries may be missing: {why}"));
+        let lost = Some(daemon.storage().facts_given_up()).filter(|count| *count > 0);
         let lost =
             lost.map(|count| format!("{count} records were dropped before the store could write them"));
         Ok(Self {
             setup: Arc::clone(daemon.setup()),
             journal,
             entries: Entries::of(daemon, running.now),
-            is_recording: daemon.is_recording(),
-            unrecorded_since: daemon.unrecorded_since(),
+            is_recording: daemon.recorder().is_recording(),
+            unrecorded_since: daemon.storage().unrecorded_since(),
             warnings: trouble.into_iter().chain(lost).collect(),
         })
     }

@@ -94,17 +94,27 @@ impl KeyMaintenance {
         let query = handle.query(|daemon, running| {
             let setup = Arc::clone(daemon.setup());
             let zones = sys::signed_zones(&setup.config);
-            let shared =
-                zones.filter_map(|(zone, _)| Some((zone.name.clone(), daemon.shared_keys(&zone.name)?)));
+            let shared = zones
+                .filter_map(|(zone, _)| Some((zone.name.clone(), daemon.storage().shared_keys(&zone.name)?)));
             let shared: HashMap<_, _> = shared.collect();
-            let in_force = daemon.keys_in_force();
-            let lagging = in_force
-                .iter()
-                .map(|keys| (keys.zone().clone(), daemon.sites_without_keys(keys.zone(), keys.digest())));
+            let in_force = daemon.publisher().keys_in_force();
+            let lagging = in_force.iter().map(|keys| {
+                (
+                    keys.zone().clone(),
+                    daemon.storage().sites_without_keys(daemon.setup(), keys.zone(), keys.digest()),
+                )
+            });
             // A site that is cut off cannot tell what the others serve.
-            let is_informed = setup.config.store.shares_keys() && !daemon.is_alone();
+            let is_informed = setup.config.store.shares_keys() && !daemon.storage().is_alone();
             let lagging: HashMap<_, _> = lagging.filter(|_| is_informed).collect();
-            (setup, in_force, running.serving, daemon.decides() && daemon.has_joined(), shared, lagging)
+            (
+                setup,
+                in_force,
+                running.serving,
+                daemon.decides() && daemon.storage().has_joined(),
+                shared,
+                lagging,
+            )
         });
         let (setup, in_force, serving, leads, mut shared, mut lagging) = query.await.ok()?;
         // Release the handle while parents and disks are slow, or it would keep the channel open.

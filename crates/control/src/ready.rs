@@ -77,12 +77,13 @@ impl Tester {
             self.requests.iter().map(|request| request.workflow.clone()).collect();
         let handle = weak.upgrade()?;
         let query = handle.query(move |daemon, running| {
-            let (setup, basis) = (daemon.setup(), daemon.readiness_basis());
+            let (setup, basis) = (daemon.setup(), daemon.planner().readiness_basis());
             let all = asked.contains(&None) || last.is_none_or(|last| last.is_outdated(setup, basis, began));
             let is_due = (all || !asked.is_empty()) && daemon.senses().first_round_over();
             let wanted = |workflow: &str| all || asked.iter().flatten().any(|name| name == workflow);
-            is_due
-                .then(|| (Arc::downgrade(setup), all.then_some(basis), daemon.prospects(wanted, running.now)))
+            is_due.then(|| {
+                (Arc::downgrade(setup), all.then_some(basis), daemon.planner().prospects(wanted, running.now))
+            })
         });
         let Some((setup, basis_of_all, prospects)) = query.await.ok()? else { return Some(()) };
         // Release the handle while targets are slow, or it would keep the channel open.
@@ -123,11 +124,11 @@ impl Tester {
                 }
                 continue;
             }
-            let words = of.describe_obstacles();
-            if before.as_ref() != Some(&words) {
-                warn!(event = "workflow.not_ready", %workflow, "{workflow} could not be carried out now: {words}");
+            let description = of.describe_obstacles();
+            if before.as_ref() != Some(&description) {
+                warn!(event = "workflow.not_ready", %workflow, "{workflow} could not be carried out now: {description}");
             }
-            self.logged.insert(workflow.clone(), words);
+            self.logged.insert(workflow.clone(), description);
         }
     }
 }

@@ -47,7 +47,7 @@ async fn follow(
         }
         let addresses = chain.read(&message, rtype)?;
         let end = chain.end();
-        let said = if !addresses.is_empty() {
+        let reported = if !addresses.is_empty() {
             Resolved::Addresses(addresses, chain.ttl)
         } else if rcode == Rcode::NXDOMAIN {
             Resolved::Nothing(format!("{end} does not exist, says {resolver}"))
@@ -56,7 +56,7 @@ async fn follow(
         } else {
             continue;
         };
-        return Ok((said, chain.names.split_off(1)));
+        return Ok((reported, chain.names.split_off(1)));
     }
     Err(format!("the CNAME chain of {name} is too long at {resolver}"))
 }

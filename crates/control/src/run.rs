@@ -247,7 +247,8 @@ impl Control {
         self.notify_if_due();
         loop {
             let wake = self.wake.map(|at| at.since(Clock.mono()));
-            let (setup, image) = (Arc::clone(self.daemon.setup()), Arc::clone(self.daemon.image()));
+            let (setup, image) =
+                (Arc::clone(self.daemon.setup()), Arc::clone(self.daemon.publisher().image()));
             tokio::select! {
                 count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
                     if count == 0 {
@@ -276,7 +277,7 @@ impl Control {
                 Some(written) = self.catch_up.ended() => {
                     // Resume from the store only if no order was given since this write began; else the next
                     // write includes it.
-                    if written.is_some_and(|written| written == *self.daemon.owed_state()) && !self.is_stopping() {
+                    if written.is_some_and(|written| written == *self.daemon.storage().owed_state()) && !self.is_stopping() {
                         info!(event = "store.opened", "the store can be written to: the daemon resumes from it");
                         self.stop_probes().await;
                         self.leave(false).await;

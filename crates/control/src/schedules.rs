@@ -19,13 +19,18 @@ pub(super) async fn run(handle: Handle) {
         tokio::time::sleep(EVERY).await;
         let now = Clock.now().wall;
         let Some(handle) = weak.upgrade() else { return };
-        let Ok(due) = handle.query(move |daemon, _| daemon.due_by_schedule(seen, now)).await else { return };
+        let Ok(due) = handle.query(move |daemon, _| daemon.planner().due_by_schedule(seen, now)).await else {
+            return;
+        };
         seen = seen.max(now);
         for (workflow, order) in due {
             let reason = order.reason.clone();
             match handle.order(order).await {
-                Ok(Ok(said)) => {
-                    info!(event = "schedule.started", workflow, "{workflow} starts, because {reason}: {said}")
+                Ok(Ok(message)) => {
+                    info!(
+                        event = "schedule.started",
+                        workflow, "{workflow} starts, because {reason}: {message}"
+                    )
                 }
                 Ok(Err(why)) => {
                     warn!(

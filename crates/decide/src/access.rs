@@ -14,7 +14,7 @@ use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, Subject};
 
 use crate::idempotency::Answers;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 /// The things that a request can affect.
 #[derive(Clone, PartialEq, Eq, Debug)]

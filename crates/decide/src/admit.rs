@@ -9,7 +9,7 @@ use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
 use super::guard::Stages;
 use super::objection::{Objection, Obstacle};
 use super::sites::spare_sites;
-use super::state_view::Situation;
+use super::situation::Situation;
 use super::text::moment;
 use super::trigger::{objection, target_objection};
 

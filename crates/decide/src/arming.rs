@@ -10,7 +10,7 @@
 //! A state directory that was lost or restored issues fencing tokens that are too low, and every database would refuse
 //! them. Executions and obligations that it records as open may have been completed, or reverted, long ago.
 
-mod daemon;
+mod fences;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
 use pointsman_workflow::{DatabaseOp, DatabaseRole};
 
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 impl Situation<'_> {
     /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest round.

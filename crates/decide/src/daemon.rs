@@ -6,7 +6,7 @@
 //!   outcomes, stored ──► Engine ◄─ triggers ◄────┘
 //!                          └─► calls to agents, records for the journal
 //! ```
-//! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim/run.rs` in the simulator:
+//! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim` in the simulator:
 //!
 //! 1. It passes **inputs**, as many as there are and in any order. They only change the state:
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
@@ -44,26 +44,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pointsman_base::{Generation, Mono, Named, Now, RegionId, ServiceId, Timestamp};
-use pointsman_config::Config;
 use pointsman_declared::DeclaredView;
 use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_region::{Duty, Known, Override};
 use pointsman_routing::{
-    Conditions, DialBook, HealthTracker, Moved, Outside, ServiceMemory, Setup, StoredDial, Traffic, displaced,
+    HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
 };
 use pointsman_stored::{SharedWork, StateKey};
 use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Event;
 use super::aliases::Aliases;
 use super::anycast::Anycast;
 use super::arming::Arming;
-use super::bulletin::Bulletin;
 use super::homes::Homes;
 use super::idempotency::Answers;
 use super::journal::{Outbox, Write};
@@ -75,6 +73,7 @@ use super::publisher::Publisher;
 use super::recording::Recorder;
 use super::refusals::Refusals;
 use super::reply::{OrderId, Replies};
+use super::reported::ReportedFacts;
 use super::seen::Nodes;
 use super::sites::Sites;
 use super::steering::Balancer;
@@ -85,9 +84,10 @@ use super::writer::Writers;
 use crate::declared::{apply_readiness, setup_to_resume};
 use crate::forecast::Forecast;
 use crate::parked::{dials_in_force, forget_deleted, park};
+use crate::parked::{is_unknown_to, local_dials};
 use crate::planner::Planner;
 use crate::sites::SiteReporter;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::text::owner_and_reason;
 use crate::traffic_editor::TrafficEditor;
@@ -173,7 +173,7 @@ pub struct Daemon {
     recorder: Recorder,
     /// What dynamic updates have changed, by zone.
     updates: Ledger,
-    bulletin: Bulletin,
+    reported: ReportedFacts,
     /// The newest state of the Kubernetes objects, which decides their readiness.
     objects: Arc<pointsman_declared::Ledger>,
     /// An earlier process has left its Kubernetes objects, so DNS need not wait for the clusters.
@@ -229,7 +229,7 @@ impl Daemon {
                 Ledger::restore(updates.map(|(key, value)| (key.as_str(), value.to_string().into())))
             }
         };
-        state.retain(|key, _| !StateKey::parse(key).is_update() && !Sites::is_copy_key(key));
+        state.retain(|key, _| !StateKey::parse(key).is_update() && !pointsman_stored::is_copy_key(key));
         let storeless = storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_hint));
         let senses = HealthTracker::new(
             config,
@@ -293,7 +293,7 @@ impl Daemon {
             publisher,
             recorder: Recorder::default(),
             updates,
-            bulletin: Bulletin::default(),
+            reported: ReportedFacts::default(),
             objects: Arc::clone(&setup.declared.ledger),
             has_inherited_objects: !setup.declared.ledger.is_empty(),
             moved: Moved::default(),
@@ -333,14 +333,20 @@ impl Daemon {
     }
 
     /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
-    pub fn reconfigure(&mut self, setup: Arc<Setup>, words: String) {
+    pub fn reconfigure(&mut self, setup: Arc<Setup>, description: String) {
         let image = Arc::clone(&setup.image);
-        self.reconfigure_with(setup, &image, words, None);
+        self.reconfigure_with(setup, &image, description, None);
     }
 
     /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
     /// `by`: who asked for it and why, for the history.
-    pub fn reconfigure_with(&mut self, setup: Arc<Setup>, image: &Arc<Image>, words: String, by: Option<By>) {
+    pub fn reconfigure_with(
+        &mut self,
+        setup: Arc<Setup>,
+        image: &Arc<Image>,
+        description: String,
+        by: Option<By>,
+    ) {
         let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
@@ -381,11 +387,11 @@ impl Daemon {
         self.setup = setup;
         self.traffic_editor().inherit_dials(&dials);
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);
-        self.bulletin.geo_in_trouble(None);
+        self.reported.geo_in_trouble(None);
         self.notices.stale = true;
         let (owner, reason) = owner_and_reason(by);
         let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
-        self.events.push(Event::Reloaded { words, owner, reason, refused_zones });
+        self.events.push(Event::Reloaded { description, owner, reason, refused_zones });
     }
 
     /// Applies a setup that differs only in the services of Kubernetes objects. Checks, triggers and workflows are left
@@ -413,14 +419,14 @@ impl Daemon {
     }
 
     /// Applies new geolocation data under the same configuration. Only answers change.
-    pub fn relocate(&mut self, setup: Arc<Setup>, words: String) {
+    pub fn relocate(&mut self, setup: Arc<Setup>, description: String) {
         debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
         self.setup = setup;
         self.traffic.relocated(&self.setup.config);
         self.homes.reconfigured();
-        self.bulletin.geo_in_trouble(None);
+        self.reported.geo_in_trouble(None);
         self.publisher.forget_answers();
-        self.events.push(Event::Relocated { words });
+        self.events.push(Event::Relocated { description });
     }
 
     /// The newest ledger.
@@ -432,7 +438,7 @@ impl Daemon {
     pub fn has_asked_for_objects(&self) -> bool {
         self.setup.config.global_services.is_none()
             || self.has_inherited_objects
-            || self.bulletin.declared_view(&self.setup).is_some_and(DeclaredView::has_tried_all)
+            || self.reported.declared_view(&self.setup).is_some_and(DeclaredView::has_tried_all)
     }
 
     /// The setup for a daemon that resumes from the store, with the newest readiness.
@@ -446,7 +452,7 @@ impl Daemon {
     }
 
     /// The present conditions, for `pointsman diff` and the reload guard.
-    pub fn conditions(&self) -> Conditions {
+    pub fn conditions(&self) -> TrafficConditions {
         self.situation().conditions(&self.homes)
     }
 
@@ -542,8 +548,8 @@ impl Daemon {
     }
 
     /// What the caller has reported for the status.
-    pub fn bulletin(&self) -> &Bulletin {
-        &self.bulletin
+    pub fn reported(&self) -> &ReportedFacts {
+        &self.reported
     }
 
     /// What is known about the databases that workflows move.
@@ -611,21 +617,6 @@ impl Daemon {
     }
 }
 
-/// Whether a state key is about a region or a service that the configuration does not have.
-pub(crate) fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
-    match key {
-        StateKey::Region(name) | StateKey::Override(name) => config.regions.id(name).is_none(),
-        StateKey::Service(name) => config.services.id(name).is_none(),
-        StateKey::Place(place) => {
-            let (service, region) = place.split_once('/').unwrap_or((place, ""));
-            let service = config.services.id(service).map(|id| &config.services[id]);
-            let there = config.regions.id(region).zip(service);
-            !there.is_some_and(|(region, service)| service.layers.contains_key(&region))
-        }
-        _ => false,
-    }
-}
-
 fn kept_places(senses: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option<Known>> {
     senses.places.iter().map(|(place, state)| (*place, state.known().cloned())).collect()
 }
@@ -645,15 +636,4 @@ fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
 
 fn with_hint(unreadable: String) -> String {
     format!("{unreadable}: run the release that wrote it, or restore the state directory")
-}
-
-/// The dials in this site's own state.
-pub(crate) fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
-    let mut dials = DialBook::default();
-    for (key, value) in state {
-        if let StateKey::Service(service) = StateKey::parse(key) {
-            dials.set(service, StoredDial::deserialize(value).ok());
-        }
-    }
-    dials
 }

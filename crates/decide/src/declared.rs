@@ -9,11 +9,11 @@ use pointsman_region::{Choice, Offer, Pick, has_records};
 use pointsman_routing::{Setup, Traffic};
 
 use crate::aliases::Aliases;
-use crate::bulletin::Bulletin;
-use crate::state_view::Situation;
+use crate::reported::ReportedFacts;
+use crate::situation::Situation;
 use pointsman_routing::{Shortcoming, Shortcomings};
 
-impl Bulletin {
+impl ReportedFacts {
     pub(crate) fn show_declared(&mut self, view: DeclaredView) {
         self.declared = Some(view);
     }

@@ -14,7 +14,7 @@ use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 use super::text::describe_shares;
 use super::traffic_editor::DialRefused;
 use super::trigger::target_objection;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::traffic_editor::TrafficEditor;
 
 impl TrafficEditor<'_> {

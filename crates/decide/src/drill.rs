@@ -23,7 +23,7 @@ use pointsman_workflow::{
 use super::Event;
 use super::schedule::is_due;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::traffic_editor::TrafficEditor;
 
 /// Suffix of a drill's workflow name. A separate name ensures that a drill never blocks the real workflow.
@@ -46,9 +46,9 @@ impl Situation<'_> {
             let why = self.is_over(&plan.activate, until, now)?;
             let from = until.min(now);
             is_due(from, BACK_EVERY[0], after, now).then(|| {
-                let (of, word, even_if) =
+                let (of, verb, even_if) =
                     (Subject::Execution(id.clone()), OrderVerb::Cancel, EvenIf::default());
-                order(&plan.workflow, why, OrderKind::Steer { of, word, question: None, even_if })
+                order(&plan.workflow, why, OrderKind::Steer { of, verb, question: None, even_if })
             })
         });
         let mut due: Vec<_> = open.collect();

@@ -25,7 +25,8 @@ pub enum Event {
     /// A new configuration was applied.
     Reloaded {
         /// What has changed, for operators.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
         /// Operator who asked for it; `None` after a signal, or for a followed file.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         owner: Option<String>,
@@ -39,7 +40,8 @@ pub enum Event {
     /// New geolocation data was loaded, without a configuration change.
     Relocated {
         /// The databases, as text.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// A check's verdict changed.
     Verdict {
@@ -196,7 +198,8 @@ pub enum Event {
         /// Name of the region.
         region: String,
         /// Drain, force or hold.
-        word: String,
+        #[serde(rename = "word")]
+        kind: String,
         /// Operator who gave the order.
         owner: String,
         /// Reason that the operator gave.
@@ -209,7 +212,8 @@ pub enum Event {
         /// Name of the region.
         region: String,
         /// Drain, force or hold; `None` if there was no such order.
-        word: Option<String>,
+        #[serde(rename = "word")]
+        kind: Option<String>,
         /// Operator who released it; `None` if it expired.
         owner: Option<String>,
         /// Reason that the operator gave, or that the order expired.
@@ -233,7 +237,8 @@ pub enum Event {
         /// Reason that the operator gave.
         reason: String,
         /// The fence records of the databases, and the resulting actions.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1 does not know it.
     Database {
@@ -242,7 +247,8 @@ pub enum Event {
         /// What has happened.
         what: DatabaseEvent,
         /// Description for operators.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// A trigger of a workflow changed its state.
     Trigger {
@@ -251,14 +257,16 @@ pub enum Event {
         /// `idle`, `holding`, `blocked` or `ran`.
         state: String,
         /// What it waits for, or what prevents the start.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// This site has become blind, or is not blind any more.
     Blind {
         /// The site is blind now.
         blind: bool,
         /// Which regions stopped responding together, or that enough of them respond again.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// This site has gained or lost leadership. Only the leader runs workflows.
     Leader {
@@ -281,7 +289,8 @@ pub enum Event {
         /// What has happened.
         what: SitesEvent,
         /// Description for operators.
-        words: String,
+        #[serde(rename = "words")]
+        description: String,
     },
     /// The store has begun to fail, or works again.
     Store {

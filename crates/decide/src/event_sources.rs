@@ -7,7 +7,7 @@ use pointsman_routing::{Change, HealthTracker, Moved, Setup};
 use crate::aliases::Aliases;
 use crate::event::{Answer, Event};
 use crate::publisher::Publisher;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::view;
 
 /// An event lists at most this many different answers of one service for other classes of clients.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::objection::Obstacle;
 use crate::idempotency::Answers;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 /// What an order would do now.
 #[derive(Debug)]
@@ -53,8 +53,22 @@ impl Planner<'_> {
         match order.what {
             OrderKind::Override { .. } | OrderKind::Release { .. } => {}
             OrderKind::Dial { .. } | OrderKind::ReleaseDial { .. } => {}
-            OrderKind::Steer { word, .. } if word.answers_a_question() => {}
-            _ => return None,
+            OrderKind::Steer { verb, .. } if verb.answers_a_question() => {}
+            OrderKind::AutomationOff { .. }
+            | OrderKind::AutomationOn
+            | OrderKind::DrainSite { .. }
+            | OrderKind::ReleaseSite { .. }
+            | OrderKind::Run { .. }
+            | OrderKind::Drill { .. }
+            | OrderKind::EndDrill { .. }
+            | OrderKind::Adopt
+            | OrderKind::AdoptCopy { .. }
+            | OrderKind::StartEmpty
+            | OrderKind::RollWithout { .. }
+            | OrderKind::Update { .. }
+            | OrderKind::ResetUpdates { .. }
+            | OrderKind::ShareKeys { .. }
+            | OrderKind::Steer { .. } => return None,
         }
         let mut forecast = Forecast {
             setup: Arc::clone(self.situation.setup),
@@ -164,7 +178,7 @@ impl Situation<'_> {
             }
             OrderKind::Dial { service, shares, .. } => self.dial_copy(traffic, service, shares, now),
             OrderKind::ReleaseDial { service } => self.dial_copy(traffic, service, &BTreeMap::new(), now),
-            OrderKind::Steer { of, word: OrderVerb::Approve, question, .. } => {
+            OrderKind::Steer { of, verb: OrderVerb::Approve, question, .. } => {
                 let by = By { who: order.owner.clone(), why: String::new() };
                 let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
                 return self.finish_on(

@@ -11,7 +11,7 @@ use pointsman_region::{OverrideKind, UNKNOWN};
 use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
 
 use super::objection::{Objection, Obstacle};
-use super::state_view::Situation;
+use super::situation::Situation;
 use super::trigger::target_objection;
 
 /// A plan, and which of its stages are still to come.
@@ -93,8 +93,24 @@ impl Situation<'_> {
                 self.against_draining(region, now)
             }
             OrderKind::Dial { service, shares, .. } => self.against_dial(service, shares, now),
-            OrderKind::Steer { of, word, .. } => self.against_steering(of, *word, now),
-            _ => Vec::new(),
+            OrderKind::Steer { of, verb, .. } => self.against_steering(of, *verb, now),
+            OrderKind::Override { .. }
+            | OrderKind::Release { .. }
+            | OrderKind::ReleaseDial { .. }
+            | OrderKind::AutomationOff { .. }
+            | OrderKind::AutomationOn
+            | OrderKind::DrainSite { .. }
+            | OrderKind::ReleaseSite { .. }
+            | OrderKind::Run { .. }
+            | OrderKind::Drill { .. }
+            | OrderKind::EndDrill { .. }
+            | OrderKind::Adopt
+            | OrderKind::AdoptCopy { .. }
+            | OrderKind::StartEmpty
+            | OrderKind::RollWithout { .. }
+            | OrderKind::Update { .. }
+            | OrderKind::ResetUpdates { .. }
+            | OrderKind::ShareKeys { .. } => Vec::new(),
         };
         objections.dedup();
         objections
@@ -222,9 +238,9 @@ impl Situation<'_> {
 
     /// The objections to approving or skipping. An approval sends clients to the target region, and skipping a
     /// promotion may send them to a standby.
-    fn against_steering(&self, of: &Subject, word: OrderVerb, now: Now) -> Vec<Objection> {
+    fn against_steering(&self, of: &Subject, verb: OrderVerb, now: Now) -> Vec<Objection> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else { return Vec::new() };
-        let plan = self.engine.plan(id).filter(|_| matches!(word, OrderVerb::Approve | OrderVerb::Skip));
+        let plan = self.engine.plan(id).filter(|_| matches!(verb, OrderVerb::Approve | OrderVerb::Skip));
         let Some((plan, view)) = plan.zip(self.engine.execution(&id.0, now)) else { return Vec::new() };
         let asks = view.decisions.iter().any(|decision| decision.choices.contains(&OrderVerb::Approve));
         let named = |is: fn(&StageView) -> bool| {
@@ -239,7 +255,7 @@ impl Situation<'_> {
             Subject::Stage { stage, .. } => Some(stage),
             _ => waiting.next().filter(|_| waiting.next().is_none()).and_then(|it| it.stage.as_ref()),
         };
-        match (word, stage) {
+        match (verb, stage) {
             (OrderVerb::Skip, Some(stage)) => {
                 let before = self.dialled_to_standbys(&stages);
                 stages.skipped.insert(stage.clone());
@@ -287,7 +303,7 @@ impl Situation<'_> {
         }
         let place = service.and_then(|service| self.senses.places.get(&(service, region)));
         let details = match (ordered, place) {
-            (Some(word), _) => word.to_string(),
+            (Some(verb), _) => verb.to_string(),
             (None, Some(place)) if !place.health().serves() => place.why().to_string(),
             (None, _) => self.senses.regions[region].why().to_string(),
         };

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::journal::Outbox;
-use super::state_view::Situation;
+use super::situation::Situation;
 
 mod report;
 

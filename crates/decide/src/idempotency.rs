@@ -8,7 +8,7 @@
 //!   this site's own store.
 //! - A refused order has done nothing and leaves no answer, so its key can be used again.
 
-mod daemon;
+mod repeat;
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::admit::Initiator;
 use super::objection::Obstacle;
-use super::state_view::Situation;
+use super::situation::Situation;
 
 /// Things that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -92,14 +92,14 @@ impl Situation<'_> {
     /// The message for an operator who drains a region: what stays there, and how to move it.
     pub(super) fn describe_ways_out(&self, region: &str, reason: &str, now: Now) -> String {
         let ways = self.ways_out(region, now).unwrap_or_default();
-        let words = ways.into_iter().map(|WayOut { what, order, why }| {
+        let description = ways.into_iter().map(|WayOut { what, order, why }| {
             let (what, order) = (what.join(" and "), order.map(|order| command(&order, reason, now.wall)));
             match order {
                 Some(order) => format!("\nstill there until you move it: {what}\n  {order}"),
                 None => format!("\nstill there, and cannot be moved now: {what}: {why}"),
             }
         });
-        words.collect()
+        description.collect()
     }
 
     /// Services that only a dial moves and that have clients in a region, and writers there that workflows move.

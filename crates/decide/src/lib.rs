@@ -8,10 +8,9 @@
 //!   workflow that a return starts (`watch/returns`) moves nothing.
 //! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
-//! `sense` turns samples into flips, `traffic` turns flips and operators' orders into choices, `trigger` starts
-//! workflows, `daemon` combines them with the workflow engine and the table, and `view` shows the state. The module
-//! documentation of `daemon` gives the order in which its methods are called. A submodule named `daemon` holds the
-//! methods of [`Daemon`] that use its parent's state.
+//! [`Daemon`] owns the parts and sequences them; the module documentation of `daemon` gives the order of its calls. Every
+//! other module is a part, and never sees the daemon. Its methods take what they read and change as arguments.
+//! [`Situation`] and [`Planner`] bundle the arguments that guards and plans read. [`view`] has the types that the API serves.
 
 mod access;
 mod admit;
@@ -24,7 +23,7 @@ mod alias_state;
 mod aliases;
 pub mod anycast;
 mod arming;
-mod bulletin;
+mod reported;
 mod candidate;
 mod daemon;
 mod declared;
@@ -43,7 +42,7 @@ mod notices;
 mod objection;
 pub mod oversight;
 mod positions;
-mod present;
+mod live_state;
 mod publisher;
 mod ready;
 pub mod recording;
@@ -54,7 +53,7 @@ mod schedule;
 mod seen;
 mod sites;
 mod stall;
-mod state_view;
+mod situation;
 pub mod steering;
 mod stored_values;
 mod switchover;
@@ -77,6 +76,7 @@ pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
 pub use journal::Write;
 pub use leave::WayOut;
+pub use live_state::{LiveState, MemberState};
 pub use planner::Planner;
 pub use pointsman_health::{LoadSample, Reading};
 pub use pointsman_order::{
@@ -84,11 +84,10 @@ pub use pointsman_order::{
     RefusedKind, Reply, command, suggested,
 };
 pub use pointsman_routing::{
-    Absence, Change, Conditions, Declared, GroupState, HealthTracker, HomeCondition, Moved, Outlook, Outside,
-    PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, Traffic, Unguarded,
-    in_place_of_refused,
+    Absence, Change, Declared, GroupState, HealthTracker, HomeCondition, Moved, Outlook, Outside,
+    PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, Traffic,
+    TrafficConditions, Unguarded, in_place_of_refused,
 };
-pub use present::{MemberState, Present};
 pub use ready::{Prospect, ReadinessBasis};
 pub use remark::Remark;
 pub use reply::OrderId;
@@ -96,7 +95,7 @@ pub use schedule::other_starts;
 pub use sites::{
     Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
 };
-pub use state_view::Situation;
+pub use situation::Situation;
 pub use storage::Storage;
 pub use text::{describe_shares, moment};
 use trigger::TriggerState;

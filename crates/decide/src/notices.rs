@@ -8,7 +8,7 @@
 //! ```
 //! Each channel is served on its own, so that one that hangs delays no other.
 
-mod daemon;
+mod deliver;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -88,14 +88,20 @@ impl Notices {
         let told = state.iter().filter_map(|(key, value)| {
             Some((key.strip_prefix(KEY)?.to_owned(), serde_json::from_value(value.clone()).ok()?))
         });
-        let said = state.iter().filter_map(|(key, value)| {
+        let reported = state.iter().filter_map(|(key, value)| {
             let incident = key.strip_prefix(ANNOUNCED)?.to_owned();
             let Announcement { state, message, settled } = Announcement::deserialize(value).ok()?;
             Some(((incident, state), (message, settled)))
         });
-        let said: BTreeMap<(String, String), _> = said.collect();
-        let announced = said.keys().map(|(incident, _)| incident.clone()).collect();
-        Self { delivered: told.collect(), pending: BTreeMap::new(), messages: said, announced, stale: true }
+        let reported: BTreeMap<(String, String), _> = reported.collect();
+        let announced = reported.keys().map(|(incident, _)| incident.clone()).collect();
+        Self {
+            delivered: told.collect(),
+            pending: BTreeMap::new(),
+            messages: reported,
+            announced,
+            stale: true,
+        }
     }
 
     /// Continues from the last leader's messages. Those that only this site knows of are kept.

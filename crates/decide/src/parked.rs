@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use pointsman_config::Config;
 use pointsman_routing::{DialBook, HealthTracker, ServiceMemory, Setup, StoredDial, Traffic, place_name};
 use pointsman_stored::StateKey;
+use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::daemon::{is_unknown_to, local_dials};
 use crate::storage::Storage;
 
 /// Drops the state of deleted objects, which would otherwise fill the store. A dial stays, in case they return.
@@ -73,4 +73,30 @@ pub(crate) fn park(
             park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
         }
     }
+}
+
+/// Whether a state key is about a region or a service that the configuration does not have.
+pub(crate) fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
+    match key {
+        StateKey::Region(name) | StateKey::Override(name) => config.regions.id(name).is_none(),
+        StateKey::Service(name) => config.services.id(name).is_none(),
+        StateKey::Place(place) => {
+            let (service, region) = place.split_once('/').unwrap_or((place, ""));
+            let service = config.services.id(service).map(|id| &config.services[id]);
+            let there = config.regions.id(region).zip(service);
+            !there.is_some_and(|(region, service)| service.layers.contains_key(&region))
+        }
+        _ => false,
+    }
+}
+
+/// The dials in this site's own state.
+pub(crate) fn local_dials(state: &BTreeMap<String, Value>) -> DialBook {
+    let mut dials = DialBook::default();
+    for (key, value) in state {
+        if let StateKey::Service(service) = StateKey::parse(key) {
+            dials.set(service, StoredDial::deserialize(value).ok());
+        }
+    }
+    dials
 }

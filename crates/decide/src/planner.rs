@@ -10,7 +10,7 @@ use pointsman_workflow::{Plan, Wish};
 
 use crate::oversight::Oversight;
 use crate::positions::Positions;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::steering::Balancer;
 
 /// The situation, and the measurements that only plans need.
@@ -31,11 +31,11 @@ impl Planner<'_> {
                 view.against_overload_by_drain(view.region(region)?, now.mono)
             }
             OrderKind::Drill { workflow, activate, deactivate, percent, whole, .. } => {
-                let earnest = self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
+                let real_plan = self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
                 let plan = if *whole {
-                    earnest
+                    real_plan
                 } else {
-                    self.situation.drill(&earnest, *percent, Duration::ZERO)?
+                    self.situation.drill(&real_plan, *percent, Duration::ZERO)?
                 };
                 view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
             }

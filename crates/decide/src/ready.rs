@@ -9,10 +9,10 @@ use pointsman_workflow::{DatabaseRole, Finding, Plan, Readiness, Wish, Workflow}
 
 use super::admit::Initiator;
 use super::objection::Obstacle;
-use crate::bulletin::Bulletin;
 use crate::oversight::add_rejoins;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::reported::ReportedFacts;
+use crate::situation::Situation;
 
 /// What a workflow would do if it started now.
 #[derive(Clone, Debug)]
@@ -98,7 +98,7 @@ impl Planner<'_> {
     /// The workflow has no plan for this move.
     pub fn obstacles(
         &self,
-        bulletin: &Bulletin,
+        reported: &ReportedFacts,
         workflow: &str,
         (from, to): (&str, Option<&str>),
         parameters: &BTreeMap<String, String>,
@@ -107,7 +107,7 @@ impl Planner<'_> {
         let plan = self.plan(workflow, to, from, parameters)?;
         let objections =
             self.situation.admit(&plan, Initiator::Inquiry, now).into_iter().map(|objection| objection.why);
-        let tested = bulletin.tested(workflow);
+        let tested = reported.tested(workflow);
         let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
         let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
         let found = found.filter(|finding| finding.stops);
@@ -158,9 +158,9 @@ impl Situation<'_> {
     }
 
     /// The newest results for the workflows of the current configuration.
-    pub fn readiness(&self, bulletin: &Bulletin) -> impl Iterator<Item = Readiness> {
+    pub fn readiness(&self, reported: &ReportedFacts) -> impl Iterator<Item = Readiness> {
         self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
-            let tested = bulletin.tested(&workflow.name)?.clone();
+            let tested = reported.tested(&workflow.name)?.clone();
             let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
             Some(Readiness { postponed: self.postponed(workflow), findings, ..tested })
         })

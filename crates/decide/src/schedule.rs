@@ -10,7 +10,7 @@ use pointsman_order::{EvenIf, Order, OrderKind};
 use super::text::moment;
 use crate::notices::Notices;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::watch::Triggers;
 
 /// How late a scheduled run may still begin, for example after the machine was suspended.

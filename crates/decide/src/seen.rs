@@ -1,7 +1,7 @@
 //! Collects the facts that workflow executions wait for: health of regions, roles of database nodes, and answers of
 //! services.
 
-mod daemon;
+mod facts;
 
 use std::collections::BTreeMap;
 

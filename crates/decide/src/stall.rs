@@ -20,7 +20,7 @@ use super::trigger::TriggerState;
 use super::view::StallView;
 use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use crate::notices::Notices;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::watch::Triggers;
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
@@ -110,17 +110,17 @@ impl Triggers {
         let StallView { workflow, region, why, command, .. } =
             self.stall_view(situation, &watch, since.wall, now);
         let site = &situation.setup.config.site.name;
-        let words = format!(
+        let description = format!(
             "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
         );
         match is_due {
             true => notices.notify(
                 &incident,
                 "stalled",
-                &format!("Clients may be sent to a lost region: {words}"),
+                &format!("Clients may be sent to a lost region: {description}"),
                 false,
             ),
-            false => events.push(Event::Sites { what: SitesEvent::Stalled, words }),
+            false => events.push(Event::Sites { what: SitesEvent::Stalled, description }),
         }
         outage.notified |= is_due;
     }
@@ -193,15 +193,15 @@ impl Triggers {
                 view.state.describe()
             );
         }
-        let words = match situation.storage.decides() {
+        let description = match situation.storage.decides() {
             true => situation.describe_watch(watch, now).1,
             false => self.describe_leader_triggers(situation, watch.workflow, now).1,
         };
         let health = situation.turned(trigger.region).known_health().unwrap_or(Health::Unknown);
-        if words.is_empty() {
+        if description.is_empty() {
             format!("the region counts as {health}, which does not trigger the workflow")
         } else {
-            words
+            description
         }
     }
 }

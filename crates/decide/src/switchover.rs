@@ -12,7 +12,7 @@ use pointsman_workflow::Workflow;
 
 use super::schedule::{PATRONI, is_due};
 use super::text::moment;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 /// How often a start that was refused is tried again.
 const AGAIN_EVERY: Duration = Duration::from_secs(10);

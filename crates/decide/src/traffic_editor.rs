@@ -59,14 +59,14 @@ impl TrafficEditor<'_> {
         let clock = |region| {
             clock_of(self.storage.sites.as_ref(), StateKey::Override(config.regions.name(region)), now)
         };
-        for (region, word) in self.traffic.expire(clock) {
+        for (region, region_override) in self.traffic.expire(clock) {
             let region = self.setup.config.regions.name(region).to_string();
             self.storage.outbox.remove(StateKey::Override(&region));
             self.events.push(Event::Released {
                 region,
-                word: Some(word.kind.as_str().to_owned()),
+                kind: Some(region_override.kind.as_str().to_owned()),
                 owner: None,
-                reason: format!("expired: {}", word.reason),
+                reason: format!("expired: {}", region_override.reason),
             });
         }
         let clock = |service| {
@@ -115,32 +115,32 @@ impl TrafficEditor<'_> {
     }
 
     /// Drains, forces or holds a region. Returns the reply.
-    pub(crate) fn set_override(&mut self, id: RegionId, word: Override) -> String {
+    pub(crate) fn set_override(&mut self, id: RegionId, region_override: Override) -> String {
         let region = self.setup.config.regions.name(id).to_string();
-        self.storage.outbox.put(StateKey::Override(&region), &word);
+        self.storage.outbox.put(StateKey::Override(&region), &region_override);
         self.events.push(Event::Overridden {
             region: region.clone(),
-            word: word.kind.as_str().to_owned(),
-            owner: word.owner.clone(),
-            reason: word.reason.clone(),
-            expires: word.expires.at,
+            kind: region_override.kind.as_str().to_owned(),
+            owner: region_override.owner.clone(),
+            reason: region_override.reason.clone(),
+            expires: region_override.expires.at,
         });
-        let said = format!("{region}: {word}");
-        self.traffic.set_override(id, word);
-        said
+        let message = format!("{region}: {region_override}");
+        self.traffic.set_override(id, region_override);
+        message
     }
 
     /// Ends a region's override, its cooldown and its waits. Returns the reply.
     pub(crate) fn release(&mut self, id: RegionId, order: Order, now: Now) -> String {
         let region = self.setup.config.regions.name(id).to_string();
         let held: Vec<_> = self.traffic.held_services(id).collect();
-        let word = self.traffic.release(id);
+        let region_override = self.traffic.release(id);
         let was_left = self.end_cooldown(id, now.wall);
         self.storage.outbox.remove(StateKey::Override(&region));
         self.storage.share_release(&region, now);
         self.events.push(Event::Released {
             region: region.clone(),
-            word: word.as_ref().map(|word| word.kind.as_str().to_owned()),
+            kind: region_override.as_ref().map(|region_override| region_override.kind.as_str().to_owned()),
             owner: Some(order.owner),
             reason: order.reason,
         });
@@ -148,22 +148,22 @@ impl TrafficEditor<'_> {
             let each: Vec<_> = ids.iter().map(|id| &**self.setup.config.services.name(**id)).collect();
             listed(&each)
         };
-        let mut said = format!("{region} is released");
-        if let Some(word) = word {
-            said.push_str(&format!("; it was: {word}"));
+        let mut message = format!("{region} is released");
+        if let Some(region_override) = region_override {
+            message.push_str(&format!("; it was: {region_override}"));
         }
         let (follow, dialled): (Vec<_>, Vec<_>) =
             held.iter().partition(|id| self.setup.config.services[**id].switched_by == SwitchedBy::Health);
         if !follow.is_empty() {
-            said.push_str(&format!("; it returns to {}", names(&follow)));
+            message.push_str(&format!("; it returns to {}", names(&follow)));
         }
         if !dialled.is_empty() {
-            said.push_str(&format!("; {} moves when it is dialled", names(&dialled)));
+            message.push_str(&format!("; {} moves when it is dialled", names(&dialled)));
         }
         if was_left {
-            said.push_str("; workflows may move back to it automatically");
+            message.push_str("; workflows may move back to it automatically");
         }
-        said
+        message
     }
 
     /// Lets a service's policy decide again. Returns the reply.

@@ -287,7 +287,7 @@ mod tests {
                     _ => Health::Unknown,
                 };
                 let cluster_loss = letter == 'N';
-                let why = Why { words: "seen".to_owned(), cluster_loss, ..Why::default() };
+                let why = Why { description: "seen".to_owned(), cluster_loss, ..Why::default() };
                 self.region.take(REGION, Assessment { health, why }, self.now);
                 let wavers = letter == 'U';
                 let due = self.state.step(&self.trigger, &self.region, wavers, self.now.mono);
@@ -470,7 +470,7 @@ store: {embedded: {path: state}}
             None,
             "a person vouches"
         );
-        let not = |words: &str| Some(format!("us-east is not fit to take over: {words}"));
+        let not = |description: &str| Some(format!("us-east is not fit to take over: {description}"));
         assert_eq!(why(Eligibility { known: Some(Health::NoQuorum), ..good }), not("no_quorum"));
         assert_eq!(why(Eligibility { known: None, ..good }), not("not measured yet"));
         assert_eq!(why(Eligibility { unmeasured: true, ..good }), not("unknown, last known healthy"));
@@ -490,11 +490,11 @@ store: {embedded: {path: state}}
                 .chars()
                 .map(|letter| {
                     now = now.after(SECOND);
-                    let words = String::new();
+                    let description = String::new();
                     let finding = match letter {
-                        'p' => Finding::Pass(words),
-                        'f' => Finding::Fail(words),
-                        _ => Finding::Unknown(words),
+                        'p' => Finding::Pass(description),
+                        'f' => Finding::Fail(description),
+                        _ => Finding::Unknown(description),
                     };
                     senses.sample(
                         &Sample {

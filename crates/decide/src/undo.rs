@@ -12,7 +12,7 @@ use super::dials::applied;
 use super::text::describe_shares;
 use super::trigger::target_objection;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::traffic_editor::TrafficEditor;
 
 impl Planner<'_> {

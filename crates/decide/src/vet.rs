@@ -7,7 +7,7 @@ use pointsman_config::SwitchedBy;
 use pointsman_order::{OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind};
 use pointsman_workflow::By;
 
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::traffic_editor::may_dial;
 
 impl Situation<'_> {
@@ -67,15 +67,28 @@ impl Situation<'_> {
                 dial.ok_or_else(|| format!("`{service}` is not dialled: its policy decides"))?;
                 pass()
             }
-            OrderKind::Steer { of, word, question, .. } => {
+            OrderKind::Steer { of, verb, question, .. } => {
                 // This comes first, so that no flag is suggested for a question that the operator has not read.
-                let of = self.engine.asking(of, *word, question.as_ref())?;
+                let of = self.engine.asking(of, *verb, question.as_ref())?;
                 let by = By { who: order.owner.clone(), why: pass()? };
                 let checked =
-                    self.engine.check_order(None, pointsman_workflow::Order { of, what: *word, by });
+                    self.engine.check_order(None, pointsman_workflow::Order { of, what: *verb, by });
                 Ok(checked?.by.why)
             }
-            _ => Ok(order.reason.clone()),
+            OrderKind::AutomationOff { .. }
+            | OrderKind::AutomationOn
+            | OrderKind::DrainSite { .. }
+            | OrderKind::ReleaseSite { .. }
+            | OrderKind::Run { .. }
+            | OrderKind::Drill { .. }
+            | OrderKind::EndDrill { .. }
+            | OrderKind::Adopt
+            | OrderKind::AdoptCopy { .. }
+            | OrderKind::StartEmpty
+            | OrderKind::RollWithout { .. }
+            | OrderKind::Update { .. }
+            | OrderKind::ResetUpdates { .. }
+            | OrderKind::ShareKeys { .. } => Ok(order.reason.clone()),
         }
     }
 }

@@ -452,7 +452,8 @@ pub struct WorkflowView {
     /// State of its most urgent trigger: `idle`, `holding`, `blocked` or `ran`; `manual` if it has none.
     pub state: String,
     /// What it waits for, or what prevents the start.
-    pub words: String,
+    #[serde(rename = "words")]
+    pub description: String,
 }
 
 /// The state of all regions.
@@ -555,10 +556,10 @@ pub fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupVie
         let regions = judgement.map(|judgement| {
             let differing =
                 judgement.regions.iter().filter(|(_, (standing, _))| *standing != judgement.verdict);
-            let words = differing.map(|(region, (standing, reason))| {
+            let description = differing.map(|(region, (standing, reason))| {
                 (config.regions.name(*region).to_string(), *standing, reason.clone())
             });
-            words.collect()
+            description.collect()
         });
         GroupView {
             name: config.groups.name(id).to_string(),

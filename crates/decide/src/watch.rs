@@ -2,7 +2,7 @@
 //! starting.
 
 mod describe;
-mod daemon;
+mod evaluate;
 mod returns;
 
 use std::collections::BTreeMap;
@@ -15,9 +15,7 @@ use pointsman_workflow::{Receipt, Refusal};
 
 use super::trigger::TriggerState;
 
-pub(crate) use returns::ReturnState;
-pub(crate) use returns::ReturnStep;
-pub(crate) use returns::skip_return;
+pub(crate) use returns::{ReturnState, ReturnStep, skip_return};
 
 /// The triggers of all workflows, and the starts that they have asked for.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Keeps track of the region in which each database has its writer, as its servers report it.
 
-mod daemon;
+mod locate;
 
 use std::collections::{BTreeMap, BTreeSet};
 

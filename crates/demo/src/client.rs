@@ -100,8 +100,8 @@ pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>
             let sent_to = if address.starts_with("192.0.2.") { Region::EuWest } else { Region::UsEast };
             if last.insert(service, address.clone()).is_none_or(|was| was != address) {
                 let name = sent_to.name();
-                let words = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
-                timeline.line(Who::Client, "client", &words);
+                let description = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
+                timeline.line(Who::Client, "client", &description);
                 if sent_to == Region::UsEast {
                     client_log.lock().moved.entry(service).or_insert_with(|| Clock.mono());
                 }

@@ -77,8 +77,8 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
         match traced {
             TraceEvent::Sample { check, finding } => {
                 if check.starts_with("eu-west") && new(&check, finding.as_str()) {
-                    let words = format!("{check}: {}: {}", finding.as_str(), finding.describe());
-                    timeline.line(Who::Sample, "sample", &words);
+                    let description = format!("{check}: {}: {}", finding.as_str(), finding.describe());
+                    timeline.line(Who::Sample, "sample", &description);
                 }
             }
             TraceEvent::Round { group, voters } => {
@@ -96,13 +96,13 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
                     timeline.line(Who::Workflow, "workflow", &format!("{execution} runs"));
                     running.clone_from(&execution);
                 }
-                let words = match outcome {
+                let description = match outcome {
                     None => format!("{stage} ({agent}) begins"),
                     Some(outcome) => format!("{stage} ({agent}) {outcome}"),
                 };
                 // An obligation is retried until its server is back.
-                if new(&format!("{execution} {words}"), "") {
-                    timeline.line(Who::Workflow, "stage", &words);
+                if new(&format!("{execution} {description}"), "") {
+                    timeline.line(Who::Workflow, "stage", &description);
                 }
             }
         }

@@ -156,7 +156,7 @@ fn variants(config: &Config, service: &Service, pick: &Pick) -> Vec<Variant> {
 /// A hash of everything that decides which client a `sticky` policy binds to which records.
 fn binding(config: &Config, service: &Service, pick: &Pick) -> Option<u64> {
     match pick {
-        Pick::Lot(parts) => {
+        Pick::Weighted(parts) => {
             parts.iter().filter_map(|(part, _)| binding(config, service, part)).reduce(u64::wrapping_add)
         }
         Pick::Sticky(Sticky { among, prefix, salt }) => {

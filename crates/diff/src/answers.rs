@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Index as _, ServiceId};
 use pointsman_config::{Config, Service};
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_region::Choice;
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ impl Answers {
 pub(crate) fn changes(
     old: &Setup,
     new: &Setup,
-    conditions: &Conditions,
+    conditions: &TrafficConditions,
     groups: &Groups<'_>,
 ) -> Vec<AnswerChange> {
     let setups = [old, new];

@@ -2,7 +2,7 @@
 
 use pointsman_base::{ServiceId, listed};
 use pointsman_config::{Config, SwitchedBy};
-use pointsman_decide::Conditions;
+use pointsman_decide::TrafficConditions;
 use serde::{Deserialize, Serialize};
 
 use super::routing::Shares;
@@ -21,7 +21,7 @@ pub struct DialChange {
 }
 
 /// The dials that lose effect.
-pub fn dial_changes(old: &Config, new: &Config, conditions: &Conditions) -> Vec<DialChange> {
+pub fn dial_changes(old: &Config, new: &Config, conditions: &TrafficConditions) -> Vec<DialChange> {
     let has = |config: &Config, service: ServiceId, region: &str| {
         config.regions.id(region).is_some_and(|region| config.services[service].regions.contains(&region))
     };

@@ -2,7 +2,7 @@
 //! compares the answers before and after an order in the same way.
 //!
 //! Answers come from the daemon's own rules ([`pointsman_decide::Outlook`]), and both sides have the same
-//! [`Conditions`]. Things are matched by name, so their order in the files does not matter. No result contains a secret.
+//! [`TrafficConditions`]. Things are matched by name, so their order in the files does not matter. No result contains a secret.
 
 mod answer;
 mod answers;
@@ -19,7 +19,7 @@ mod routing;
 mod settings;
 mod text;
 
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 
 pub use answer::{Answer, Variant};
 pub use answers::AnswerChange;
@@ -35,12 +35,12 @@ pub use settings::{Edit, Section, SettingChange};
 pub use staying::Staying;
 
 /// Compares two setups. `new` must have been [armed](Setup::armed) against `old`, which compares their records.
-pub fn compare(old: &Setup, new: &Setup, conditions: &Conditions) -> Diff {
+pub fn compare(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Diff {
     Diff { records: records::changes(old, new), ..compare_configs(old, new, conditions) }
 }
 
 /// [`compare`] without [`Diff::records`].
-pub fn compare_configs(old: &Setup, new: &Setup, conditions: &Conditions) -> Diff {
+pub fn compare_configs(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Diff {
     if std::sync::Arc::ptr_eq(&old.config, &new.config) {
         return Diff::default();
     }
@@ -57,6 +57,6 @@ pub fn compare_configs(old: &Setup, new: &Setup, conditions: &Conditions) -> Dif
 }
 
 /// Only [`Diff::answers`] of [`compare`].
-pub fn compare_answers(old: &Setup, new: &Setup, conditions: &Conditions) -> Vec<AnswerChange> {
+pub fn compare_answers(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Vec<AnswerChange> {
     answers::changes(old, new, conditions, &clients::Groups::new(&old.world, &new.world))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use pointsman_base::{Index as _, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
-use pointsman_decide::{Conditions, Outlook, Setup};
+use pointsman_decide::{Outlook, Setup, TrafficConditions};
 use pointsman_region::{Choice, Dial};
 use pointsman_wire::Name;
 
@@ -13,13 +13,13 @@ pub(crate) type Shares = BTreeMap<String, u32>;
 
 /// Finds the dial of a service. A dial follows the DNS names of a service that is renamed.
 pub(crate) struct Dials<'a> {
-    conditions: &'a Conditions,
+    conditions: &'a TrafficConditions,
     by_name: HashMap<&'a Name, &'a Shares>,
 }
 
 impl<'a> Dials<'a> {
     /// `old`: the configuration that the conditions were observed under.
-    pub(crate) fn new(old: &'a Config, conditions: &'a Conditions) -> Self {
+    pub(crate) fn new(old: &'a Config, conditions: &'a TrafficConditions) -> Self {
         let dialled = conditions.services.iter().filter(|(_, service)| !service.dial.is_empty());
         let by_name = dialled.flat_map(|(name, service)| {
             let names = old.services.get(name).into_iter().flat_map(|service| &service.names);

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use pointsman_base::{Index as _, listed};
-use pointsman_decide::{Conditions, Outlook, Setup};
+use pointsman_decide::{Outlook, Setup, TrafficConditions};
 use pointsman_region::Home;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub struct Staying {
     pub preferred: Vec<String>,
 }
 
-pub(crate) fn changes(old: &Setup, new: &Setup, conditions: &Conditions) -> Vec<Staying> {
+pub(crate) fn changes(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Vec<Staying> {
     let outlook = Outlook::new(&new.config, conditions, None);
     let staying = new.config.services.iter().filter_map(|(id, service)| {
         let trees = new.audiences[id.position()].trees();

@@ -126,16 +126,16 @@ impl fmt::Display for Facts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = |code: Code| code.map(char::from).iter().collect::<String>();
         let country = self.country.map(show);
-        let words = [
+        let description = [
             self.continent.map(show),
             country.clone(),
             self.subdivision.map(|part| format!("{}-{part}", country.as_deref().unwrap_or("?"))),
             self.asn.map(|asn| format!("AS{asn}")),
             self.location.map(|at| format!("{:.2},{:.2}", at.latitude, at.longitude)),
         ];
-        let mut words: Vec<String> = words.into_iter().flatten().collect();
-        words.extend(self.networks.iter().map(|label| label.to_string()));
-        f.write_str(if words.is_empty() { "nothing" } else { "" })?;
-        f.write_str(&words.join(" "))
+        let mut description: Vec<String> = description.into_iter().flatten().collect();
+        description.extend(self.networks.iter().map(|label| label.to_string()));
+        f.write_str(if description.is_empty() { "nothing" } else { "" })?;
+        f.write_str(&description.join(" "))
     }
 }

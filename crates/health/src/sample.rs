@@ -38,18 +38,21 @@ pub enum Finding {
 impl Finding {
     /// The explanation for people.
     pub fn describe(&self) -> &str {
-        let (Self::Pass(words) | Self::Fail(words) | Self::Unknown(words) | Self::Hold(words)) = self;
-        words
+        let (Self::Pass(description)
+        | Self::Fail(description)
+        | Self::Unknown(description)
+        | Self::Hold(description)) = self;
+        description
     }
 
     /// The same finding with another explanation.
     #[must_use]
-    pub fn with(self, words: String) -> Self {
+    pub fn with(self, description: String) -> Self {
         match self {
-            Self::Pass(_) => Self::Pass(words),
-            Self::Fail(_) => Self::Fail(words),
-            Self::Unknown(_) => Self::Unknown(words),
-            Self::Hold(_) => Self::Hold(words),
+            Self::Pass(_) => Self::Pass(description),
+            Self::Fail(_) => Self::Fail(description),
+            Self::Unknown(_) => Self::Unknown(description),
+            Self::Hold(_) => Self::Hold(description),
         }
     }
 

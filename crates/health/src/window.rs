@@ -104,26 +104,26 @@ impl Window {
         let before = self.verdict();
         finding.describe().clone_into(&mut self.newest);
         match finding {
-            Finding::Pass(words) => self.result(true, words),
-            Finding::Fail(words) => self.result(false, words),
-            Finding::Unknown(words) => {
+            Finding::Pass(description) => self.result(true, description),
+            Finding::Fail(description) => self.result(false, description),
+            Finding::Unknown(description) => {
                 self.unknown = self.unknown.saturating_add(1);
                 self.unknown_since.get_or_insert(now);
                 if self.verdict() == Verdict::Unknown {
-                    words.clone_into(&mut self.reason);
+                    description.clone_into(&mut self.reason);
                 }
             }
-            Finding::Hold(words) => {
+            Finding::Hold(description) => {
                 self.clear_unknown();
                 self.against = 0;
-                words.clone_into(&mut self.reason);
+                description.clone_into(&mut self.reason);
             }
         }
         self.seen |= self.known.is_some() || matches!(finding, Finding::Unknown(_) | Finding::Hold(_));
         self.verdict() != before
     }
 
-    fn result(&mut self, pass: bool, words: &str) {
+    fn result(&mut self, pass: bool, description: &str) {
         self.clear_unknown();
         let needed = if pass { self.rise } else { self.fall };
         let believed = self.known.or(self.presumed);
@@ -135,7 +135,7 @@ impl Window {
         }
         self.known = Some(pass);
         self.against = 0;
-        words.clone_into(&mut self.reason);
+        description.clone_into(&mut self.reason);
     }
 
     fn clear_unknown(&mut self) {
@@ -225,12 +225,12 @@ mod tests {
     fn run(window: &mut Window, results: &str) -> String {
         let mut verdicts = String::new();
         for (n, result) in results.chars().enumerate() {
-            let words = format!("{result}{n}");
+            let description = format!("{result}{n}");
             let finding = match result {
-                'p' => Finding::Pass(words),
-                'f' => Finding::Fail(words),
-                'u' => Finding::Unknown(words),
-                _ => Finding::Hold(words),
+                'p' => Finding::Pass(description),
+                'f' => Finding::Fail(description),
+                'u' => Finding::Unknown(description),
+                _ => Finding::Hold(description),
             };
             window.take(&finding, Mono(SECOND * n as u32));
             verdicts.push(match window.verdict() {

@@ -226,13 +226,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             return Ok(());
         }
         let code = body.get(4..6).map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
-        let words = format!("{} says {code}: {}", self.peer, short_at(body, 6).unwrap_or_default());
+        let description = format!("{} says {code}: {}", self.peer, short_at(body, 6).unwrap_or_default());
         Err(match code {
             // CONNECTION_FORCED: an operator is shutting the server down.
-            320 => Failure::refused(words),
+            320 => Failure::refused(description),
             // ACCESS_REFUSED, or NOT_ALLOWED, which concerns the virtual host.
-            403 | 530 => Failure::denied(words),
-            _ => Failure::rubbish(words),
+            403 | 530 => Failure::denied(description),
+            _ => Failure::rubbish(description),
         })
     }
 

@@ -48,7 +48,7 @@ impl Phases {
     /// Time taken by each phase, such as "connect 2ms, TLS 11ms, first byte 3ms". A name resolution of less
     /// than 1 ms is left out: the name needed no lookup.
     pub fn describe(&self) -> String {
-        let mut words: Vec<String> = Vec::new();
+        let mut description: Vec<String> = Vec::new();
         let mut before = self.begun;
         for (name, at, least) in [
             ("resolve", self.resolved, Duration::from_millis(1)),
@@ -59,11 +59,11 @@ impl Phases {
             let Some(at) = at else { continue };
             let span = at.saturating_sub(before);
             if span >= least {
-                words.push(format!("{name} {}", show(span)));
+                description.push(format!("{name} {}", show(span)));
             }
             before = at;
         }
-        words.join(", ")
+        description.join(", ")
     }
 }
 
@@ -132,11 +132,11 @@ impl Contact {
     }
 
     /// Records an event. The closure is called only if this contact keeps notes.
-    pub fn note(&mut self, phase: &'static str, words: impl FnOnce() -> String) {
+    pub fn note(&mut self, phase: &'static str, detail: impl FnOnce() -> String) {
         let at = self.took();
         if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < NOTES_MAX) {
-            let words = legible_lines(&words()).into_owned();
-            notes.push(Note { at, phase, description: words });
+            let detail = legible_lines(&detail()).into_owned();
+            notes.push(Note { at, phase, description: detail });
         }
     }
 

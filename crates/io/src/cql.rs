@@ -103,7 +103,7 @@ impl ServerError {
 
     /// The error as one line for people.
     pub fn line(&self) -> String {
-        let Self { code, description: words, replicas } = self;
+        let Self { code, description: detail, replicas } = self;
         match (*code, replicas) {
             (Self::UNAVAILABLE, Some((required, alive))) => {
                 format!("Unavailable, {alive} of {required} replicas are alive according to its gossip")
@@ -114,7 +114,7 @@ impl ServerError {
             (Self::READ_FAILURE, Some((required, heard))) => {
                 format!("Read_failure, {heard} of {required} replicas could answer it")
             }
-            _ => format!("{words} (0x{code:04x})"),
+            _ => format!("{detail} (0x{code:04x})"),
         }
     }
 }
@@ -137,8 +137,8 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
         opcode::READY => return Ok(Login::In(session)),
         opcode::AUTHENTICATE => {}
         opcode::ERROR => {
-            let words = session.complaint(&body)?.line();
-            return Err(Failure::rubbish(format!("{to} refuses the connection: {words}")));
+            let description = session.complaint(&body)?.line();
+            return Err(Failure::rubbish(format!("{to} refuses the connection: {description}")));
         }
         _ => return Err(session.invalid_response("its first answer")),
     }
@@ -175,7 +175,7 @@ fn is_lost(complaint: &ServerError) -> bool {
     match complaint.code {
         ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => true,
         ServerError::BAD_CREDENTIALS => {
-            let says = |words: &str| complaint.description.contains(words);
+            let says = |description: &str| complaint.description.contains(description);
             says("Unable to perform authentication")
                 && (says("consistency level") || says("timed out") || says("failed"))
         }
@@ -296,7 +296,7 @@ fn consistency(level: Level) -> u16 {
 fn complaint(body: &[u8]) -> Option<ServerError> {
     let mut reader = Reader(body);
     let code = u32::from_be_bytes(reader.bytes(4)?.try_into().ok()?);
-    let words: String = String::from_utf8_lossy(reader.string()?).chars().take(MESSAGE_CHARS_MAX).collect();
+    let detail: String = String::from_utf8_lossy(reader.string()?).chars().take(MESSAGE_CHARS_MAX).collect();
     let replicas = match code {
         ServerError::UNAVAILABLE => {
             reader.u16()?;
@@ -309,7 +309,7 @@ fn complaint(body: &[u8]) -> Option<ServerError> {
         }
         _ => None,
     };
-    Some(ServerError { code, description: words, replicas })
+    Some(ServerError { code, description: detail, replicas })
 }
 
 /// Decodes a result of the kind `Rows` (§4.2.5.2). Any other kind has no rows.
@@ -428,9 +428,9 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    fn error(code: u32, words: &str, more: &[u8]) -> Vec<u8> {
+    fn error(code: u32, description: &str, more: &[u8]) -> Vec<u8> {
         let mut body = code.to_be_bytes().to_vec();
-        string(&mut body, words);
+        string(&mut body, description);
         body.extend_from_slice(more);
         body
     }
@@ -455,7 +455,7 @@ mod tests {
     /// Captured from Cassandra 5.0.4.
     #[test]
     fn bad_credentials_may_mean_that_the_roles_are_lost() {
-        let bad = |words: &str| complaint(&error(0x0100, words, &[])).unwrap();
+        let bad = |description: &str| complaint(&error(0x0100, description, &[])).unwrap();
         for lost in [
             "Unable to perform authentication: Cannot achieve consistency level LOCAL_QUORUM",
             "Unable to perform authentication: Operation timed out - received only 1 responses.",

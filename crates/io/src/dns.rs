@@ -236,13 +236,13 @@ async fn datagram(
 }
 
 async fn stream(mut stream: TcpStream, query: &[u8]) -> Result<Message, String> {
-    let words = |why: std::io::Error| why.to_string();
+    let description = |why: std::io::Error| why.to_string();
     let length = u16::try_from(query.len()).expect("a question has a few hundred octets");
     let framed = [&length.to_be_bytes()[..], query].concat();
-    stream.write_all(&framed).await.map_err(words)?;
-    let length = stream.read_u16().await.map_err(words)?;
+    stream.write_all(&framed).await.map_err(description)?;
+    let length = stream.read_u16().await.map_err(description)?;
     let mut octets = vec![0; usize::from(length)];
-    stream.read_exact(&mut octets).await.map_err(words)?;
+    stream.read_exact(&mut octets).await.map_err(description)?;
     Message::read(&octets)
 }
 

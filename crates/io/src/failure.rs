@@ -56,37 +56,37 @@ pub struct Failure {
 
 impl Failure {
     /// Escapes unprintable characters, because the description may quote the target.
-    fn new(class: Class, words: impl Into<String>) -> Self {
-        let words = words.into();
-        match legible(&words) {
-            Cow::Owned(words) => Self { class, description: words },
-            Cow::Borrowed(_) => Self { class, description: words },
+    fn new(class: Class, detail: impl Into<String>) -> Self {
+        let detail = detail.into();
+        match legible(&detail) {
+            Cow::Owned(detail) => Self { class, description: detail },
+            Cow::Borrowed(_) => Self { class, description: detail },
         }
     }
 
     /// A failure on this machine.
-    pub fn unmeasured(words: impl Into<String>) -> Self {
-        Self::new(Class::Unmeasured, words)
+    pub fn unmeasured(description: impl Into<String>) -> Self {
+        Self::new(Class::Unmeasured, description)
     }
 
     /// The target rejected our credentials, or is too busy to serve us.
-    pub fn denied(words: impl Into<String>) -> Self {
-        Self::new(Class::Denied, words)
+    pub fn denied(description: impl Into<String>) -> Self {
+        Self::new(Class::Denied, description)
     }
 
     /// The target's response violates the protocol.
-    pub fn rubbish(words: impl Into<String>) -> Self {
-        Self::new(Class::Rubbish, words)
+    pub fn rubbish(description: impl Into<String>) -> Self {
+        Self::new(Class::Rubbish, description)
     }
 
     /// No answer in time.
-    pub fn silent(words: impl Into<String>) -> Self {
-        Self::new(Class::Silent, words)
+    pub fn silent(description: impl Into<String>) -> Self {
+        Self::new(Class::Silent, description)
     }
 
     /// The target refused the connection, or closed it without sending anything.
-    pub fn refused(words: impl Into<String>) -> Self {
-        Self::new(Class::Refused, words)
+    pub fn refused(description: impl Into<String>) -> Self {
+        Self::new(Class::Refused, description)
     }
 
     /// A failure to bind to the configured source address: always on this machine's side.
@@ -247,14 +247,14 @@ mod tests {
     #[test]
     fn a_certificate_that_we_refuse_says_nothing_of_health_and_what_to_do() {
         let refused = |why| Failure::of_tls(&rustls::Error::InvalidCertificate(why), "x");
-        for (why, words) in [
+        for (why, description) in [
             (CertificateError::UnknownIssuer, "a CA that is not trusted here"),
             (CertificateError::BadSignature, "a CA of the same name and another key"),
             (CertificateError::Expired, "is not accepted"),
         ] {
             let failure = refused(why);
             assert_eq!(failure.class, Class::Rubbish, "{failure}");
-            assert!(failure.description.contains(words), "{failure}");
+            assert!(failure.description.contains(description), "{failure}");
         }
         // A server that expects TLS answers clear text with an alert; other answers are not alerts.
         assert!(is_tls(&[0x15, 3, 3, 0, 2, 2, 50]) && is_tls(&[0x15, 3, 1]));

@@ -30,8 +30,10 @@ pub fn call<'a>(url: &'a Url, trust: &'a TrustFiles, message: &[u8], body_bytes_
 pub fn status(exchange: &Exchange) -> Option<(u16, String)> {
     let of = |headers: &HeaderMap| {
         let status = headers.get(STATUS)?.to_str().ok()?.parse().ok()?;
-        let words = headers.get(MESSAGE).map(|words| String::from_utf8_lossy(words.as_bytes()).into_owned());
-        Some((status, words.unwrap_or_default()))
+        let description = headers
+            .get(MESSAGE)
+            .map(|description| String::from_utf8_lossy(description.as_bytes()).into_owned());
+        Some((status, description.unwrap_or_default()))
     };
     exchange.trailers.as_ref().and_then(of).or_else(|| of(&exchange.answer.headers))
 }

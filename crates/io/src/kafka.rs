@@ -174,9 +174,9 @@ impl<S: Wire> Broker<S> {
                 return Err(Failure::denied(format!("{peer} does not offer {wanted}, but {offered}")));
             }
             (Some(ILLEGAL_SASL_STATE), _) => {
-                let words =
+                let description =
                     format!("{} does not support SASL on this port: remove `user` and `password`", self.peer);
-                return Err(Failure::denied(words));
+                return Err(Failure::denied(description));
             }
             _ => return Err(self.invalid_response("SASL handshake")),
         }
@@ -190,14 +190,14 @@ impl<S: Wire> Broker<S> {
         };
         let scram =
             Scram::new(hash, user).ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
-        let said = contact.bound(self.token(user, scram.first().as_bytes())).await??;
-        let (said, password) = (String::from_utf8_lossy(&said).into_owned(), password.clone());
-        let hashing = tokio::task::spawn_blocking(move || scram.answer(&said, password.reveal()));
+        let message = contact.bound(self.token(user, scram.first().as_bytes())).await??;
+        let (message, password) = (String::from_utf8_lossy(&message).into_owned(), password.clone());
+        let hashing = tokio::task::spawn_blocking(move || scram.answer(&message, password.reveal()));
         let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
         let proof = proof
             .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
-        let said = contact.bound(self.token(user, proof.last.as_bytes())).await??;
-        match proof.is_answered_by(&String::from_utf8_lossy(&said)) {
+        let message = contact.bound(self.token(user, proof.last.as_bytes())).await??;
+        match proof.is_answered_by(&String::from_utf8_lossy(&message)) {
             true => Ok(()),
             false => Err(Failure::denied(format!(
                 "{} accepts `{user}` without proof that it knows the password: it may be another server",

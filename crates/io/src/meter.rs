@@ -84,8 +84,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
     ) -> Poll<io::Result<()>> {
         // Checked before reading: an error must not come together with bytes.
         if self.meter.count(0) > self.bytes_max {
-            let words = format!("more than {} bytes", self.bytes_max);
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, words)));
+            let description = format!("more than {} bytes", self.bytes_max);
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, description)));
         }
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);

@@ -170,9 +170,9 @@ impl<'a> Session<'a> {
             );
         let mut answer = self.command(contact, login.database, start).await?;
         let conversation = answer.get("conversationId").cloned().unwrap_or(Value::Number(1));
-        let said = payload(&answer).ok_or_else(|| invalid_response(self.peer))?;
+        let message = payload(&answer).ok_or_else(|| invalid_response(self.peer))?;
         // Hashing takes a while, so it must not block the async threads.
-        let hashing = tokio::task::spawn_blocking(move || scram.answer(&said, &password));
+        let hashing = tokio::task::spawn_blocking(move || scram.answer(&message, &password));
         let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
         let proof = proof
             .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
@@ -184,10 +184,11 @@ impl<'a> Session<'a> {
                 .with("conversationId", conversation.clone())
                 .with("payload", Value::Bytes(std::mem::take(&mut ours)));
             answer = self.command(contact, login.database, next).await?;
-            proven = proven || payload(&answer).is_some_and(|said| proof.is_answered_by(&said));
+            proven = proven || payload(&answer).is_some_and(|message| proof.is_answered_by(&message));
             if !proven {
-                let words = format!("{} does not prove that it knows the password of {user}", self.peer);
-                return Err(Failure::rubbish(words).into());
+                let description =
+                    format!("{} does not prove that it knows the password of {user}", self.peer);
+                return Err(Failure::rubbish(description).into());
             }
             if answer.is("done") {
                 return Ok(());
@@ -279,15 +280,15 @@ fn invalid_response(peer: &HostPort) -> Failure {
 fn server_error(peer: &HostPort, answer: &Document) -> MongoFailure {
     let code = answer.number("code");
     let name = answer.text("codeName").map_or_else(String::new, |name| format!(" ({name})"));
-    let words = format!("{peer} says: {}{name}", answer.text("errmsg").unwrap_or("no"));
+    let description = format!("{peer} says: {}{name}", answer.text("errmsg").unwrap_or("no"));
     let failure = match code {
         // Unauthorized, UserNotFound, AuthenticationFailed, MechanismUnavailable.
-        Some(13 | 11 | 18 | 334) => Failure::denied(words),
+        Some(13 | 11 | 18 | 334) => Failure::denied(description),
         // ShutdownInProgress, InterruptedAtShutdown.
-        Some(91 | 11600) => Failure::refused(words),
+        Some(91 | 11600) => Failure::refused(description),
         // MaxTimeMSExpired, ExceededTimeLimit.
-        Some(50 | 262) => Failure::silent(words),
-        _ => Failure::rubbish(words),
+        Some(50 | 262) => Failure::silent(description),
+        _ => Failure::rubbish(description),
     };
     MongoFailure { failure, code }
 }

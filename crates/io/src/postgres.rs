@@ -98,19 +98,20 @@ impl SqlFailure {
     fn of_login(error: &tokio_postgres::Error, login: &Login<'_>, heard: bool) -> Self {
         let peer = login.address;
         if let Some(db) = error.as_db_error() {
-            return Self::of_database(db, |words| classify_login(db.code(), peer, words));
+            return Self::of_database(db, |description| classify_login(db.code(), peer, description));
         }
         // The client library exposes these two errors only as text.
         match causes::innermost(error).as_str() {
             "password missing" if login.password.is_none() => {
-                let words = format!("{peer} requires a password for {}, but none is configured", login.user);
-                return Failure::denied(words).into();
+                let description =
+                    format!("{peer} requires a password for {}, but none is configured", login.user);
+                return Failure::denied(description).into();
             }
             "server does not support TLS" => {
-                let words = format!(
+                let description = format!(
                     "{peer} offers no TLS: turn it on there (`ssl = on`), or set sslmode=disable or prefer here"
                 );
-                return Failure::rubbish(words).into();
+                return Failure::rubbish(description).into();
             }
             _ => {}
         }
@@ -119,7 +120,7 @@ impl SqlFailure {
 
     fn of_query(error: &tokio_postgres::Error, peer: &HostPort) -> Self {
         match error.as_db_error() {
-            Some(db) => Self::of_database(db, |words| classify_query(db.code(), peer, words)),
+            Some(db) => Self::of_database(db, |description| classify_query(db.code(), peer, description)),
             None => Self::of_talk(error, peer, false),
         }
     }
@@ -132,13 +133,13 @@ impl SqlFailure {
     }
 
     fn of_database(db: &DbError, classify: impl FnOnce(&str) -> Failure) -> Self {
-        let words = match (db.detail(), db.hint()) {
+        let description = match (db.detail(), db.hint()) {
             (Some(detail), _) => format!("{} ({detail})", db.message()),
             (None, Some(hint)) => format!("{} ({hint})", db.message()),
             (None, None) => db.message().to_owned(),
         };
         Self {
-            failure: classify(&words),
+            failure: classify(&description),
             state: Some(db.code().clone()),
             routine: db.routine().map(str::to_owned),
         }
@@ -146,32 +147,32 @@ impl SqlFailure {
 }
 
 /// Classifies an error during login (PostgreSQL, appendix A).
-fn classify_login(code: &SqlState, peer: &HostPort, words: &str) -> Failure {
-    let words = format!("{peer} says: {words}");
+fn classify_login(code: &SqlState, peer: &HostPort, description: &str) -> Failure {
+    let description = format!("{peer} says: {description}");
     match code.code() {
         // Starting up, shutting down, or in recovery without hot standby: nobody can log in.
-        "57P01" | "57P02" | "57P03" => Failure::refused(words),
+        "57P01" | "57P02" | "57P03" => Failure::refused(description),
         // The server does not support this protocol version.
-        "0A000" => Failure::rubbish(words),
+        "0A000" => Failure::rubbish(description),
         // The server rejects the user or the database (class 28, 3D000) or has no resources left (class 53),
         // or a connection pooler in front of it reports either as 08P01.
-        _ => Failure::denied(words),
+        _ => Failure::denied(description),
     }
 }
 
-fn classify_query(code: &SqlState, peer: &HostPort, words: &str) -> Failure {
-    let words = format!("{peer} says: {words}");
+fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failure {
+    let description = format!("{peer} says: {description}");
     match code.code() {
-        "57P01" | "57P02" | "57P03" => Failure::refused(words),
+        "57P01" | "57P02" | "57P03" => Failure::refused(description),
         // Cancelled by an administrator or a timeout (`statement_timeout`, `lock_timeout`).
-        "57014" | "55P03" => Failure::silent(words),
-        "42501" => Failure::denied(words),
+        "57014" | "55P03" => Failure::silent(description),
+        "42501" => Failure::denied(description),
         // A prepared statement is missing, or one of another client is in its place.
         "26000" | "42P05" => Failure::rubbish(format!(
-            "{words}; is {peer} a connection pooler with pool_mode = transaction? Name the server itself"
+            "{description}; is {peer} a connection pooler with pool_mode = transaction? Name the server itself"
         )),
-        code if code.starts_with("53") => Failure::denied(words),
-        _ => Failure::rubbish(words),
+        code if code.starts_with("53") => Failure::denied(description),
+        _ => Failure::rubbish(description),
     }
 }
 
@@ -345,8 +346,9 @@ impl Session {
                     .into())
             }
             Err(_) => {
-                let words = format!("no answer to a statement from {} within {}", self.address, show(given));
-                Err(Failure::silent(words).into())
+                let description =
+                    format!("no answer to a statement from {} within {}", self.address, show(given));
+                Err(Failure::silent(description).into())
             }
         }
     }

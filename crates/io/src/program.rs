@@ -46,7 +46,7 @@ pub struct Ended {
 impl Ended {
     /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the program's time limit.
     pub fn describe(&self, after: Duration) -> String {
-        let mut words = match self.status.map(|status| (status.code(), status.signal())) {
+        let mut description = match self.status.map(|status| (status.code(), status.signal())) {
             None => format!("`{}` timed out after {} and was killed", self.name, show(after)),
             Some((Some(code), _)) => format!("`{}` exited with {code}", self.name),
             Some((None, Some(signal))) => format!("`{}` was killed by signal {signal}", self.name),
@@ -54,10 +54,10 @@ impl Ended {
         };
         for (name, output) in [("stderr", &self.stderr), ("stdout", &self.stdout)] {
             if !output.is_empty() {
-                words.push_str(&format!("; {name}: {output}"));
+                description.push_str(&format!("; {name}: {output}"));
             }
         }
-        legible_lines(&words).into_owned()
+        legible_lines(&description).into_owned()
     }
 }
 

@@ -95,10 +95,10 @@ pub async fn ask(
         if let Some(password) = &password {
             match read(&mut reader, peer, LIMITS).await? {
                 Reply::Text(word) if word == "OK" => {}
-                Reply::Error(words) => {
+                Reply::Error(description) => {
                     return Err(Failure::denied(format!(
                         "{peer} says: {}",
-                        redact_password(&words, password)
+                        redact_password(&description, password)
                     )));
                 }
                 _ => return Err(invalid_response(peer)),
@@ -107,10 +107,10 @@ pub async fn ask(
         let mut replies = Vec::with_capacity(commands.len());
         for _ in commands {
             let reply = read(&mut reader, peer, LIMITS).await?;
-            if let Reply::Error(words) = &reply
-                && is_denial(words)
+            if let Reply::Error(description) = &reply
+                && is_denial(description)
             {
-                return Err(Failure::denied(format!("{peer} says: {words}")));
+                return Err(Failure::denied(format!("{peer} says: {description}")));
             }
             replies.push(reply);
         }
@@ -145,17 +145,17 @@ async fn connect(
 
 /// The server's error message, unless it holds the password: a server that does not know `AUTH` (a Sentinel
 /// before 5.0.1, `rename-command`) quotes the unknown command with its arguments.
-fn redact_password(words: &str, password: &Secret) -> String {
-    match words.contains(password.reveal()) {
+fn redact_password(description: &str, password: &Secret) -> String {
+    match description.contains(password.reveal()) {
         true => "it does not know AUTH, or not with this many arguments".to_owned(),
-        false => words.to_owned(),
+        false => description.to_owned(),
     }
 }
 
 /// Whether an error means that the login failed, a permission is missing, or the server has too many clients.
-fn is_denial(words: &str) -> bool {
+fn is_denial(description: &str) -> bool {
     const DENIALS: [&str; 5] = ["NOAUTH", "NOPERM", "WRONGPASS", "DENIED", "ERR max number of clients"];
-    DENIALS.iter().any(|denial| words.starts_with(denial))
+    DENIALS.iter().any(|denial| description.starts_with(denial))
 }
 
 fn write(request: &mut Vec<u8>, command: &[&str]) {

@@ -142,8 +142,9 @@ impl Scram {
 impl Proof {
     /// Whether the server's final message proves that it knows the password too.
     pub(super) fn is_answered_by(&self, server_last: &str) -> bool {
-        let said = server_last.split(',').find_map(|field| field.strip_prefix("v=")).and_then(from_base64);
-        said.is_some_and(|said| hmac::verify(&self.server_key, self.exchange.as_bytes(), &said).is_ok())
+        let message = server_last.split(',').find_map(|field| field.strip_prefix("v=")).and_then(from_base64);
+        message
+            .is_some_and(|message| hmac::verify(&self.server_key, self.exchange.as_bytes(), &message).is_ok())
     }
 }
 

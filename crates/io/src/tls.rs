@@ -354,14 +354,14 @@ mod tests {
         assert!(!Arc::ptr_eq(&first, &trusts.get_now(&files, Verification::Name).unwrap()));
 
         let whole = certificate((2031, 1, 1)).0.pem();
-        for (text, words) in [
+        for (text, description) in [
             (&whole[..whole.len() - 30], "it is cut short"),
             (&whole.replace('M', "?"), "the text between BEGIN and END is damaged"),
             (&whole.replace("CERTIFICATE-----", "CERTIFICATE"), "is damaged"),
         ] {
             std::fs::write(&path, text).unwrap();
             let why = trusts.get_now(&files, Verification::Name).unwrap_err();
-            assert!(why.contains(words), "{why}");
+            assert!(why.contains(description), "{why}");
         }
         std::fs::write(&path, "nothing").unwrap();
         assert!(trusts.get_now(&files, Verification::Name).unwrap_err().contains("no certificate"));

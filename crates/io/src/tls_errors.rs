@@ -28,7 +28,7 @@ pub(super) fn describe(error: &TlsError) -> String {
         TlsError::NoCertificatesPresented => "it shows no certificate".to_owned(),
         TlsError::DecryptError => "what it sends cannot be decrypted".to_owned(),
         TlsError::InconsistentKeys(_) => "key and certificate do not belong together".to_owned(),
-        TlsError::General(words) => words.clone(),
+        TlsError::General(description) => description.clone(),
         TlsError::Other(why) => causes::innermost(why),
         other => split_identifier(other),
     }
@@ -106,16 +106,16 @@ fn shown(moment: UnixTime) -> String {
 pub(super) fn split_identifier(thing: &impl fmt::Debug) -> String {
     let name = format!("{thing:?}");
     let name = name.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default();
-    let mut words = String::new();
+    let mut description = String::new();
     let mut before = 'A';
     for letter in name.chars() {
         if letter.is_ascii_uppercase() && !before.is_ascii_uppercase() {
-            words.push(' ');
+            description.push(' ');
         }
-        words.push(letter.to_ascii_lowercase());
+        description.push(letter.to_ascii_lowercase());
         before = letter;
     }
-    words
+    description
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ enum State {
     },
     /// The login was denied, or its token was refused soon after it was issued: no new login until `again`.
     Blocked {
-        words: String,
+        description: String,
         again: Mono,
     },
 }
@@ -103,9 +103,9 @@ impl TokenPlace {
             State::Good { token, until, .. } if until.is_none_or(|until| now < until) => {
                 Ok(Some(token.clone()))
             }
-            State::Blocked { words, again } if now < *again => {
+            State::Blocked { description, again } if now < *again => {
                 let left = show(again.since(now));
-                Err(Failure::denied(format!("{words}; the next login is in {left}")))
+                Err(Failure::denied(format!("{description}; the next login is in {left}")))
             }
             _ => Ok(None),
         }
@@ -118,19 +118,20 @@ impl TokenPlace {
     }
 
     /// Records that the login was denied.
-    pub fn denied(&mut self, words: &str) {
-        self.0.state = State::Blocked { words: words.to_owned(), again: Clock.mono() + LOGIN_BACKOFF };
+    pub fn denied(&mut self, description: &str) {
+        self.0.state =
+            State::Blocked { description: description.to_owned(), again: Clock.mono() + LOGIN_BACKOFF };
     }
 
     /// Records that the server refuses this token. If it was issued only recently, the next login has to
     /// wait.
-    pub fn refused(&mut self, token: &Secret, words: &str) {
+    pub fn refused(&mut self, token: &Secret, description: &str) {
         if let State::Good { token: kept, given, .. } = &self.0.state
             && kept == token
         {
-            let words = format!("a token that was just issued is refused: {words}");
+            let description = format!("a token that was just issued is refused: {description}");
             self.0.state = match Clock.mono().since(*given) < LOGIN_BACKOFF {
-                true => State::Blocked { words, again: *given + LOGIN_BACKOFF },
+                true => State::Blocked { description, again: *given + LOGIN_BACKOFF },
                 false => State::None,
             };
         }

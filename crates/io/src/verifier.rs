@@ -304,10 +304,10 @@ mod tests {
             judge(&own, &own, "db1.example", 2029).starts_with("it is not valid before 2030-01-01T00:00:00Z")
         );
         // Another certificate with the same name and a new key.
-        let words = judge(&own, &made("db1.example"), "db1.example", 2030);
-        assert!(words.contains("a CA of the same name and another key"), "{words}");
-        let words = judge(&own, &made("db2.example"), "db2.example", 2030);
-        assert!(words.contains("a CA that is not trusted here"), "{words}");
+        let description = judge(&own, &made("db1.example"), "db1.example", 2030);
+        assert!(description.contains("a CA of the same name and another key"), "{description}");
+        let description = judge(&own, &made("db2.example"), "db2.example", 2030);
+        assert!(description.contains("a CA that is not trusted here"), "{description}");
     }
 
     #[test]

@@ -92,8 +92,9 @@ impl Network {
             at
         });
         let kept = &mut self.cells[position].1;
-        let lot = mix(mix(sample.at.cast_unsigned()) ^ hash(sample.client) ^ u64::from(sample.milliseconds));
-        let value = (lot as u32) << 16 | u32::from(sample.milliseconds);
+        let weighted =
+            mix(mix(sample.at.cast_unsigned()) ^ hash(sample.client) ^ u64::from(sample.milliseconds));
+        let value = (weighted as u32) << 16 | u32::from(sample.milliseconds);
         let at = kept.partition_point(|other| *other <= value);
         if at < SAMPLES_KEPT {
             kept.truncate(SAMPLES_KEPT - 1);

@@ -24,7 +24,7 @@ impl OrderKind {
                 vec![Action::Adopt]
             }
             Self::ResetUpdates { .. } => vec![Action::ResetUpdates],
-            Self::Steer { word, .. } => vec![match word {
+            Self::Steer { verb, .. } => vec![match verb {
                 OrderVerb::Approve | OrderVerb::Decline => Action::Approve,
                 OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel | OrderVerb::Retry => Action::Steer,
                 OrderVerb::Skip | OrderVerb::Applied | OrderVerb::NotApplied => Action::Resolve,

@@ -38,7 +38,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::RollWithout { site } => format!("keys continue --without {}", q(site)),
         OrderKind::Update { zone, .. } => format!("zone export {}", q(zone)),
         OrderKind::ResetUpdates { zone, name, rtype } => {
-            let of = name.iter().chain(rtype).map(|word| format!(" {}", q(word)));
+            let of = name.iter().chain(rtype).map(|verb| format!(" {}", q(verb)));
             format!("zone reset {}{}", q(zone), of.collect::<String>())
         }
         OrderKind::ShareKeys { zone, .. } => format!("keys status {}", q(zone)),
@@ -61,11 +61,11 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
                 span(*expires, now)
             )
         }
-        OrderKind::Steer { of, word, question, .. } => {
-            let (word, outcome) = match word {
+        OrderKind::Steer { of, verb, question, .. } => {
+            let (verb, outcome) = match verb {
                 OrderVerb::Applied => ("resolve", " --as applied"),
                 OrderVerb::NotApplied => ("resolve", " --as not-applied"),
-                word => (word.as_str(), ""),
+                verb => (verb.as_str(), ""),
             };
             let of = match of {
                 Subject::Execution(execution) => q(&execution.0).into_owned(),
@@ -73,7 +73,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
                 Subject::Obligation(id) => id.to_string(),
             };
             let question = question.as_ref().map_or(String::new(), |id| format!(" --question {}", q(&id.0)));
-            format!("workflow {word} {of}{outcome}{question}")
+            format!("workflow {verb} {of}{outcome}{question}")
         }
     };
     let given = Guard::ALL.into_iter().filter(|guard| what.overrides(*guard));
@@ -135,8 +135,8 @@ mod tests {
         assert!(
             shown(&drain).starts_with("pointsman region drain fra --expires 2h --even-if-empty --reason ")
         );
-        let steer = |of: Subject, word: OrderVerb| {
-            shown(&OrderKind::Steer { of, word, question: None, even_if: EvenIf::default() })
+        let steer = |of: Subject, verb: OrderVerb| {
+            shown(&OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() })
         };
         let execution = ExecutionId("failover-7-abcd".into());
         let stage = Subject::Stage { execution, stage: "promote".into() };

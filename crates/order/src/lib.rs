@@ -7,6 +7,6 @@ mod reply;
 mod request;
 
 pub use command::{command, suggested};
-pub use order::{EvenIf, Guard, Order, OrderKind, Off, OVERRIDE_SPAN_MAX};
+pub use order::{EvenIf, Guard, OVERRIDE_SPAN_MAX, Off, Order, OrderKind};
 pub use reply::{Accepted, AcceptedKind, Refused, RefusedKind, Reply};
 pub use request::{IdempotencyKey, OrderRequest};

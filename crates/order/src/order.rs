@@ -23,7 +23,7 @@ pub struct Order {
 }
 
 impl Order {
-/// Refuses an order without an owner or a reason.
+    /// Refuses an order without an owner or a reason.
     pub fn check_signed(&self) -> Result<(), Refused> {
         match self.reason.trim().is_empty() || self.owner.trim().is_empty() {
             true => Err(RefusedKind::Invalid.because("an order needs an owner and a reason")),
@@ -195,7 +195,8 @@ pub enum OrderKind {
         /// What is steered.
         of: Subject,
         /// Approve, decline, skip and so on.
-        word: OrderVerb,
+        #[serde(rename = "word")]
+        verb: OrderVerb,
         /// The question that an approval or a decline answers. The order is refused if another one is asked by now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         question: Option<QuestionId>,
@@ -261,7 +262,7 @@ impl OrderKind {
     pub fn resolve(obligation: ObligationId) -> Self {
         Self::Steer {
             of: Subject::Obligation(obligation),
-            word: OrderVerb::Applied,
+            verb: OrderVerb::Applied,
             question: None,
             even_if: EvenIf::default(),
         }
@@ -269,7 +270,7 @@ impl OrderKind {
 
     /// Whether the order approves or declines without naming the question, and so answers whatever is asked by then.
     pub fn lacks_question(&self) -> bool {
-        matches!(self, Self::Steer { word, question: None, .. } if word.answers_a_question())
+        matches!(self, Self::Steer { verb, question: None, .. } if verb.answers_a_question())
     }
 
     /// Whether the order overrides a guard.

@@ -35,7 +35,7 @@ pub enum AcceptedKind {
 }
 
 impl Accepted {
-/// An order that is in the store.
+    /// An order that is in the store.
     pub fn stored(message: impl Into<String>) -> Self {
         Self { kind: AcceptedKind::Stored, message: message.into(), repeated: false }
     }
@@ -156,4 +156,3 @@ impl From<Refusal> for Refused {
         kind.because(refusal.to_string())
     }
 }
-

@@ -78,14 +78,26 @@ impl OrderKind {
     /// Whether the order can have an idempotency key. The others are refused with one, because their effect cannot be
     /// stored in the same write as the key.
     pub fn takes_idempotency_key(&self) -> bool {
-        !matches!(
-            self,
+        match self {
             Self::Adopt
-                | Self::AdoptCopy { .. }
-                | Self::StartEmpty
-                | Self::Update { .. }
-                | Self::ResetUpdates { .. }
-                | Self::ShareKeys { .. }
-        )
+            | Self::AdoptCopy { .. }
+            | Self::StartEmpty
+            | Self::Update { .. }
+            | Self::ResetUpdates { .. }
+            | Self::ShareKeys { .. } => false,
+            Self::Override { .. }
+            | Self::Release { .. }
+            | Self::Dial { .. }
+            | Self::ReleaseDial { .. }
+            | Self::AutomationOff { .. }
+            | Self::AutomationOn
+            | Self::DrainSite { .. }
+            | Self::ReleaseSite { .. }
+            | Self::Run { .. }
+            | Self::Drill { .. }
+            | Self::EndDrill { .. }
+            | Self::RollWithout { .. }
+            | Self::Steer { .. } => true,
+        }
     }
 }

@@ -59,6 +59,6 @@ async fn probe(net: &Net, kind: &CheckKind, contact: &mut Contact) -> Option<Fin
     // The description may quote the target, so make it safe to print.
     Some(match legible(finding.describe()) {
         Cow::Borrowed(_) => finding,
-        Cow::Owned(words) => finding.with(words),
+        Cow::Owned(description) => finding.with(description),
     })
 }

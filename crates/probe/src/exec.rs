@@ -71,12 +71,12 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
     let Some(code) = status.code() else {
         return Finding::Unknown(ended.describe(contact.budget()));
     };
-    let words =
+    let description =
         format!("`{name}` exited with {code} after {}{}", show(contact.took()), output_summary(ended));
     match (check.codes, code) {
-        (ExitCodes::Plain, 0) | (ExitCodes::Nagios, 0 | 1) => Finding::Pass(words),
-        (ExitCodes::Plain, 1) | (ExitCodes::Nagios, 2) => Finding::Fail(words),
-        _ => Finding::Unknown(words),
+        (ExitCodes::Plain, 0) | (ExitCodes::Nagios, 0 | 1) => Finding::Pass(description),
+        (ExitCodes::Plain, 1) | (ExitCodes::Nagios, 2) => Finding::Fail(description),
+        _ => Finding::Unknown(description),
     }
 }
 

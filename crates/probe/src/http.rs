@@ -329,8 +329,8 @@ fn with_redirects(redirects_followed: &[String], finding: Finding) -> Finding {
     let redirects_followed = rest
         .iter()
         .fold(format!("from {first}"), |redirects_followed, hop| format!("{redirects_followed} to {hop}"));
-    let words = format!("{} (redirected {redirects_followed})", finding.describe());
-    finding.with(words)
+    let description = format!("{} (redirected {redirects_followed})", finding.describe());
+    finding.with(description)
 }
 
 fn failure_with_redirects(redirects_followed: &[String], failure: Failure) -> Failure {
@@ -345,16 +345,16 @@ fn failure_with_redirects(redirects_followed: &[String], failure: Failure) -> Fa
 
 /// Formats the expected statuses: "200", "200-299", "200 or 204", "200, 204 or 300-399".
 fn expected(ranges: &[StatusRange]) -> String {
-    let mut words: Vec<String> = ranges
+    let mut description: Vec<String> = ranges
         .iter()
         .map(|range| match range.first == range.last {
             true => range.first.to_string(),
             false => format!("{}-{}", range.first, range.last),
         })
         .collect();
-    match words.pop() {
-        Some(last) if words.is_empty() => last,
-        Some(last) => format!("{} or {last}", words.join(", ")),
+    match description.pop() {
+        Some(last) if description.is_empty() => last,
+        Some(last) => format!("{} or {last}", description.join(", ")),
         None => "nothing".to_owned(),
     }
 }

@@ -27,7 +27,7 @@ async fn ping(net: &Net, check: &IcmpCheck, contact: &mut Contact) -> Result<Fin
     let mut addresses = contact.resolve(net, &check.host, 0).await?;
     while let Some((address, share)) = addresses.next(contact.deadline()) {
         match ping_one(net, check, contact, address.ip(), share).await {
-            Ok(words) => return Ok(Finding::Pass(words)),
+            Ok(description) => return Ok(Finding::Pass(description)),
             Err(failure) => {
                 contact.note("reply", || failure.description.clone());
                 addresses.failed(failure);

@@ -69,13 +69,13 @@ fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
     let ready: usize = zones.values().map(|(ready, _)| ready).sum();
     let each: Vec<String> =
         zones.iter().map(|(zone, (ready, all))| format!("{zone}: {ready} of {all}")).collect();
-    let words = format!("{ready} of {} nodes are ready ({})", nodes.len(), each.join(", "));
+    let description = format!("{ready} of {} nodes are ready ({})", nodes.len(), each.join(", "));
     if ready * 100 < nodes.len() * usize::from(check.ready_percent) {
-        Finding::Fail(format!("{words}; {} % are needed", check.ready_percent))
+        Finding::Fail(format!("{description}; {} % are needed", check.ready_percent))
     } else if zones.values().filter(|(ready, _)| *ready > 0).count() < usize::from(check.zones) {
-        Finding::Fail(format!("{words}; {} zones are needed", check.zones))
+        Finding::Fail(format!("{description}; {} zones are needed", check.zones))
     } else {
-        Finding::Pass(words)
+        Finding::Pass(description)
     }
 }
 
@@ -110,7 +110,8 @@ mod tests {
             found("AAbb", 50, 1),
             Finding::Pass("2 of 4 nodes are ready (a: 2 of 2, b: 0 of 2)".to_owned())
         );
-        let words = [found("AAbb", 51, 1), found("AAbb", 50, 2), found("AaBb", 50, 2), found("", 50, 1)];
-        assert_eq!(words.map(|found| found.as_str()), ["fail", "fail", "pass", "unknown"]);
+        let description =
+            [found("AAbb", 51, 1), found("AAbb", 50, 2), found("AaBb", 50, 2), found("", 50, 1)];
+        assert_eq!(description.map(|found| found.as_str()), ["fail", "fail", "pass", "unknown"]);
     }
 }

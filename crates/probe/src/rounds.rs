@@ -65,16 +65,16 @@ impl Silence {
             NodeView::Silent(_) => (self.timeouts, self.counted_at) = (self.timeouts.saturating_add(1), now),
             _ => self.timeouts = 0,
         }
-        if let NodeView::Silent(words) = view {
-            self.last = Some((now, words.clone()));
+        if let NodeView::Silent(description) = view {
+            self.last = Some((now, description.clone()));
         }
         self.has_answered = view.passed();
     }
 
     /// The view of a member that has timed out repeatedly, most recently within the last `timeout`.
     fn known(&self, now: Mono, timeout: Duration) -> Option<NodeView> {
-        let (ended, words) = self.last.as_ref().filter(|_| self.timeouts >= TIMEOUTS_MIN)?;
-        (self.is_probed || now.since(*ended) <= timeout).then(|| NodeView::Silent(words.clone()))
+        let (ended, description) = self.last.as_ref().filter(|_| self.timeouts >= TIMEOUTS_MIN)?;
+        (self.is_probed || now.since(*ended) <= timeout).then(|| NodeView::Silent(description.clone()))
     }
 }
 

@@ -338,10 +338,10 @@ impl Running {
         self.held_up = false;
         self.table.done(slot, answered, Clock.mono(), &mut self.rng);
         if let Err(why) = ended {
-            let words = "the probe crashed: this is a bug in Pointsman";
-            pointsman_log::error!(%why, target = describe(&self.config, &target.what), words);
+            let description = "the probe crashed: this is a bug in Pointsman";
+            pointsman_log::error!(%why, target = describe(&self.config, &target.what), words = description);
             if let TargetKind::Check(check, _) = target.what {
-                let finding = Finding::Unknown(words.to_owned());
+                let finding = Finding::Unknown(description.to_owned());
                 let sample = Sample {
                     check,
                     finding,

@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn spans_are_coarse() {
         let spans = [0, 119, 120, 7_199, 7_200, 172_799, 172_800, 604_800];
-        let words = spans.map(|seconds| coarse(Duration::from_secs(seconds)));
-        assert_eq!(words, ["0s", "119s", "2m", "119m", "2h", "47h", "2d", "7d"]);
+        let description = spans.map(|seconds| coarse(Duration::from_secs(seconds)));
+        assert_eq!(description, ["0s", "119s", "2m", "119m", "2h", "47h", "2d", "7d"]);
     }
 }

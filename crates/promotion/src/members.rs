@@ -114,11 +114,11 @@ mod tests {
     fn next(changes: &[(&str, Value)]) -> String {
         let member = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running", "lag": 0, "tags": {}});
         let members = [("e1", "leader"), ("e2", "replica"), ("w1", "replica"), ("w2", "replica")];
-        let mut said = json!({"pause": false, "members": members.map(|(name, role)| member(name, role))});
+        let mut message = json!({"pause": false, "members": members.map(|(name, role)| member(name, role))});
         for (place, value) in changes {
-            *said.pointer_mut(place).unwrap() = value.clone();
+            *message.pointer_mut(place).unwrap() = value.clone();
         }
-        let cluster: Members = serde_json::from_value(said).unwrap();
+        let cluster: Members = serde_json::from_value(message).unwrap();
         match cluster.next("west", |member| member.name.starts_with('w')) {
             Next::Leads(member) => format!("{} leads", member.name),
             Next::Switch { leader, candidate } => format!("{} to {}", leader.name, candidate.name),

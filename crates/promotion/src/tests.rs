@@ -1,4 +1,4 @@
-//! One case for each rule. `sim::database` combines them at random.
+//! One case for each rule. `testbed::database` combines them at random.
 
 mod fitness;
 mod redis;

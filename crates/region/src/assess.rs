@@ -99,13 +99,13 @@ impl CheckState {
         lag: Option<(LagBound, Option<Lag>)>,
         now: Mono,
     ) -> bool {
-        let words = reason.to_owned();
+        let description = reason.to_owned();
         let finding = match standing {
-            Standing::Quorum | Standing::Degraded => Finding::Pass(words),
-            Standing::Recovering => Finding::Hold(words),
-            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => Finding::Fail(words),
-            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => Finding::Fail(words),
-            Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(words),
+            Standing::Quorum | Standing::Degraded => Finding::Pass(description),
+            Standing::Recovering => Finding::Hold(description),
+            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => Finding::Fail(description),
+            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => Finding::Fail(description),
+            Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(description),
         };
         let finding = match lag {
             Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
@@ -184,7 +184,8 @@ pub struct Why {
     /// The check of that layer that caused the result.
     pub check: Option<String>,
     /// What was seen, as text for operators.
-    pub words: String,
+    #[serde(rename = "words")]
+    pub description: String,
     /// A group of voters that spans regions is lost as a whole. No region's role may change because of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster_loss: bool,
@@ -193,8 +194,8 @@ pub struct Why {
 impl std::fmt::Display for Why {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.check {
-            Some(check) => write!(f, "{check}: {}", self.words),
-            None => f.write_str(&self.words),
+            Some(check) => write!(f, "{check}: {}", self.description),
+            None => f.write_str(&self.description),
         }
     }
 }
@@ -221,7 +222,7 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
         let why = |id: CheckId| Why {
             layer: Some(*layer),
             check: Some(checks.name(id).to_string()),
-            words: checks[id].reason().to_owned(),
+            description: checks[id].reason().to_owned(),
             cluster_loss: false,
         };
         // In a vote, the first check that failed is named, with the count.
@@ -231,9 +232,12 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
                 let Tally { passed, unknown, needed } = tally;
                 let unknown = if unknown > 0 { format!(", {unknown} unknown") } else { String::new() };
                 let why = why(id);
-                let words =
-                    format!("{} ({passed} of {} pass{unknown}; {needed} needed)", why.words, spec.total());
-                Why { words, ..why }
+                let description = format!(
+                    "{} ({passed} of {} pass{unknown}; {needed} needed)",
+                    why.description,
+                    spec.total()
+                );
+                Why { description, ..why }
             }
         };
         match tally.verdict() {
@@ -276,11 +280,11 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
         Some(why) => Assessment { health: Health::Degraded, why },
         None if layers.values().all(|layer| layer.votes.is_empty()) => Assessment {
             health: Health::Unknown,
-            why: Why { words: "no checks decide".to_owned(), ..Why::default() },
+            why: Why { description: "no checks decide".to_owned(), ..Why::default() },
         },
         None => Assessment {
             health: Health::Healthy,
-            why: Why { words: "every layer passes".to_owned(), ..Why::default() },
+            why: Why { description: "every layer passes".to_owned(), ..Why::default() },
         },
     }
 }
@@ -310,11 +314,11 @@ mod tests {
                     schedule,
                 };
                 let mut state = CheckState::new(&check);
-                let words = format!("{letter} seen");
+                let description = format!("{letter} seen");
                 let finding = match letter {
-                    'p' => Finding::Pass(words),
-                    'f' => Finding::Fail(words),
-                    _ => Finding::Unknown(words),
+                    'p' => Finding::Pass(description),
+                    'f' => Finding::Fail(description),
+                    _ => Finding::Unknown(description),
                 };
                 let id = CheckId(checks.len() as u32);
                 state.sample(
@@ -334,20 +338,20 @@ mod tests {
 
     #[test]
     fn the_lowest_layer_that_fails_is_the_reason() {
-        let said = |layers: &[(Layer, &str, u64)]| health(layers);
+        let message = |layers: &[(Layer, &str, u64)]| health(layers);
         // If the region is unreachable, silent voters are no lost quorum.
         assert_eq!(
-            said(&[(Reach, "f", 1), (Quorum, "f", 1)]),
+            message(&[(Reach, "f", 1), (Quorum, "f", 1)]),
             (Health::Unreachable, "reach-0: f seen".to_owned())
         );
         assert_eq!(
-            said(&[(Reach, "?", 1), (Quorum, "f", 1)]).0,
+            message(&[(Reach, "?", 1), (Quorum, "f", 1)]).0,
             Health::Unknown,
             "it may be unreachable: not to be told"
         );
-        assert_eq!(said(&[(Reach, "p", 1), (Quorum, "f", 1)]).0, Health::NoQuorum);
-        assert_eq!(said(&[(Reach, "p", 1), (Service, "p", 1), (Replication, "f", 1)]).0, Health::Degraded);
-        assert_eq!(said(&[(Reach, "", 0)]), (Health::Unknown, "no checks decide".to_owned()));
+        assert_eq!(message(&[(Reach, "p", 1), (Quorum, "f", 1)]).0, Health::NoQuorum);
+        assert_eq!(message(&[(Reach, "p", 1), (Service, "p", 1), (Replication, "f", 1)]).0, Health::Degraded);
+        assert_eq!(message(&[(Reach, "", 0)]), (Health::Unknown, "no checks decide".to_owned()));
     }
 
     #[test]

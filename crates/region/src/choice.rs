@@ -34,7 +34,7 @@ pub enum Pick {
     /// The records of all these regions together; there is at least one.
     All(Vec<RegionId>),
     /// One of these picks, drawn at random by weight, where not all are single regions.
-    Lot(Vec<(Pick, u32)>),
+    Weighted(Vec<(Pick, u32)>),
     /// One of several picks, always the same one for each client; there are at least two.
     Sticky(Sticky),
     /// One of several picks, by the client's rank: the first whose portion contains it. There are at least two, and the
@@ -119,13 +119,13 @@ impl Pick {
     }
 
     /// One of these at random, in the simplest form. Shares must be above zero; `None` if `parts` is empty.
-    pub fn lot(mut parts: Vec<(Pick, u32)>) -> Option<Self> {
+    pub fn weighted(mut parts: Vec<(Pick, u32)>) -> Option<Self> {
         if parts.len() == 1 {
             return parts.pop().map(|(pick, _)| pick);
         }
         let mut shares: Vec<(RegionId, u32)> = Vec::with_capacity(parts.len());
         for (pick, share) in &parts {
-            let Some(region) = pick.only() else { return Some(Self::Lot(parts)) };
+            let Some(region) = pick.only() else { return Some(Self::Weighted(parts)) };
             match shares.iter_mut().find(|(there, _)| *there == region) {
                 Some((_, sum)) => *sum = sum.saturating_add(*share),
                 None => shares.push((region, *share)),
@@ -191,7 +191,7 @@ impl Pick {
         match self {
             Self::One(parts) => parts.iter().for_each(|(region, _)| show(*region)),
             Self::All(regions) => regions.iter().for_each(|region| show(*region)),
-            Self::Lot(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
+            Self::Weighted(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
             Self::Sticky(sticky) => sticky.among.iter().for_each(|(_, _, pick)| pick.each_region(show)),
             Self::Ranked(parts) => parts.iter().for_each(|(_, pick)| pick.each_region(show)),
             Self::Nodata | Self::Servfail => {}

@@ -283,9 +283,9 @@ impl Tree {
                 }
                 passed.into_iter().next()
             }
-            Self::Lot(parts) => {
+            Self::Weighted(parts) => {
                 let fit = parts.iter().filter_map(|(weight, part)| Some((weighted(*weight, part)?, *weight)));
-                Pick::lot(weighed(fit.collect(), |(_, weight)| weight))
+                Pick::weighted(weighed(fit.collect(), |(_, weight)| weight))
             }
             Self::Sticky { among, prefix, salt } => {
                 let fit = among
@@ -562,9 +562,9 @@ mod tests {
 
     #[test]
     fn weight_0_is_the_last_resort_of_the_whole_policy() {
-        let lot = |parts: &[(u32, Policy)]| Policy::Weighted(parts.to_vec());
+        let weighted = |parts: &[(u32, Policy)]| Policy::Weighted(parts.to_vec());
         let [a, b, c] = [A, B, C].map(Policy::Region);
-        let drained = lot(&[(0, a.clone()), (100, b.clone())]);
+        let drained = weighted(&[(0, a.clone()), (100, b.clone())]);
         let list = Policy::Failover(vec![drained.clone(), c.clone()]);
         let pick = |policy: &Policy, states: &str, dial: Option<&Dial>| {
             try_it(&service(policy.clone(), SwitchedBy::Health), states, dial, &[]).0.pick.regions()
@@ -582,9 +582,9 @@ mod tests {
         let dial = Dial { shares: [("a".to_owned(), 100)].into(), ..Dial::default() };
         assert_eq!(pick(&list, "hhh", Some(&dial)), [A]);
         // In a weighted policy, the other part gets all clients.
-        assert_eq!(pick(&lot(&[(1, drained.clone()), (1, c.clone())]), "hnh", None), [C]);
+        assert_eq!(pick(&weighted(&[(1, drained.clone()), (1, c.clone())]), "hnh", None), [C]);
         // A weight of 0 nested in another comes last.
-        let twice = lot(&[(0, list.clone()), (1, b.clone())]);
+        let twice = weighted(&[(0, list.clone()), (1, b.clone())]);
         assert_eq!(pick(&twice, "hnh", None), [C]);
         assert_eq!(pick(&twice, "hnn", None), [A]);
         let sticky = Policy::Sticky(pointsman_config::Sticky {

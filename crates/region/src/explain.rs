@@ -23,7 +23,8 @@ pub struct Reason {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grade: Option<String>,
     /// Explanation for operators.
-    pub words: String,
+    #[serde(rename = "words")]
+    pub description: String,
 }
 
 /// The rule that decided, as text.
@@ -111,7 +112,7 @@ pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outc
         outcome.pick.regions().into_iter().map(|region| &**scene.regions.name(region)).collect();
     let each = service.regions.iter().map(|&region| {
         let chosen = outcome.pick.has(region);
-        let words = match service.switched_by {
+        let description = match service.switched_by {
             SwitchedBy::Workflow => describe_dial(scene, chosen, region),
             SwitchedBy::Health => {
                 let zeros = led.iter().find(|(there, _)| *there == region).map(|(_, zeros)| *zeros);
@@ -124,7 +125,7 @@ pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outc
             share: share(&outcome.pick, region),
             grade: (service.switched_by == SwitchedBy::Health)
                 .then(|| scene.grade(region).as_str().to_owned()),
-            words,
+            description,
         }
     });
     each.collect()
@@ -136,7 +137,7 @@ pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
         Pick::One(shares) if shares.len() > 1 => {
             shares.iter().find(|(id, _)| *id == region).map(|(_, share)| *share)
         }
-        Pick::Lot(_) | Pick::Sticky(_) | Pick::Ranked(_) => {
+        Pick::Weighted(_) | Pick::Sticky(_) | Pick::Ranked(_) => {
             let shares = pick.shares();
             let share = shares.into_iter().find(|(id, _)| *id == region).map(|(_, share)| share);
             share.map(|share| (share * 100.0).round().max(1.0) as u32)
@@ -148,30 +149,30 @@ pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
 /// Describes how a policy selects regions for a client with these facts: each geo rule and each choice by distance,
 /// outermost first. `name` returns the name of a region.
 pub fn branch<'n>(policy: &Policy, facts: &Facts, name: &impl Fn(RegionId) -> &'n str) -> Vec<String> {
-    let mut words = Vec::new();
-    describe(policy, facts, name, &mut words);
-    words
+    let mut description = Vec::new();
+    describe(policy, facts, name, &mut description);
+    description
 }
 
 fn describe<'n>(
     policy: &Policy,
     facts: &Facts,
     name: &impl Fn(RegionId) -> &'n str,
-    words: &mut Vec<String>,
+    description: &mut Vec<String>,
 ) {
     match policy {
         Policy::Geo(geo) => {
             let holding = matching(geo, facts);
             for rule in &holding {
                 let rule = &geo.rules[*rule];
-                words.push(format!("{} → {}", rule.who, rule.to.text(name)));
-                describe(&rule.to, facts, name, words);
+                description.push(format!("{} → {}", rule.who, rule.to.text(name)));
+                describe(&rule.to, facts, name, description);
             }
             let why = if holding.is_empty() { "no rule matches: default" } else { "else default" };
-            words.push(format!("{why} → {}", geo.default.text(name)));
-            describe(&geo.default, facts, name, words);
+            description.push(format!("{why} → {}", geo.default.text(name)));
+            describe(&geo.default, facts, name, description);
         }
-        Policy::Nearest(regions) => words.push(match facts.location {
+        Policy::Nearest(regions) => description.push(match facts.location {
             None => "the client's location is unknown: regions as listed".to_owned(),
             Some(client) => {
                 let mut far: Vec<_> =
@@ -187,24 +188,24 @@ fn describe<'n>(
         | Policy::All(_)
         | Policy::Several { .. }
         | Policy::Fastest(_)
-        | Policy::Sticky(_) => policy.parts().for_each(|part| describe(part, facts, name, words)),
+        | Policy::Sticky(_) => policy.parts().for_each(|part| describe(part, facts, name, description)),
     }
 }
 
 fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     let eligibility = &scene.eligibility[region];
-    let mut words = match chosen {
+    let mut description = match chosen {
         true => "it gets the clients".to_owned(),
         false if scene.lacks_orders && scene.dial.is_none() => "its share is unknown".to_owned(),
         false => "dialled to 0: a workflow or an operator moves this service, health does not".to_owned(),
     };
     if let Some(health) = eligibility.known.filter(|health| *health != Health::Healthy) {
-        words.push_str(&format!("; it is {health}"));
+        description.push_str(&format!("; it is {health}"));
     }
     if eligibility.quarantined {
-        words.push_str("; quarantined: it has an open obligation");
+        description.push_str("; quarantined: it has an open obligation");
     }
-    words
+    description
 }
 
 /// `zeros`: how many nested weights of 0 the region is behind; `None` if the policy does not lead to it.

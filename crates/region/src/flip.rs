@@ -127,7 +127,7 @@ impl RegionState {
         match (&self.unmeasured, &self.known) {
             (Some((why, _)), _) => why.clone(),
             (None, Some(known)) => known.why.clone(),
-            (None, None) => Why { words: "not measured yet".to_owned(), ..Why::default() },
+            (None, None) => Why { description: "not measured yet".to_owned(), ..Why::default() },
         }
     }
 

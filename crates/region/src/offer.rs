@@ -52,7 +52,7 @@ impl Pick {
             Self::Nodata | Self::Servfail => true,
             Self::One(shares) => each(shares, |(id, share)| *share > 0 && offer(*id) != Offer::Nothing),
             Self::All(regions) => each(regions, |region| offer(*region) == Offer::Records),
-            Self::Lot(parts) => each(parts, |(pick, share)| *share > 0 && pick.is_answerable(offer)),
+            Self::Weighted(parts) => each(parts, |(pick, share)| *share > 0 && pick.is_answerable(offer)),
             Self::Sticky(it) => each(&it.among, |(_, weight, pick)| *weight > 0 && pick.is_answerable(offer)),
             Self::Ranked(parts) => each(parts, |(_, pick)| pick.is_answerable(offer)),
         }
@@ -78,7 +78,7 @@ impl Pick {
                     false => (!left.is_empty()).then_some(Self::All(left)),
                 }
             }
-            Self::Lot(parts) => Self::lot(
+            Self::Weighted(parts) => Self::weighted(
                 parts.iter().filter_map(|(pick, share)| Some((part(pick, *share)?, *share))).collect(),
             ),
             Self::Sticky(sticky) => {
@@ -114,7 +114,7 @@ impl Pick {
                     shares.iter().map(|(id, it)| (std::slice::from_ref(id), of * f64::from(*it) / total));
                 return variants.extend(each);
             }
-            Self::Lot(parts) => parts.iter().map(|(pick, weight)| (pick, *weight)).collect(),
+            Self::Weighted(parts) => parts.iter().map(|(pick, weight)| (pick, *weight)).collect(),
             Self::Sticky(sticky) => sticky.among.iter().map(|(_, weight, pick)| (pick, *weight)).collect(),
             Self::Ranked(parts) => Self::widths(parts).collect(),
         };

@@ -94,7 +94,7 @@ fn sample(always: &[RegionId], mut weights: Vec<(RegionId, u64)>, mut count: usi
         let regions = chosen.iter().copied().chain(marked.map(|(region, _)| *region)).collect();
         (Pick::All(regions), u32::try_from(to - from).unwrap_or(u32::MAX))
     });
-    Pick::lot(answers.collect())
+    Pick::weighted(answers.collect())
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
         let mut often = vec![0.0; weights.len()];
         pick.shares().into_iter().for_each(|(region, share)| often[usize::from(region.0)] = share);
         let answers = match pick {
-            Pick::Lot(parts) => parts.into_iter().map(|(pick, _)| pick.regions()).collect(),
+            Pick::Weighted(parts) => parts.into_iter().map(|(pick, _)| pick.regions()).collect(),
             pick => vec![pick.regions()],
         };
         (answers, often)

@@ -169,9 +169,9 @@ impl Pick {
         let replaced = match self {
             Self::One(shares) => {
                 let pick = |region| if is_replaced(region) { other.clone() } else { Self::certain(region) };
-                Self::lot(shares.iter().map(|(region, share)| (pick(*region), *share)).collect())
+                Self::weighted(shares.iter().map(|(region, share)| (pick(*region), *share)).collect())
             }
-            Self::Lot(parts) => Self::lot(
+            Self::Weighted(parts) => Self::weighted(
                 parts.iter().map(|(pick, share)| (pick.replacing(is_replaced, other), *share)).collect(),
             ),
             Self::Sticky(sticky) => {
@@ -215,7 +215,7 @@ impl Tree {
             Self::Rule(inner) => return inner.rule_of(region).or(Some(self)),
             Self::Several { of, .. } => Some(&**of),
             Self::First(parts) | Self::All(parts) => parts.iter().find(|part| part.names(region)),
-            Self::Lot(parts) => parts.iter().map(|(_, part)| part).find(|part| part.names(region)),
+            Self::Weighted(parts) => parts.iter().map(|(_, part)| part).find(|part| part.names(region)),
             Self::Sticky { among, .. } => {
                 among.iter().map(|(_, _, part)| part).find(|part| part.names(region))
             }

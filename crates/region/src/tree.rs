@@ -24,7 +24,7 @@ pub enum Tree {
     /// The policy of a `geo` rule, which spill does not leave. Only services that spill have this.
     Rule(Box<Tree>),
     /// One part at random, by weight.
-    Lot(Vec<(u32, Tree)>),
+    Weighted(Vec<(u32, Tree)>),
     /// All parts together.
     All(Vec<Tree>),
     /// This many regions of a policy together.
@@ -62,7 +62,7 @@ impl Tree {
             },
             Policy::Weighted(parts) => match parts.as_slice() {
                 [(_, only)] => grow(only),
-                parts => Self::Lot(parts.iter().map(|(weight, part)| (*weight, grow(part))).collect()),
+                parts => Self::Weighted(parts.iter().map(|(weight, part)| (*weight, grow(part))).collect()),
             },
             Policy::Several { count, of } => match grow(of) {
                 only @ Self::Region(_) => only,
@@ -96,7 +96,7 @@ impl Tree {
         match self {
             Self::Region(region) => visit(*region, zeros),
             Self::First(parts) | Self::All(parts) => parts.iter().for_each(|part| part.each(zeros, visit)),
-            Self::Lot(parts) => parts.iter().for_each(|(weight, part)| part.each(past(*weight), visit)),
+            Self::Weighted(parts) => parts.iter().for_each(|(weight, part)| part.each(past(*weight), visit)),
             Self::Several { of, .. } | Self::Rule(of) => of.each(zeros, visit),
             Self::Sticky { among, .. } => {
                 among.iter().for_each(|(_, weight, part)| part.each(past(*weight), visit));
@@ -127,7 +127,7 @@ impl Tree {
         match self {
             Self::Region(_) => StickyPrefix::NONE,
             Self::First(parts) | Self::All(parts) => longest(&mut parts.iter()),
-            Self::Lot(parts) => longest(&mut parts.iter().map(|(_, part)| part)),
+            Self::Weighted(parts) => longest(&mut parts.iter().map(|(_, part)| part)),
             Self::Several { of, .. } | Self::Rule(of) => of.sticky_prefix(),
             Self::Sticky { among, prefix, .. } => {
                 prefix.longer(longest(&mut among.iter().map(|(_, _, part)| part)))
@@ -147,7 +147,7 @@ impl Tree {
             Self::Rule(inner) => part(0, inner),
             Self::Several { count, of } => part(*count, of),
             Self::First(parts) | Self::All(parts) => parts.iter().for_each(|it| part(parts.len(), it)),
-            Self::Lot(parts) => parts.iter().for_each(|(weight, it)| part(*weight as usize, it)),
+            Self::Weighted(parts) => parts.iter().for_each(|(weight, it)| part(*weight as usize, it)),
             Self::Sticky { among, .. } => among.iter().for_each(|(_, weight, it)| part(*weight as usize, it)),
         }
         // Marks the end, so that nested parts differ from consecutive ones.

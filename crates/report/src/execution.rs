@@ -234,8 +234,9 @@ impl<'e> Timeline<'e> {
                     self.failing.clear();
                 }
             }
-            Event::Trigger { workflow, state, words } if *workflow == self.execution.workflow => {
-                let entry = if words.is_empty() { state.clone() } else { format!("{state}: {words}") };
+            Event::Trigger { workflow, state, description } if *workflow == self.execution.workflow => {
+                let entry =
+                    if description.is_empty() { state.clone() } else { format!("{state}: {description}") };
                 self.add_entry(at, workflow, entry);
             }
             Event::Dialled { service, shares, by, reason }
@@ -261,14 +262,14 @@ impl<'e> Timeline<'e> {
                     });
                 }
             }
-            Event::Overridden { region, word, owner, reason, .. } if ours.contains(&region.as_str()) => {
-                self.order(at, owner, format!("{word} {region}: {reason}"));
+            Event::Overridden { region, kind, owner, reason, .. } if ours.contains(&region.as_str()) => {
+                self.order(at, owner, format!("{kind} {region}: {reason}"));
             }
             Event::Automation { enabled, owner: Some(owner), reason } => {
                 let state = if *enabled { "on" } else { "off" };
                 self.order(at, owner, format!("automation {state}: {reason}"));
             }
-            Event::Blind { words, .. } => self.add_entry(at, "this site", words.clone()),
+            Event::Blind { description, .. } => self.add_entry(at, "this site", description.clone()),
             Event::Leader { leads: true, site, .. } => {
                 self.add_entry(at, site, "becomes the leader site".to_owned())
             }
@@ -294,7 +295,7 @@ impl<'e> Timeline<'e> {
             }
             Record::Answer(answer) => {
                 let Some(stage) = stage(&answer.of) else { return };
-                let (kind, words) = answer.outcome.kind_and_text();
+                let (kind, description) = answer.outcome.kind_and_text();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
                     Then::Again { after } => format!("; retry in {}", rounded_span(*after)),
@@ -303,7 +304,7 @@ impl<'e> Timeline<'e> {
                     Then::Fail { .. } => "; it will not be retried".to_owned(),
                     Then::Defer(_) => "; it becomes an obligation".to_owned(),
                 };
-                self.add_entry(at, &stage, format!("{}: {words}{then}", kind.replace('_', " ")));
+                self.add_entry(at, &stage, format!("{}: {description}{then}", kind.replace('_', " ")));
             }
             Record::Order(Order { of, what, by }) => {
                 let Some(stage) = stage(of) else { return };
@@ -336,8 +337,12 @@ mod tests {
     #[test]
     fn a_report_begins_with_the_first_failure_and_lists_each_decision() {
         let at = |seconds: i64| Timestamp::from_second(1_800_000_000 + seconds).unwrap();
-        let why =
-            |words: &str| Why { layer: None, check: None, words: words.to_owned(), cluster_loss: false };
+        let why = |description: &str| Why {
+            layer: None,
+            check: None,
+            description: description.to_owned(),
+            cluster_loss: false,
+        };
         let verdict = |to: Verdict| Event::Verdict {
             check: "eu/reach/tcp".to_owned(),
             from: Verdict::Unknown,

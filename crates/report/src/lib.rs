@@ -2,7 +2,7 @@
 //! nothing, and no decision depends on it.
 //!
 //! - [`problems`]: what operators should know about a status
-//! - [`snapshot`]: the rows and buttons of the status page
+//! - [`console`]: the rows and buttons of the status page
 //! - [`history`]: orders, flips, reloads and executions, from the journal
 //! - [`past`]: what was answered at an earlier time
 //! - [`report`]: the timeline and figures of one execution
@@ -13,8 +13,8 @@ mod status;
 pub mod history;
 pub mod past;
 pub mod problems;
-pub mod snapshot;
+pub mod console;
 
 pub use execution::{Report, TimelineEntry, Written, report, report_begins};
-pub use live_state::present;
+pub use live_state::live_state;
 pub use status::{explain, status, zones};

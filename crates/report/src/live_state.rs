@@ -1,12 +1,12 @@
 //! Collects the state from which `what-if --live` starts.
 
 use pointsman_base::Now;
-use pointsman_decide::{Daemon, MemberState, Present};
+use pointsman_decide::{Daemon, LiveState, MemberState};
 use pointsman_health::Verdict;
 use pointsman_region::Fault;
 
 /// The present state, for `pointsman what-if --live`.
-pub fn present(daemon: &Daemon, now: Now) -> Present {
+pub fn live_state(daemon: &Daemon, now: Now) -> LiveState {
     let config = &daemon.setup().config;
     let sites = daemon.site_views();
     let checks = daemon.senses().checks.iter().filter(|(_, state)| state.verdict() != Verdict::Pass);
@@ -24,7 +24,7 @@ pub fn present(daemon: &Daemon, now: Now) -> Present {
         Some((config.services.name(id).to_string(), regions.collect()))
     });
     let absent = sites.iter().filter(|site| !site.here && !site.connected && !daemon.storage().is_alone());
-    Present {
+    LiveState {
         fingerprint: daemon.setup().fingerprint(),
         at: now.wall,
         site: config.site.name.clone(),

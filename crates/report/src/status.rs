@@ -43,7 +43,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));
         }
     }
-    let situation = daemon.situation(); let drilled = situation.drilled(now.wall);
+    let situation = daemon.situation();
+    let drilled = situation.drilled(now.wall);
     view::Status {
         site: config.site.name.clone(),
         sites: daemon.site_views(),
@@ -59,9 +60,9 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         automation: daemon.situation().automation(),
         disarmed: daemon.arming().disarmed(),
         state_new_since: daemon.arming().new_since(),
-        refused_reloads: daemon.bulletin().refused_reloads().collect(),
+        refused_reloads: daemon.reported().refused_reloads().collect(),
         staying_services: daemon.homes().views(daemon.situation(), now),
-        unconfirmed_reload: daemon.bulletin().unconfirmed().cloned(),
+        unconfirmed_reload: daemon.reported().unconfirmed().cloned(),
         database_alerts: daemon.planner().database_alerts(now),
         protection: daemon.oversight().protection(),
         stalls: daemon.triggers().stalls(daemon.situation(), now),
@@ -72,22 +73,22 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         groups: view::groups(config, daemon.senses(), now),
         services: Vec::new(),
         aliases: daemon.aliases().alias_views(daemon.setup()),
-        global_services: daemon.bulletin().declared_view(daemon.setup()).cloned(),
+        global_services: daemon.reported().declared_view(daemon.setup()).cloned(),
         workflows: daemon
             .setup()
             .workflows
             .iter()
             .enumerate()
             .map(|(position, workflow)| {
-                let (state, mut words) =
+                let (state, mut description) =
                     daemon.triggers().describe_triggers(daemon.situation(), position, now.mono);
                 if let Some((region, until)) = drilled.get(&*workflow.name) {
-                    let other = if state == "manual" || words.is_empty() {
+                    let other = if state == "manual" || description.is_empty() {
                         String::new()
                     } else {
-                        format!("; {words}")
+                        format!("; {description}")
                     };
-                    words =
+                    description =
                         format!("a drill has moved everything to {region}, until {}{other}", moment(*until));
                 }
                 let use_ = &config.workflows[position];
@@ -98,12 +99,12 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                 let triggers = triggers.chain(situation.awaited_returns(position));
                 let triggers: Vec<_> = triggers.chain(other_starts(use_, now.wall)).collect();
                 let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
-                view::WorkflowView { name: workflow.name.clone(), trigger, state, words }
+                view::WorkflowView { name: workflow.name.clone(), trigger, state, description }
             })
             .collect(),
-        readiness: daemon.situation().readiness(daemon.bulletin()).collect(),
+        readiness: daemon.situation().readiness(daemon.reported()).collect(),
         zones: zones(daemon),
-        signed_zones: daemon.bulletin().signed_zones().to_vec(),
+        signed_zones: daemon.reported().signed_zones().to_vec(),
         geo: geo(daemon),
     }
 }
@@ -149,7 +150,7 @@ pub fn zones(daemon: &Daemon) -> Vec<view::ServedZone> {
 
 fn geo(daemon: &Daemon) -> Option<view::GeoView> {
     let databases = daemon.setup().world.databases().to_vec();
-    let trouble = daemon.bulletin().geo_trouble(daemon.setup()).map(str::to_owned);
+    let trouble = daemon.reported().geo_trouble(daemon.setup()).map(str::to_owned);
     (!databases.is_empty() || trouble.is_some()).then_some(view::GeoView { databases, trouble })
 }
 

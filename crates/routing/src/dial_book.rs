@@ -35,7 +35,7 @@ pub struct DialBook {
 }
 
 impl DialBook {
-/// Replaces or removes the entry of a service.
+    /// Replaces or removes the entry of a service.
     pub fn set(&mut self, service: &str, stored: Option<StoredDial>) {
         let Some(stored) = stored else { return drop(self.dials.remove(service)) };
         for name in &stored.names {
@@ -44,7 +44,7 @@ impl DialBook {
         self.dials.insert(service.to_owned(), stored);
     }
 
-/// The entry that was stored under this service name.
+    /// The entry that was stored under this service name.
     pub fn get(&self, service: &str) -> Option<&StoredDial> {
         self.dials.get(service)
     }

@@ -8,8 +8,11 @@ mod sense;
 mod setup;
 mod traffic;
 
-pub use dial_book::{missing_regions, names_of, is_unusable, DialBook, displaced, StoredDial};
+pub use dial_book::{DialBook, StoredDial, displaced, is_unusable, missing_regions, names_of};
 pub use sense::{Change, GroupState, HealthTracker, place_name};
-pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused, digest};
-pub use traffic::{Shortcoming, Shortcomings, Absence, Conditions, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Traffic};
 pub use setup::returns::return_triggers;
+pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};
+pub use traffic::{
+    Absence, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,
+    ServiceMemory, Shortcoming, Shortcomings, Traffic, TrafficConditions,
+};

@@ -280,8 +280,8 @@ impl HealthTracker {
         let check = sample.check;
         let fails_by_date = sample.dated && matches!(sample.finding, Finding::Fail(_));
         let undated = self.dates.doubt().filter(|_| fails_by_date).map(|why| {
-            let words = format!("{}; {why}", sample.finding.describe());
-            Sample { finding: Finding::Unknown(words), ..sample.clone() }
+            let description = format!("{}; {why}", sample.finding.describe());
+            Sample { finding: Finding::Unknown(description), ..sample.clone() }
         });
         // An anchor has answered even if its certificate fails, as long as only our own clock is to blame.
         let passes = matches!(sample.finding, Finding::Pass(_)) || undated.is_some();
@@ -484,8 +484,8 @@ impl HealthTracker {
     /// The assessment of every region while this site is blind: unknown. `None` if it is not blind.
     fn blinded(&self) -> Option<Assessment> {
         let blind = self.self_check.blind()?;
-        let words = format!("this site is blind: {}", blind.description);
-        Some(Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } })
+        let description = format!("this site is blind: {}", blind.description);
+        Some(Assessment { health: Health::Unknown, why: Why { description, ..Why::default() } })
     }
 
     /// How a region's layers, or a service's own layers there, fail.

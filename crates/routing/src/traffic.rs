@@ -17,7 +17,7 @@ use pointsman_region::{
 };
 
 pub use self::conditions::{
-    Absence, Conditions, HomeCondition, PlaceCondition, RegionCondition, ServiceCondition,
+    Absence, HomeCondition, PlaceCondition, RegionCondition, ServiceCondition, TrafficConditions,
 };
 pub use self::outlook::Outlook;
 use self::places::own_eligibility;
@@ -662,12 +662,12 @@ impl Traffic {
         let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
             if let Some(shortcoming) = self.shortcoming(service, *region) {
-                reason.words.push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
+                reason.description.push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
                 reason.grade = Some(scene.grade(*region).as_str().to_owned());
             }
             let Some(place) = senses.places.get(&(service, *region)) else { continue };
             if place.health() != Health::Healthy {
-                reason.words.push_str(&format!(
+                reason.description.push_str(&format!(
                     "; the service's own checks: {}: {}",
                     place.health(),
                     place.why()

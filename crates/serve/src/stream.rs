@@ -198,7 +198,7 @@ mod tests {
 
     /// A client that has already sent all its queries, and records the size of each write to it.
     struct Client {
-        said: Cursor<Vec<u8>>,
+        message: Cursor<Vec<u8>>,
         pieces: Vec<usize>,
     }
 
@@ -208,7 +208,7 @@ mod tests {
             context: &mut Context<'_>,
             into: &mut ReadBuf<'_>,
         ) -> Poll<Result<()>> {
-            Pin::new(&mut self.get_mut().said).poll_read(context, into)
+            Pin::new(&mut self.get_mut().message).poll_read(context, into)
         }
     }
 
@@ -235,9 +235,9 @@ mod tests {
             [("ns.x.test", RecordType::A, 100), ("big.x.test", RecordType::TXT, 4000)]
         {
             let query = ask(1, &Name::parse(name).unwrap(), rtype, None);
-            let mut said = Vec::new();
-            (0..40).for_each(|_| push(&mut said, &query));
-            let mut client = Client { said: Cursor::new(said), pieces: Vec::new() };
+            let mut message = Vec::new();
+            (0..40).for_each(|_| push(&mut message, &query));
+            let mut client = Client { message: Cursor::new(message), pieces: Vec::new() };
             assert!(serve_queries(&mut client, ASKER, &slot, false).await.is_ok());
             let total: usize = client.pieces.iter().sum();
             let pieces = total.div_ceil(WRITE_OCTETS);

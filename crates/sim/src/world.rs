@@ -44,12 +44,12 @@ impl World {
     /// The result of probing a check.
     pub fn sample(&self, config: &Config, check: CheckId) -> Sample {
         let finds = self.checks.get(&**config.checks.name(check)).map_or("pass", String::as_str);
-        let (word, words) = finds.split_once(':').unwrap_or((finds, ""));
-        let words = words.trim().to_owned();
+        let (word, description) = finds.split_once(':').unwrap_or((finds, ""));
+        let description = description.trim().to_owned();
         let finding = match word {
-            "fail" | "silent" | "error" => Finding::Fail(words),
-            "unknown" => Finding::Unknown(words),
-            _ => Finding::Pass(words),
+            "fail" | "silent" | "error" => Finding::Fail(description),
+            "unknown" => Finding::Unknown(description),
+            _ => Finding::Pass(description),
         };
         let heard = !matches!(word, "silent" | "unknown");
         let timeout = config.checks[check].schedule.timeout;

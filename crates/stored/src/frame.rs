@@ -197,7 +197,8 @@ pub struct RecordedDial {
 #[serde(rename_all = "snake_case")]
 pub enum Pick {
     All(Vec<usize>),
-    Lot(Vec<(Pick, u32)>),
+    #[serde(rename = "lot")]
+    Weighted(Vec<(Pick, u32)>),
     Sticky {
         among: Vec<(u64, u32, Pick)>,
         prefix: (u8, u8),
@@ -216,11 +217,11 @@ impl Pick {
         match pick {
             region::Pick::One(shares) => match shares.as_slice() {
                 [(only, _)] => all(&[*only]),
-                shares => Self::Lot(shares.iter().map(|(id, share)| (all(&[*id]), *share)).collect()),
+                shares => Self::Weighted(shares.iter().map(|(id, share)| (all(&[*id]), *share)).collect()),
             },
             region::Pick::All(regions) => all(regions),
-            region::Pick::Lot(parts) => {
-                Self::Lot(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
+            region::Pick::Weighted(parts) => {
+                Self::Weighted(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
             }
             region::Pick::Sticky(sticky) => Self::Sticky {
                 among: sticky
@@ -246,8 +247,8 @@ impl Pick {
             Self::All(regions) => {
                 region::Pick::All(regions.iter().copied().map(RegionId::from_position).collect())
             }
-            Self::Lot(parts) => {
-                region::Pick::Lot(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
+            Self::Weighted(parts) => {
+                region::Pick::Weighted(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
             }
             Self::Sticky { among, prefix: (ipv4, ipv6), salt } => region::Pick::Sticky(region::Sticky {
                 among: among.iter().map(|(name, weight, pick)| (*name, *weight, inner(pick))).collect(),

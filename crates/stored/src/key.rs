@@ -74,3 +74,16 @@ impl<'a> Key<'a> {
         matches!(self, Self::Head | Self::State(_) | Self::Journal)
     }
 }
+
+/// Prefix of the local state keys that hold a copy of the store's content.
+pub const COPY: &str = "shared/";
+
+/// Whether a local state key belongs to the copy of the shared state.
+pub fn is_copy_key(key: &str) -> bool {
+    key.starts_with(COPY)
+}
+
+/// The key of the shared state that a local key of the copy stands for.
+pub fn state_key_of_copy(key: &str) -> Option<&str> {
+    key.strip_prefix(COPY)?.strip_prefix(STATE)
+}

@@ -10,6 +10,6 @@ mod protocol;
 mod state_key;
 
 pub use feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
-pub use key::{ENDED, Key, OPEN, STATE};
+pub use key::{COPY, ENDED, Key, OPEN, STATE, is_copy_key, state_key_of_copy};
 pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
 pub use state_key::{CEILING, SETS, StateKey, ZONES};

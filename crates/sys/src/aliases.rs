@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    fn said(rules: &str) -> Vec<String> {
+    fn messages(rules: &str) -> Vec<String> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
@@ -67,9 +67,9 @@ mod tests {
 
     #[test]
     fn aliases_that_secondaries_lack_cause_warnings() {
-        assert_eq!(said(""), [""; 0]);
+        assert_eq!(messages(""), [""; 0]);
         let allowed = "transfer: {allow: [{prefix: 127.0.0.0/8}]";
-        let found = said(&format!(", {allowed}}}"));
+        let found = messages(&format!(", {allowed}}}"));
         assert!(
             found[0].starts_with(
                 "x:4:1: secondary servers of x.test. do not have the addresses of x.test. and of 1 more"
@@ -78,7 +78,7 @@ mod tests {
         );
         assert!(found[0].contains("serial: increment"), "{found:?}");
         assert_eq!(
-            said(&format!(", serial: increment, {allowed}, dynamic_names: current_answer}}")),
+            messages(&format!(", serial: increment, {allowed}, dynamic_names: current_answer}}")),
             [""; 0]
         );
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceText};
 use pointsman_config::SiteList;
-use pointsman_decide::{Conditions, Setup, Sources};
+use pointsman_decide::{Setup, Sources, TrafficConditions};
 use pointsman_diff::{Diff, Hazard, compare, needs_restart};
 
 use super::files::{Files, absolute};
@@ -101,7 +101,7 @@ impl ConfigFile {
         &self,
         site: Option<&str>,
         old: &Setup,
-        conditions: &Conditions,
+        conditions: &TrafficConditions,
     ) -> Result<Comparison, Diagnostics> {
         let mut guard = Guard::listing(Older::Served(old));
         let (new, _) = analyse(&self.comparable(site), &mut guard)?;

@@ -62,7 +62,7 @@ mod tests {
     const APEX: &str = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n";
 
     /// The diagnostics found if the upper one of two zones has these records.
-    fn said(dnssec: &str, records: &str) -> Vec<(Severity, String)> {
+    fn messages(dnssec: &str, records: &str) -> Vec<(Severity, String)> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
@@ -91,15 +91,15 @@ zones:
     #[test]
     fn a_cut_is_known_above() {
         let delegated = "sub NS ns.sub\nns.sub A 192.0.2.53\n";
-        assert_eq!(said("", delegated), []);
-        assert_eq!(said(", dnssec: {}", delegated), []);
+        assert_eq!(messages("", delegated), []);
+        assert_eq!(messages(", dnssec: {}", delegated), []);
     }
 
     #[test]
     fn without_a_delegation_a_signed_zone_denies_the_one_below() {
         for (dnssec, severity) in [("", Severity::Warning), (", dnssec: {}", Severity::Error)] {
-            let said = said(dnssec, "");
-            let [(found, text)] = &said[..] else { panic!("{said:?}") };
+            let messages = messages(dnssec, "");
+            let [(found, text)] = &messages[..] else { panic!("{messages:?}") };
             assert_eq!(*found, severity);
             assert!(text.starts_with("c.yaml:7:"), "{text}");
             assert!(text.contains("x.test. has no NS record at sub.x.test."), "{text}");
@@ -108,9 +108,9 @@ zones:
 
     #[test]
     fn what_lies_below_is_never_answered() {
-        let said = said("", "www A 192.0.2.1\na.sub A 192.0.2.2\nb.sub A 192.0.2.3\n");
-        let lost: Vec<_> = said.iter().filter(|(_, text)| text.contains("never answered")).collect();
-        let [(Severity::Warning, text)] = &lost[..] else { panic!("{said:?}") };
+        let messages = messages("", "www A 192.0.2.1\na.sub A 192.0.2.2\nb.sub A 192.0.2.3\n");
+        let lost: Vec<_> = messages.iter().filter(|(_, text)| text.contains("never answered")).collect();
+        let [(Severity::Warning, text)] = &lost[..] else { panic!("{messages:?}") };
         assert!(text.starts_with("x.test:6:"), "{text}");
     }
 }

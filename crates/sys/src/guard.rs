@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReloadGuard, ZoneFile};
-use pointsman_decide::{Conditions, Setup, Unguarded};
+use pointsman_decide::{Setup, TrafficConditions, Unguarded};
 use pointsman_diff::{Change, ConfigChange, Diff, Hazard, HazardKind, ZoneChange, hazards};
 use pointsman_geo::World;
 use pointsman_io::Clock;
@@ -129,7 +129,7 @@ impl<'a> Guard<'a> {
         &mut self,
         [old, new]: [&Setup; 2],
         diff: &Diff,
-        conditions: &Conditions,
+        conditions: &TrafficConditions,
     ) -> Result<Diagnostics, Diagnostics> {
         let older = self.older;
         let change =

@@ -15,13 +15,13 @@ use std::path::{Path, PathBuf};
 
 use pointsman_base::Timestamp;
 use pointsman_config::{Config, Store};
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_declared::Ledger;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::environment::environment;
 use super::files::absolute;
-use super::load::environment;
 use super::saved::Saved;
 use super::zones::{DRAFT, MARKER, write};
 
@@ -110,12 +110,12 @@ impl Kept {
             .map_err(|why| failed("write", marker, &why))
     }
 
-    pub(super) fn conditions(&self) -> Result<Option<Conditions>, String> {
+    pub(super) fn conditions(&self) -> Result<Option<TrafficConditions>, String> {
         self.read(CONDITIONS)
     }
 
     /// Saves health and orders.
-    pub fn keep_conditions(&self, conditions: &Conditions) -> Result<(), String> {
+    pub fn keep_conditions(&self, conditions: &TrafficConditions) -> Result<(), String> {
         self.write(CONDITIONS, conditions)
     }
 

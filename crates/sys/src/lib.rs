@@ -14,6 +14,7 @@ mod cuts;
 mod declared;
 mod descriptors;
 mod file_stamps;
+mod environment;
 mod files;
 mod geo;
 mod guard;
@@ -43,6 +44,7 @@ mod zones;
 pub use analysis::{Comparison, ConfigFile, load_copy_for_analysis, load_for_analysis};
 pub use config_files::ConfigFiles;
 pub use descriptors::raise_descriptor_limit;
+pub use environment::name_site;
 pub use file_stamps::{files_of, stamps};
 pub use geo::{geo_stamps, load_world};
 pub use guard::{Finding, Verdict};
@@ -55,7 +57,6 @@ pub use keys::{
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
     expect_shared_keys, load, load_bus, load_config, load_database_host, load_to_serve, load_zone, make_keys,
-    name_site,
 };
 pub use locate::{config_at_start, control_socket};
 pub use log::{Format, start as start_logging};

@@ -1,8 +1,8 @@
 //! Reads the configuration and all files that it names into a [`Setup`], or reports all their errors at once.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::path::Path;
+use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{
@@ -18,6 +18,7 @@ use pointsman_workflow::{self as workflow, Workflow};
 use pointsman_zone::{self as zone, Zone};
 
 use super::declared::with_objects;
+use super::environment::environment;
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
 use super::guard::Guard;
@@ -41,15 +42,6 @@ pub(super) enum Purpose {
     Check,
     /// To be analysed anywhere: without keys, certificates and this machine's directories.
     Analyse,
-}
-
-/// This process's site, if the command line or the environment names it.
-static SITE: OnceLock<String> = OnceLock::new();
-
-/// Sets this process's site for every configuration that is read afterwards.
-pub fn name_site(site: String) {
-    // The command line is read once.
-    let _ = SITE.set(site);
 }
 
 /// Reads a configuration with all files that it names, and changes nothing.
@@ -344,23 +336,4 @@ pub(super) fn load_workflows(
         super::api::check_roles(&config.api, &workflows, diagnostics);
     }
     workflows
-}
-
-pub(super) fn environment(path: &Path) -> Environment {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let first = |variable: &str| {
-        let value = std::env::var(variable).ok()?;
-        value.split(':').next().filter(|path| !path.is_empty()).map(PathBuf::from)
-    };
-    // The systemd unit's configuration implies the unit's directories, even for a command that is run from a
-    // shell.
-    let the_units =
-        |path: &str| (directory == Some(Path::new("/etc/pointsman"))).then(|| PathBuf::from(path));
-    Environment {
-        directory: directory.map_or_else(|| PathBuf::from("."), Path::to_path_buf),
-        state: first("STATE_DIRECTORY").or_else(|| the_units("/var/lib/pointsman")),
-        runtime: first("RUNTIME_DIRECTORY").or_else(|| the_units("/run/pointsman")),
-        processors: std::thread::available_parallelism().map_or(1, usize::from),
-        site: SITE.get().cloned(),
-    }
 }

@@ -79,10 +79,10 @@ mod tests {
             tracing::info!("our own");
             tracing::debug!("in detail");
         });
-        let said = read(file);
-        let lines: Vec<_> = said.lines().filter_map(|line| line.split_once(": ")).collect();
-        assert_eq!(lines.len(), 2, "{said}");
-        assert!(said.contains("an error") && said.contains("our own"), "{said}");
+        let message = read(file);
+        let lines: Vec<_> = message.lines().filter_map(|line| line.split_once(": ")).collect();
+        assert_eq!(lines.len(), 2, "{message}");
+        assert!(message.contains("an error") && message.contains("our own"), "{message}");
     }
 
     fn tempfile() -> std::fs::File {
@@ -94,9 +94,9 @@ mod tests {
 
     fn read(mut file: std::fs::File) -> String {
         use std::io::{Read as _, Seek as _};
-        let mut said = String::new();
+        let mut message = String::new();
         file.rewind().unwrap();
-        file.read_to_string(&mut said).unwrap();
-        said
+        file.read_to_string(&mut message).unwrap();
+        message
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_diff::{Diff, compare};
 use pointsman_table::Image;
 use pointsman_wire::{Name, RecordType};
@@ -53,7 +53,7 @@ pub fn load_to_reload(
     path: &Path,
     zone: Option<&Name>,
     served: &Setup,
-    conditions: &Conditions,
+    conditions: &TrafficConditions,
     accepted: &[String],
 ) -> (Result<Loaded, Diagnostics>, Review) {
     let mut guard = Guard::after(served, accepted);

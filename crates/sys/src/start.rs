@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, listed};
 use pointsman_config::Config;
-use pointsman_decide::{Conditions, Setup, Sources};
+use pointsman_decide::{Setup, Sources, TrafficConditions};
 use pointsman_diff::{Diff, compare_configs, dial_changes};
 use pointsman_io::Clock;
 use pointsman_table::Image;
@@ -99,7 +99,7 @@ pub fn load_at_start(
 struct Loader<'a> {
     disk: Files<'a>,
     served: Option<Saved>,
-    conditions: Conditions,
+    conditions: TrafficConditions,
     accepted: &'a [String],
     /// The directory that `served` comes from.
     state: PathBuf,

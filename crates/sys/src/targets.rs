@@ -130,7 +130,7 @@ mod tests {
 
     use super::*;
 
-    fn said(records: &str, answers: &str) -> Vec<(Severity, String)> {
+    fn messages(records: &str, answers: &str) -> Vec<(Severity, String)> {
         let around =
             Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
         let text = format!(
@@ -166,12 +166,12 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
         for record in
             ["@ MX 10 mial", "old CNAME wwww.other.test.", "_sip._tcp SRV 0 0 5060 sip", "a HTTPS 1 b"]
         {
-            let said = said(record, FINE);
-            let [(Severity::Warning, text)] = &said[..] else { panic!("{record}: {said:?}") };
+            let messages = messages(record, FINE);
+            let [(Severity::Warning, text)] = &messages[..] else { panic!("{record}: {messages:?}") };
             assert!(text.starts_with("shop.test:5:") && text.contains("does not exist"), "{text}");
         }
-        let said = said("", "{cname: shop.cdn.example.net}");
-        let [(Severity::Warning, text)] = &said[..] else { panic!("{said:?}") };
+        let messages = messages("", "{cname: shop.cdn.example.net}");
+        let [(Severity::Warning, text)] = &messages[..] else { panic!("{messages:?}") };
         assert!(
             text.contains("shop.cdn.example.net.shop.test.") && text.contains("`shop.cdn.example.net.`"),
             "{text}"
@@ -189,8 +189,8 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
             "@ MX 10 mail.lab\nlab NS ns.lab\nns.lab A 192.0.2.3",
             "a CNAME b\nx.b A 192.0.2.3",
         ] {
-            assert_eq!(said(record, FINE), [], "{record}");
+            assert_eq!(messages(record, FINE), [], "{record}");
         }
-        assert_eq!(said("", "{cname: \"shop.cdn.example.net.\"}"), []);
+        assert_eq!(messages("", "{cname: \"shop.cdn.example.net.\"}"), []);
     }
 }

@@ -128,7 +128,7 @@ impl<'s> Encoding<'s> {
                 regions.dedup();
                 self.variant(&regions)
             }
-            Pick::Lot(parts) => self.weighted(parts, Self::decide),
+            Pick::Weighted(parts) => self.weighted(parts, Self::decide),
             Pick::Sticky(sticky) => self.sticky(sticky),
             Pick::Ranked(parts) => self.ranked(parts),
         }

@@ -302,9 +302,12 @@ fn an_alias_to_a_zone_of_ours_needs_an_address_there() {
         ("none", "none.x. lies in a zone served here, and has no address there"),
     ] {
         let zone = zone("x", &format!("{around}@ ALIAS {target}"));
-        let said = with_service(&[zone], "s.x").map_or_else(|wrong| wrong.to_string(), |_| String::new());
-        assert!(said.is_empty() == complaint.is_empty() && said.contains(complaint), "{target}: {said}");
-        assert!(said.is_empty() || said.starts_with("x:9:1: "), "{said}");
+        let output = with_service(&[zone], "s.x").map_or_else(|wrong| wrong.to_string(), |_| String::new());
+        assert!(
+            output.is_empty() == complaint.is_empty() && output.contains(complaint),
+            "{target}: {output}"
+        );
+        assert!(output.is_empty() || output.starts_with("x:9:1: "), "{output}");
     }
     let (wrong, at) = (with_service(&[zone("x", "s ALIAS lb.y.")], "s.x").unwrap_err(), "x:4:1");
     assert!(wrong.to_string().contains(&format!("s.x. has a record of type ALIAS at {at}")), "{wrong}");

@@ -121,8 +121,8 @@ impl Run<'_> {
             }
             Happening::Event(event) => {
                 let is_shown = self.scenario.database_events || !matches!(*event, Event::Database { .. });
-                if let Some((what, words)) = describe_event(&event).filter(|_| is_shown) {
-                    self.line(what, &words);
+                if let Some((what, description)) = describe_event(&event).filter(|_| is_shown) {
+                    self.line(what, &description);
                 }
             }
             Happening::Reply(Ok(accepted)) => self.line("reply", &accepted.message),
@@ -185,7 +185,7 @@ impl Run<'_> {
             self.give(order);
         }
         if act.fix {
-            let alerts = self.daemon().database_alerts(self.simulation.now).into_iter();
+            let alerts = self.daemon().planner().database_alerts(self.simulation.now).into_iter();
             let fix = alerts.filter_map(|alert| alert.command.zip(alert.order)).next();
             let (command, what) = fix.ok_or("no alert recommends an order")?;
             self.line("order", &command);
@@ -204,7 +204,7 @@ impl Run<'_> {
     }
 
     fn show(&mut self) {
-        for region in self.daemon().status(true, self.simulation.now).regions {
+        for region in pointsman_report::status(self.daemon(), true, self.simulation.now).regions {
             region.obligations.iter().for_each(|owed| self.line("owed", &format!("{}: {owed}", region.name)));
         }
         for view in self.daemon().executions(self.simulation.now, usize::MAX) {
@@ -215,7 +215,7 @@ impl Run<'_> {
     }
 
     fn show_protection(&mut self) {
-        for view in self.daemon().protection() {
+        for view in self.daemon().oversight().protection() {
             let reason = view.reason.map(|reason| format!(" {reason:?}")).unwrap_or_default();
             let since = view.since.map(|since| format!(" since {}s", since.as_second())).unwrap_or_default();
             let state =
@@ -228,17 +228,17 @@ impl Run<'_> {
         self.line("world", &format!("{} is applied", path.display()));
         self.simulation.reload(SITE, setup);
         // A status request before the next round of checks must be answered too.
-        let _ = self.daemon().status(true, self.simulation.now);
+        let _ = pointsman_report::status(self.daemon(), true, self.simulation.now);
     }
 
     /// Parses an order, written as on the command line.
     fn order(&self, text: &str, by: &str) -> Result<Order, String> {
         let (flags, words): (Vec<&str>, Vec<&str>) =
-            text.split_whitespace().partition(|word| word.starts_with("--"));
+            text.split_whitespace().partition(|verb| verb.starts_with("--"));
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
         let expires = |text: &str| Ok::<_, String>(self.simulation.now.after(span(text)?).wall);
-        let steer = |word: OrderVerb, of: Subject| OrderKind::Steer { of, word, question: None, even_if };
+        let steer = |verb: OrderVerb, of: Subject| OrderKind::Steer { of, verb, question: None, even_if };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
@@ -251,9 +251,9 @@ impl Run<'_> {
             })
         };
         let what = match words.as_slice() {
-            [word @ ("drain" | "force" | "hold"), region, span] => OrderKind::Override {
+            [verb @ ("drain" | "force" | "hold"), region, span] => OrderKind::Override {
                 region: (*region).to_owned(),
-                kind: match *word {
+                kind: match *verb {
                     "drain" => OverrideKind::Drain,
                     "force" => OverrideKind::Force,
                     _ => OverrideKind::Hold,
@@ -273,7 +273,7 @@ impl Run<'_> {
                     .collect(),
                 expires: shares
                     .iter()
-                    .find(|word| !word.contains('='))
+                    .find(|verb| !verb.contains('='))
                     .map(|span| expires(span))
                     .transpose()?,
                 even_if,
@@ -299,8 +299,8 @@ impl Run<'_> {
                 parameters: Default::default(),
                 even_if,
             },
-            [word, execution, rest @ ..] => {
-                let word = match *word {
+            [verb, execution, rest @ ..] => {
+                let verb = match *verb {
                     "approve" => OrderVerb::Approve,
                     "decline" => OrderVerb::Decline,
                     "pause" => OrderVerb::Pause,
@@ -312,7 +312,7 @@ impl Run<'_> {
                     "not-applied" => OrderVerb::NotApplied,
                     other => return Err(format!("`{other}` is not an order")),
                 };
-                steer(word, subject(execution, rest.first())?)
+                steer(verb, subject(execution, rest.first())?)
             }
             _ => return Err(format!("`{text}` is not an order")),
         };
@@ -323,10 +323,10 @@ impl Run<'_> {
         Ok(Order { owner: by.to_owned(), reason: "scenario".to_owned(), what })
     }
 
-    fn line(&mut self, what: &str, words: &str) {
+    fn line(&mut self, what: &str, description: &str) {
         // Indent further lines below the first.
-        let words = words.replace('\n', &format!("\n{:20}", ""));
-        let _ = writeln!(self.trace, "{:<10} {what:<8} {words}", show(self.simulation.now.mono));
+        let description = description.replace('\n', &format!("\n{:20}", ""));
+        let _ = writeln!(self.trace, "{:<10} {what:<8} {description}", show(self.simulation.now.mono));
     }
 }
 
@@ -343,11 +343,11 @@ fn describe_outcome(outcome: &Outcome) -> String {
 
 /// Regions with their shares, as a trace shows them.
 fn describe_regions(regions: &[(String, Option<u32>)]) -> String {
-    let words = regions.iter().map(|(region, share)| match share {
+    let description = regions.iter().map(|(region, share)| match share {
         Some(share) if regions.len() > 1 => format!("{region} {share}"),
         _ => region.clone(),
     });
-    words.collect::<Vec<_>>().join(" + ")
+    description.collect::<Vec<_>>().join(" + ")
 }
 
 /// The kind and text of an event in the trace; `None` if a trace does not show it.
@@ -356,8 +356,8 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         Event::Flip { region, from, to, generation, why } => {
             ("flip", format!("{region} {from} -> {to} (generation {generation}): {why}"))
         }
-        Event::Blind { blind: true, words } => ("blind", words.clone()),
-        Event::Blind { blind: false, words } => ("sighted", words.clone()),
+        Event::Blind { blind: true, description } => ("blind", description.clone()),
+        Event::Blind { blind: false, description } => ("sighted", description.clone()),
         Event::Place { service, region, from, to, why } => {
             ("place", format!("{service} in {region} {from} -> {to}: {why}"))
         }
@@ -378,14 +378,16 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
             let each: Vec<_> = each.collect();
             ("answers", format!("table {table}: {}", each.join("; ")))
         }
-        Event::Trigger { workflow, state, words } if words.is_empty() => {
+        Event::Trigger { workflow, state, description } if description.is_empty() => {
             ("trigger", format!("{workflow} {state}"))
         }
-        Event::Trigger { workflow, state, words } => ("trigger", format!("{workflow} {state}: {words}")),
+        Event::Trigger { workflow, state, description } => {
+            ("trigger", format!("{workflow} {state}: {description}"))
+        }
         // The channels get the same text.
         Event::Database { what: DatabaseEvent::Loss, .. } => return None,
-        Event::Sites { words, .. } => ("stalled", words.replace('\n', " ")),
-        Event::Database { words, .. } => ("database", words.clone()),
+        Event::Sites { description, .. } => ("stalled", description.replace('\n', " ")),
+        Event::Database { description, .. } => ("database", description.clone()),
         Event::Store { healthy: true, .. } => ("store", "accepts writes again".to_owned()),
         Event::Store { healthy: false, reason } => ("store", format!("fails: {reason}")),
         // The simulated world has no secondary servers and no resolvers.

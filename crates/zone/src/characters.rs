@@ -124,22 +124,22 @@ mod tests {
     fn read(text: &str) -> (String, Vec<String>) {
         let (plain, found) = replace_lookalikes(text.as_bytes());
         assert_eq!(plain.len(), text.len(), "places stay what they are");
-        let said = found.iter().map(|one| format!("{} {}", one.at, one.message)).collect();
-        (String::from_utf8(plain.into_owned()).unwrap(), said)
+        let message = found.iter().map(|one| format!("{} {}", one.at, one.message)).collect();
+        (String::from_utf8(plain.into_owned()).unwrap(), message)
     }
 
     #[test]
     fn lookalike_spaces_and_quotes_are_replaced() {
-        let (plain, said) = read("www\u{a0}A 192.0.2.1");
+        let (plain, message) = read("www\u{a0}A 192.0.2.1");
         assert_eq!(
-            (plain.as_str(), said),
+            (plain.as_str(), message),
             ("www  A 192.0.2.1", vec!["3 an unusual space character (U+00A0) is read as a blank".to_owned()])
         );
-        let (plain, said) = read("@ TXT \u{201c}v=DMARC1; p=none\u{201d}\n");
+        let (plain, message) = read("@ TXT \u{201c}v=DMARC1; p=none\u{201d}\n");
         assert_eq!(plain, "@ TXT   \"v=DMARC1; p=none\"  \n");
-        assert!(said.len() == 1 && said[0].contains("U+201D"), "{said:?}");
-        let (_, said) = read("w\u{200b}ww A 192.0.2.1");
-        assert!(said[0].contains("invisible character (U+200B)"), "{said:?}");
+        assert!(message.len() == 1 && message[0].contains("U+201D"), "{message:?}");
+        let (_, message) = read("w\u{200b}ww A 192.0.2.1");
+        assert!(message[0].contains("invisible character (U+200B)"), "{message:?}");
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
             assert_eq!(read(text), (text.to_owned(), vec![]), "{text}");
         }
         let lost = "@ TXT \u{201c}a";
-        let (plain, said) = read(lost);
-        assert!(plain == lost && said[0].contains("not read as a quote"), "{said:?}");
+        let (plain, message) = read(lost);
+        assert!(plain == lost && message[0].contains("not read as a quote"), "{message:?}");
     }
 }

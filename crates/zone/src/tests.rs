@@ -464,16 +464,16 @@ fn a_missing_final_dot_gets_a_warning() {
         "www CNAME mail.example.com\n",
         "www HTTPS 1 mail.example.com\n",
     ] {
-        let said = warned(text);
+        let output = warned(text);
         assert!(
-            said.iter().any(|said| said
+            output.iter().any(|output| output
                 .contains("points to mail.example.com.example.com., which ends in the zone's name twice")
-                && said.contains("end it with a dot: `mail.example.com.`")),
-            "{text}: {said:?}"
+                && output.contains("end it with a dot: `mail.example.com.`")),
+            "{text}: {output:?}"
         );
     }
-    let said = warned("www.example.com A 192.0.2.1\n");
-    assert!(said[0].contains("this is the name www.example.com.example.com."), "{said:?}");
+    let output = warned("www.example.com A 192.0.2.1\n");
+    assert!(output[0].contains("this is the name www.example.com.example.com."), "{output:?}");
 }
 
 #[test]
@@ -537,8 +537,8 @@ fn generates_records_as_bind_does() {
 
 #[test]
 fn text_cut_off_by_a_comment_gets_a_warning() {
-    let said = warned("_dmarc TXT v=DMARC1; p=none\n");
-    assert!(said[0].starts_with("zone:4:20: the text ends here"), "{said:?}");
+    let output = warned("_dmarc TXT v=DMARC1; p=none\n");
+    assert!(output[0].starts_with("zone:4:20: the text ends here"), "{output:?}");
     assert_eq!(body("a TXT one ; comment\nb TXT \"v=DMARC1; p=none\"\n").len(), 2);
 }
 

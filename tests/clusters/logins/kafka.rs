@@ -64,8 +64,8 @@ auto.create.topics.enable=false
         format.extend(["-S".to_owned(), format!("SCRAM-SHA-{hash}=[name={user},password={RIGHT}]")]);
     }
     let format: Vec<&str> = format.iter().map(String::as_str).collect();
-    let (formatted, said) = tool("kafka.tools.StorageTool", &format);
-    assert!(formatted, "{said}");
+    let (formatted, printed) = tool("kafka.tools.StorageTool", &format);
+    assert!(formatted, "{printed}");
     let mut command = Command::new(&java);
     command.args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &jars]);
     command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").arg("kafka.Kafka").arg(&file);

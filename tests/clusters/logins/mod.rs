@@ -164,8 +164,8 @@ impl<'a> Door<'a> {
                 Some((net, host)) => net.on(host, daemon::BINARY),
             };
             command.args(["probe", "watched", "--output", output, "--config"]).arg(&self.file);
-            let said = command.output().unwrap();
-            all += &String::from_utf8_lossy(&[said.stdout, said.stderr].concat());
+            let printed = command.output().unwrap();
+            all += &String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat());
         }
         keeps_secrets(&all);
         all
@@ -213,7 +213,9 @@ impl Asked {
         assert_eq!(self.judgement.verdict, Standing::Unknown, "{self:#?}");
         for view in &self.views {
             let told = match view {
-                NodeView::Denied(words) | NodeView::Rubbish(words) | NodeView::Unmeasured(words) => words,
+                NodeView::Denied(description)
+                | NodeView::Rubbish(description)
+                | NodeView::Unmeasured(description) => description,
                 _ => "",
             };
             assert!(told.contains(why), "not `{why}`: {self:#?}");
@@ -243,7 +245,7 @@ impl Asked {
     #[track_caller]
     fn is_unproven_and(&self, standings: &[Standing], why: &str) {
         assert!(standings.contains(&self.judgement.verdict), "{self:#?}");
-        let told = matches!(&self.proof, Some(LinearizableResult::Unmeasured(words)) if words.contains(why));
+        let told = matches!(&self.proof, Some(LinearizableResult::Unmeasured(description)) if description.contains(why));
         assert!(told, "not `{why}`: {self:#?}");
     }
 }

@@ -165,8 +165,10 @@ pub struct WhatIf(Prediction);
 impl WhatIf {
     pub fn of(site: &Site, lost: Region, now: Now) -> Self {
         let setup = site.daemon.setup_to_resume();
-        let present =
-            serde_json::from_slice(&serde_json::to_vec(&site.daemon.present(now)).unwrap()).unwrap();
+        let present = serde_json::from_slice(
+            &serde_json::to_vec(&pointsman_report::live_state(&site.daemon, now)).unwrap(),
+        )
+        .unwrap();
         let loss = Loss::Region(setup.config.regions.id(&lost.to_string()).unwrap());
         Self(predict(&setup, Start::Live(&present), &[loss], &present.loads).unwrap())
     }
@@ -182,18 +184,18 @@ impl WhatIf {
     ) {
         for clients in CLIENTS {
             let view = site.daemon.explain(service.host(), Some(&network(clients)), now).unwrap();
-            let said = text(self.0.services.iter().find(|it| it.names.contains(&view.name)).unwrap());
+            let output = text(self.0.services.iter().find(|it| it.names.contains(&view.name)).unwrap());
             let each =
                 view.answers.iter().map(|(region, share)| match share.filter(|_| view.answers.len() > 1) {
                     Some(share) => format!("{region} {share}"),
                     None => region.clone(),
                 });
             let real = each.collect::<Vec<_>>().join(" + ");
-            let (other, near) = said.split_once(", for some clients ").unwrap_or((said, said));
+            let (other, near) = output.split_once(", for some clients ").unwrap_or((output, output));
             let own = if clients == Clients::Near { near } else { other };
             let agrees = own == real || (real.is_empty() && ["SERVFAIL", "no records"].contains(&own));
             verdict.check(Rule::WhatIf, agrees, || {
-                format!("{service:?} answers {real}, and what-if says {said}")
+                format!("{service:?} answers {real}, and what-if says {output}")
             });
         }
     }

@@ -302,7 +302,7 @@ impl<'a> Run<'a> {
         if self.layout.sites == 1 || !self.spills() {
             self.check_forecast(Rule::Diff, 0, |service, clients| listing.variants(service, clients, None));
         }
-self.sites.reload(&setup, first..self.layout.sites);
+        self.sites.reload(&setup, first..self.layout.sites);
         if is_new {
             self.reorder_db(self.layout.db_order(version)[0]);
         }
@@ -440,9 +440,9 @@ self.sites.reload(&setup, first..self.layout.sites);
         for (service, clients) in
             self.services().flat_map(|service| CLIENTS.map(|clients| (service, clients)))
         {
-            let [said, got] = [forecast(service, clients), listing.variants(service, clients, None)];
+            let [output, got] = [forecast(service, clients), listing.variants(service, clients, None)];
             self.verdict
-                .check(rule, said == got, || format!("{service:?} answers {got:?} instead of {said:?}"));
+                .check(rule, output == got, || format!("{service:?} answers {got:?} instead of {output:?}"));
         }
     }
 

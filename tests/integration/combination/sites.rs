@@ -229,7 +229,9 @@ impl Sites {
         self.probe(PROBES);
     }
 
-    pub fn reload(&mut self, setup: &Arc<Setup>, sites: std::ops::Range<usize>) { for site in sites { self.all[site].daemon.reconfigure(setup.named(SITES[site]), String::new());
+    pub fn reload(&mut self, setup: &Arc<Setup>, sites: std::ops::Range<usize>) {
+        for site in sites {
+            self.all[site].daemon.reconfigure(setup.named(SITES[site]), String::new());
         }
         self.settle();
     }

@@ -141,8 +141,8 @@ fn the_reference() {
     let files =
         ["reference.yaml", "zones/example.net.zone", "zones/gtm.example.com.office.zone", "networks.txt"];
     // All of them take minutes, so only `make test-long` tries them.
-let step = if std::env::var_os("POINTSMAN_TEST_TIMES").is_some() { 1 } else { 17 };
-damage(Checkout::shipped("reference.yaml"), &files, step);
+    let step = if std::env::var_os("POINTSMAN_TEST_TIMES").is_some() { 1 } else { 17 };
+    damage(Checkout::shipped("reference.yaml"), &files, step);
 }
 
 #[test]

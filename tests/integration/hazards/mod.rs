@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_diff::HazardKind;
 use pointsman_sys::{Comparison, ConfigFile};
 use pointsman_test_support::repository;
@@ -150,7 +150,7 @@ impl Checkout {
     }
 
     fn compare(&self) -> Result<Comparison, Diagnostics> {
-        self.file().compare(None, self.old.as_ref().unwrap(), &Conditions::default())
+        self.file().compare(None, self.old.as_ref().unwrap(), &TrafficConditions::default())
     }
 
     /// The hazards that would refuse a reload.

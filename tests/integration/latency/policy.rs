@@ -53,8 +53,8 @@ fn the_map_orders_regions_and_distance_fills_in() {
         let tree = &audience.trees()[usize::from(audience.class_of(&Prefix::host(address(client))).number)];
         let names: Vec<_> = tree.regions().into_iter().map(|id| &**config.regions.name(id)).collect();
         assert_eq!(names.join(" "), order, "{client}");
-        let said = explain_fastest(&service.policy, &world, address(client)).concat();
-        assert!(said.contains(reason), "{client}: {said}");
+        let output = explain_fastest(&service.policy, &world, address(client)).concat();
+        assert!(output.contains(reason), "{client}: {output}");
     }
     // Neighbours with other times but the same order are one class, and so have one scope.
     assert_eq!(audience.class_of(&"192.0.2.0/24".parse().unwrap()).scope, 23);

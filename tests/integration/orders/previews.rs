@@ -21,10 +21,10 @@ fn assert_foreseen(sites: &mut Sites, owner: &str, what: &Value) -> Preview {
     let mut expected: BTreeMap<String, String> = sites.regions(0);
     let preview = preview(sites, owner, what);
     assert_eq!((sites.answers(), sites.regions(0)), (Vec::new(), expected.clone()));
-    let said = sites.give(0, owner, None, what);
-    assert_eq!(said.is_err(), preview.refusal.is_some(), "{what}: {said:?}, {preview:?}");
-    if said.is_err() && !preview.guards.is_empty() {
-        assert_eq!(said.err(), preview.refusal);
+    let output = sites.give(0, owner, None, what);
+    assert_eq!(output.is_err(), preview.refusal.is_some(), "{what}: {output:?}, {preview:?}");
+    if output.is_err() && !preview.guards.is_empty() {
+        assert_eq!(output.err(), preview.refusal);
         let named =
             Guard::ALL.into_iter().filter(|guard| preview.guards.iter().any(|it| it.flag == guard.flag()));
         let forced = named.fold(request(owner, None, what).order.what, OrderKind::overriding);

@@ -25,7 +25,7 @@ stages:
   dial: {agent: dial, spec: {service: shop}}
 ";
 
-pub type Said = Result<String, String>;
+pub type CommandOutput = Result<String, String>;
 
 pub struct Sites {
     pub setups: Vec<Arc<Setup>>,
@@ -346,11 +346,11 @@ impl Sites {
     }
 
     /// The same as text.
-    pub fn answers(&mut self) -> Vec<Said> {
+    pub fn answers(&mut self) -> Vec<CommandOutput> {
         self.replies().into_iter().map(|reply| Ok(reply?.message)).collect()
     }
 
-    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> Said {
+    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> CommandOutput {
         self.submit(site, request(owner, key, what));
         self.answers().remove(0)
     }

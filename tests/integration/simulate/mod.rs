@@ -71,9 +71,10 @@ impl Case {
     fn run(&self, troubles: &[Timed], traces: bool) -> Report {
         let run = || run::run(self.seed, &self.layout, troubles, traces);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|why| {
-            let words = why.downcast_ref::<String>().cloned();
-            let words = words.or_else(|| why.downcast_ref::<&str>().map(|why| (*why).to_owned()));
-            let broken = rules::Broken { rule: "it does not panic", words: words.unwrap_or_default() };
+            let description = why.downcast_ref::<String>().cloned();
+            let description = description.or_else(|| why.downcast_ref::<&str>().map(|why| (*why).to_owned()));
+            let broken =
+                rules::Broken { rule: "it does not panic", description: description.unwrap_or_default() };
             Report { broken: Some(broken), ..Report::default() }
         })
     }

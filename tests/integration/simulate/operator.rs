@@ -17,35 +17,35 @@ pub fn wise_order(
     if daemon.disarmed().is_some() && daemon.decides() {
         return Some(OrderKind::Adopt);
     }
-    let steer = |of, word| {
+    let steer = |of, verb| {
         Some(OrderKind::Steer {
             of,
-            word,
+            verb,
             question: None,
             even_if: EvenIf { unfit: true, standby: true, contradictory: true },
         })
     };
     for execution in daemon.executions(now, 0) {
         for decision in &execution.decisions {
-            let has = |word| decision.choices.contains(&word);
+            let has = |verb| decision.choices.contains(&verb);
             let id = execution.id.clone();
             let Some(stage) = decision.stage.clone() else {
-                let word = [OrderVerb::Resume, OrderVerb::Retry, OrderVerb::Cancel]
+                let verb = [OrderVerb::Resume, OrderVerb::Retry, OrderVerb::Cancel]
                     .into_iter()
-                    .find(|word| has(*word));
-                return word.and_then(|word| steer(Subject::Execution(id), word));
+                    .find(|verb| has(*verb));
+                return verb.and_then(|verb| steer(Subject::Execution(id), verb));
             };
             let key = format!("{id}/{stage}");
-            let word = match () {
+            let verb = match () {
                 () if has(OrderVerb::Applied) && may_land(&key) => continue,
                 () if has(OrderVerb::Applied) && targets.world.has_applied(&key) => OrderVerb::Applied,
                 () if has(OrderVerb::NotApplied) => OrderVerb::NotApplied,
                 () if has(OrderVerb::Approve) && targets.writer_is_dead() => OrderVerb::Approve,
                 () => *[OrderVerb::Retry, OrderVerb::Approve, OrderVerb::Skip]
                     .iter()
-                    .find(|word| has(**word))?,
+                    .find(|verb| has(**verb))?,
             };
-            return steer(Subject::Stage { execution: id, stage }, word);
+            return steer(Subject::Stage { execution: id, stage }, verb);
         }
     }
     let stuck = daemon.obligations(now).into_iter().find(|open| open.waits_for_operator)?;

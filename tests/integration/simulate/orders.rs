@@ -130,14 +130,14 @@ impl Given {
 
     /// Whether the order is in effect at all sites, and stored.
     fn is_confirmed(&self) -> bool {
-        let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
-        said.is_some_and(|said| said.kind == AcceptedKind::Stored)
+        let output = self.answered.as_ref().and_then(|(_, output)| output.as_ref().ok());
+        output.is_some_and(|output| output.kind == AcceptedKind::Stored)
     }
 
     /// Whether the reply promised to keep the order, though perhaps at one site only.
     fn is_promised(&self) -> bool {
-        let said = self.answered.as_ref().and_then(|(_, said)| said.as_ref().ok());
-        said.is_some_and(|said| said.kind != AcceptedKind::NotStored)
+        let output = self.answered.as_ref().and_then(|(_, output)| output.as_ref().ok());
+        output.is_some_and(|output| output.kind != AcceptedKind::NotStored)
     }
 
     fn is_refused(&self) -> bool {
@@ -164,9 +164,9 @@ impl Orders {
         (number, Order { owner: format!("op{number}"), reason: "as the seed wants".to_owned(), what })
     }
 
-    pub fn answered(&mut self, number: usize, said: Reply, at: Mono) {
+    pub fn answered(&mut self, number: usize, output: Reply, at: Mono) {
         if let Some(given) = self.given.get_mut(&number) {
-            given.answered.get_or_insert((at, said));
+            given.answered.get_or_insert((at, output));
         }
     }
 

@@ -69,7 +69,7 @@ impl Rollback {
         match self.copies.insert(nth, (site.life, head)) {
             Some((life, before)) if life == site.life && head < before && !self.is_chosen => Err(Broken {
                 rule: RULE,
-                words: format!("the copy of {} goes from {before:?} to {head:?}", site.name),
+                description: format!("the copy of {} goes from {before:?} to {head:?}", site.name),
             }),
             _ => Ok(()),
         }
@@ -102,9 +102,9 @@ impl Rollback {
         // A site that has never shared a store seeds an empty one.
         let is_seed = self.source.is_none();
         if let Some(site) = has_newer(self.source).filter(|_| !self.is_chosen && !is_seed) {
-            let words =
+            let description =
                 format!("{:?} is written back, although {} has {:?}", self.source, site.name, on_disk(site));
-            return Err(Broken { rule: RULE, words });
+            return Err(Broken { rule: RULE, description });
         }
         let is_whole = self.source == newest && !self.is_forked;
         self.restored += usize::from(is_whole && !is_seed);

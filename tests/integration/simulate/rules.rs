@@ -15,7 +15,7 @@ use pointsman_workflow::{Call, Cause, ExecutionId, Record};
 #[derive(Clone, Debug)]
 pub struct Broken {
     pub rule: &'static str,
-    pub words: String,
+    pub description: String,
 }
 
 /// Maximum age of a site's observation of a region when a workflow starts because of it: a report is valid for as long
@@ -92,8 +92,8 @@ impl Rules {
     pub fn leads(&mut self, site: &str, epoch: u64) -> Result<(), Broken> {
         match self.leaders.insert(epoch, site.to_owned()) {
             Some(other) => {
-                let words = format!("{other} and {site} lead in epoch {epoch}");
-                Err(Broken { rule: "one leader in each epoch", words })
+                let description = format!("{other} and {site} lead in epoch {epoch}");
+                Err(Broken { rule: "one leader in each epoch", description })
             }
             None => Ok(()),
         }
@@ -107,8 +107,8 @@ impl Rules {
         if *known == version || self.lost_everything {
             return Ok(());
         }
-        let words = format!("{site} hands out another zone under serial {}", zone.serial);
-        Err(Broken { rule: "a serial has one content", words })
+        let description = format!("{site} hands out another zone under serial {}", zone.serial);
+        Err(Broken { rule: "a serial has one content", description })
     }
 
     /// A site sends a call. The call's intent must be durable.
@@ -117,9 +117,9 @@ impl Rules {
         match announced.is_some_and(|epoch| epoch.is_none_or(|epoch| epoch == call.token.epoch)) {
             true => Ok(()),
             false => {
-                let words =
+                let description =
                     format!("{site} calls {}/{} with token {}", call.execution, call.stage, call.token);
-                Err(Broken { rule: "no call without its record", words })
+                Err(Broken { rule: "no call without its record", description })
             }
         }
     }
@@ -168,9 +168,10 @@ impl Rules {
     fn takes_effect(&mut self, owner: &str) -> Result<(), Broken> {
         match self.applied.insert(owner.to_owned()) || !owner.starts_with("op") {
             true => Ok(()),
-            false => {
-                Err(Broken { rule: "an order takes effect once", words: format!("{owner} is applied again") })
-            }
+            false => Err(Broken {
+                rule: "an order takes effect once",
+                description: format!("{owner} is applied again"),
+            }),
         }
     }
 
@@ -188,8 +189,9 @@ impl Rules {
                 self.started += 1;
                 let workflow = started.plan.workflow.clone();
                 if self.open.values().any(|open| *open == workflow) {
-                    let words = format!("{workflow} starts as number {index} while it runs: {:?}", self.open);
-                    return Err(Broken { rule: "a workflow runs once at a time", words });
+                    let description =
+                        format!("{workflow} starts as number {index} while it runs: {:?}", self.open);
+                    return Err(Broken { rule: "a workflow runs once at a time", description });
                 }
                 self.open.insert(index, workflow.clone());
                 let (region, generation, health) = match &started.cause {
@@ -200,8 +202,8 @@ impl Rules {
                     }
                 };
                 if !self.flips.insert((workflow.clone(), region.clone(), *generation)) {
-                    let words = format!("{workflow} starts again for turn {generation} of {region}");
-                    return Err(Broken { rule: "a workflow runs once for each turn", words });
+                    let description = format!("{workflow} starts again for turn {generation} of {region}");
+                    return Err(Broken { rule: "a workflow runs once for each turn", description });
                 }
                 if let Some((config, decided)) = shared.filter(|_| health.is_bad()) {
                     return self.is_evident(config, &workflow, region, decided);
@@ -224,11 +226,11 @@ impl Rules {
         match saw.len() >= config.evidence {
             true => Ok(()),
             false => {
-                let words = format!(
+                let description = format!(
                     "{workflow} starts for the loss of {region}, which {saw:?} have seen; {} are needed",
                     config.evidence
                 );
-                Err(Broken { rule: "what is unknown changes nothing", words })
+                Err(Broken { rule: "what is unknown changes nothing", description })
             }
         }
     }

@@ -153,8 +153,8 @@ impl Run<'_> {
             if let Some(by) = self.rules.by.take()
                 && let Some(why) = self.orders.was_refused(&by)
             {
-                let words = format!("a workflow runs for {by}, who was told: {why}");
-                self.breaks("a refused order does nothing", words);
+                let description = format!("a workflow runs for {by}, who was told: {why}");
+                self.breaks("a refused order does nothing", description);
             }
             if let Some(why) = self.targets.wrong.take() {
                 self.breaks("one writer at a time", why);
@@ -171,20 +171,20 @@ impl Run<'_> {
         self.queue.insert((at, self.planned), due);
     }
 
-    fn breaks(&mut self, rule: &'static str, words: String) {
-        self.check(Err(Broken { rule, words }));
+    fn breaks(&mut self, rule: &'static str, description: String) {
+        self.check(Err(Broken { rule, description }));
     }
 
     fn check(&mut self, kept: Result<(), Broken>) {
         if let Err(broken) = kept {
-            self.line(|| format!("BROKEN: {}: {}", broken.rule, broken.words));
+            self.line(|| format!("BROKEN: {}: {}", broken.rule, broken.description));
             self.report.broken.get_or_insert(broken);
         }
     }
 
-    fn line(&mut self, words: impl FnOnce() -> String) {
+    fn line(&mut self, description: impl FnOnce() -> String) {
         if self.traces {
-            self.report.trace.push(format!("{:>9.3} {}", self.now.0.as_secs_f64(), words()));
+            self.report.trace.push(format!("{:>9.3} {}", self.now.0.as_secs_f64(), description()));
         }
     }
 
@@ -466,8 +466,9 @@ impl Run<'_> {
                     let only = one.iter().filter(|(key, state)| two.get(*key) != Some(state));
                     only.map(|(key, state)| format!("{key}: {state}")).collect()
                 };
-                let words = format!("s1 has {:?}, and s{} {:?}", only(one, two), other + 1, only(two, one));
-                return self.breaks("all sites agree in the end", words);
+                let description =
+                    format!("s1 has {:?}, and s{} {:?}", only(one, two), other + 1, only(two, one));
+                return self.breaks("all sites agree in the end", description);
             }
             if let Some(why) = self.rollback.unasked() {
                 return self.breaks("acknowledged state is never lost", why);
@@ -564,9 +565,9 @@ impl Run<'_> {
                 };
             self.plan(at, Due::Store(site, life, id, ask));
         }
-        for (number, said) in out.said {
-            self.line(|| format!("op{number} hears: {said:?}"));
-            self.orders.answered(number, said, self.now);
+        for (number, output) in out.message {
+            self.line(|| format!("op{number} hears: {output:?}"));
+            self.orders.answered(number, output, self.now);
         }
         for call in out.calls {
             self.line(|| {

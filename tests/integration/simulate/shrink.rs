@@ -42,6 +42,6 @@ pub fn explain(case: &Case, broken: &Broken) -> String {
     let (sites, regions) = (case.layout.sites.len(), case.layout.regions.join(", "));
     format!(
         "── seed {}: {}: {}\n{sites} sites, regions {regions}; these troubles are enough:\n{troubles}{skipped} lines before\n{trace}",
-        case.seed, broken.rule, broken.words
+        case.seed, broken.rule, broken.description
     )
 }

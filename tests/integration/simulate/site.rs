@@ -53,7 +53,7 @@ pub struct Out {
     pub asks: Vec<(u64, Ask)>,
     pub events: Vec<Event>,
     /// Answers to operators' orders.
-    pub said: Vec<(usize, Reply)>,
+    pub output: Vec<(usize, Reply)>,
     /// Writes that the embedded store has accepted, with the index of their first record.
     pub written: Vec<(u64, Write)>,
     pub wants_memories: bool,
@@ -276,14 +276,14 @@ impl Site {
 
     fn order(&mut self, number: Option<usize>, order: &Order, now: Now) {
         let Some(daemon) = &mut self.daemon else { return };
-        let said = match order.what {
+        let output = match order.what {
             // The control loop asks the databases first.
             OrderKind::Adopt if daemon.decides() => return self.out.wants_memories = true,
             _ => daemon.order(order.clone(), now),
         };
-        match (said, number) {
+        match (output, number) {
             (Ok(order), Some(number)) => drop(self.replies.insert(order, number)),
-            (Err(refused), Some(number)) => self.out.said.push((number, Err(refused))),
+            (Err(refused), Some(number)) => self.out.message.push((number, Err(refused))),
             (_, None) => {}
         }
     }
@@ -315,16 +315,16 @@ impl Site {
         if let Some(table) = effects.publish {
             let generation = table.generation().0;
             if generation <= self.served {
-                let words = format!("{} publishes table {generation} after {}", self.name, self.served);
-                self.out.broken = Some(Broken { rule: "generations grow", words });
+                let description = format!("{} publishes table {generation} after {}", self.name, self.served);
+                self.out.broken = Some(Broken { rule: "generations grow", description });
             }
             self.served = generation;
             self.out.zone =
                 table.zones().get(0).filter(|zone| zone.withheld.is_none()).map(|zone| (**zone).clone());
         }
-        if let Some(words) = answers(daemon) {
-            let words = format!("{}: {words}", self.name);
-            self.out.broken = Some(Broken { rule: "every service has an answer", words });
+        if let Some(description) = answers(daemon) {
+            let description = format!("{}: {description}", self.name);
+            self.out.broken = Some(Broken { rule: "every service has an answer", description });
         }
         self.out.calls.extend(effects.calls);
         let aftermath = daemon.aftermath(now);
@@ -344,7 +344,7 @@ impl Site {
             session.work(work, now.mono);
         }
         for (order, reply) in aftermath.replies {
-            self.out.said.extend(self.replies.remove(&order).map(|number| (number, reply)));
+            self.out.message.extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));

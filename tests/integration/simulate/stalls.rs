@@ -70,14 +70,14 @@ impl Stalls {
             if !stall.is_some_and(|stall| !stall.why.is_empty() && stall.command.starts_with("pointsman ")) {
                 return Err(Broken {
                     rule: RULE,
-                    words: format!("{} does not show that {name} is not left", site.name),
+                    description: format!("{} does not show that {name} is not left", site.name),
                 });
             }
             self.shown += usize::from(!std::mem::replace(was_shown, true));
             if late > NOTIFIED_WITHIN && self.notified < Some(first) {
                 return Err(Broken {
                     rule: RULE,
-                    words: format!("nobody is notified that {name} is not left"),
+                    description: format!("nobody is notified that {name} is not left"),
                 });
             }
         }

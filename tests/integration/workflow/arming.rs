@@ -184,8 +184,11 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
         site.restart();
         assert!(!site.remembered(&[silent(), silent()]));
     }
-    let words = site.adopt(&[fence(9, 900), silent()]).unwrap();
-    assert!(words.starts_with("role changes are armed; fencing tokens continue at epoch 10"), "{words}");
+    let description = site.adopt(&[fence(9, 900), silent()]).unwrap();
+    assert!(
+        description.starts_with("role changes are armed; fencing tokens continue at epoch 10"),
+        "{description}"
+    );
     // The adopted token is known from now on, after a restart too, although its index is beyond the journal's.
     site.restart();
     assert!(site.remembered(&[fence(9, 900), silent()]));

@@ -56,10 +56,10 @@ fn asking() -> Run {
 }
 
 #[track_caller]
-fn ended(run: &Run, words: &str) {
+fn ended(run: &Run, description: &str) {
     let over = run.engine.settled().next_back().expect("it is over");
     assert_eq!(over.state, State::Cancelled);
-    assert!(over.why.as_ref().unwrap().contains(words), "{:?}", over.why);
+    assert!(over.why.as_ref().unwrap().contains(description), "{:?}", over.why);
     assert_eq!((run.engine.len(), run.engine.obligations(run.now).count()), (0, 0), "it blocks nobody");
 }
 

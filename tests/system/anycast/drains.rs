@@ -29,16 +29,16 @@ fn of_two_drains_at_once_one_is_refused() {
     let Some(etcd) = Etcd::start(1) else { return };
     let sites = pair("drain-race", &etcd);
     for round in 0..6 {
-        let said = std::thread::scope(|scope| {
+        let output = std::thread::scope(|scope| {
             let orders = [0, 1].map(|site| {
                 let at = &sites[(site + round) % 2];
                 scope.spawn(move || drain(at, SITES[site], &[]))
             });
             orders.map(|order| order.join().unwrap())
         });
-        let drained = usize::from(said[1].succeeded());
-        assert_says(&said[drained], 0, "is drained until");
-        assert_says(&said[1 - drained], 1, &format!("{} is drained", SITES[drained]));
+        let drained = usize::from(output[1].succeeded());
+        assert_says(&output[drained], 0, "is drained until");
+        assert_says(&output[1 - drained], 1, &format!("{} is drained", SITES[drained]));
         until_advice(&sites[drained], "withdraw drained");
         assert_eq!(advice(&sites[1 - drained]), "announce serving");
         assert_says(&release(&sites[round % 2], SITES[drained]), 0, "is released");

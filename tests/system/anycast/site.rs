@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::common::daemon::{Daemon, Said, complete};
+use crate::common::daemon::{CommandOutput, Daemon, complete};
 use crate::common::etcd::Etcd;
 use crate::common::until;
 
@@ -32,11 +32,11 @@ pub fn sharing(name: &str, site: usize, etcd: &Etcd, more: &str) -> Daemon {
 /// The state and the cause, such as `withdraw drained`, as the command reports them. Checks its exit code.
 #[track_caller]
 pub fn advice(site: &Daemon) -> String {
-    let said = site.cli(&["site", "anycast", "-o", "json"]);
-    let answer: Value = serde_json::from_str(&said.out).unwrap_or_else(|why| panic!("{why}: {said}"));
-    let state = answer["state"].as_str().unwrap_or_else(|| panic!("{said}"));
+    let output = site.cli(&["site", "anycast", "-o", "json"]);
+    let answer: Value = serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{why}: {output}"));
+    let state = answer["state"].as_str().unwrap_or_else(|| panic!("{output}"));
     let codes = [("announce", Some(0)), ("withdraw", Some(1)), ("last_resort", Some(5))];
-    assert!(codes.contains(&(state, said.code)), "{:?}: {said}", said.code);
+    assert!(codes.contains(&(state, output.code)), "{:?}: {output}", output.code);
     format!("{state} {}", answer["cause"].as_str().unwrap())
 }
 
@@ -57,18 +57,18 @@ pub fn until_all_announce(sites: &[Daemon]) {
     });
 }
 
-pub fn drain(at: &Daemon, site: &str, more: &[&str]) -> Said {
+pub fn drain(at: &Daemon, site: &str, more: &[&str]) -> CommandOutput {
     let order = ["site", "drain", site, "--expires", "1h", "--reason", "kernel", "--owner", "ada"];
     at.cli(&[&order, more].concat())
 }
 
-pub fn release(at: &Daemon, site: &str) -> Said {
+pub fn release(at: &Daemon, site: &str) -> CommandOutput {
     at.cli(&["site", "release", site, "--reason", "done", "--owner", "bob"])
 }
 
 #[track_caller]
-pub fn assert_says(said: &Said, code: i32, text: &str) {
-    assert!(said.code == Some(code) && said.to_string().contains(text), "{:?}: {said}", said.code);
+pub fn assert_says(output: &CommandOutput, code: i32, text: &str) {
+    assert!(output.code == Some(code) && output.to_string().contains(text), "{:?}: {output}", output.code);
 }
 
 pub fn signal(pid: u32, signal: Signal) {
@@ -83,7 +83,7 @@ impl Successor {
     #[track_caller]
     pub fn of(site: &Daemon) -> Self {
         let before = advice(site);
-        let (said, seen) = std::thread::scope(|scope| {
+        let (output, seen) = std::thread::scope(|scope| {
             let upgrade = scope.spawn(|| site.cli(&["upgrade"]));
             let mut seen = Vec::new();
             while !upgrade.is_finished() {
@@ -91,7 +91,7 @@ impl Successor {
             }
             (upgrade.join().unwrap(), seen)
         });
-        assert!(said.succeeded(), "{said}");
+        assert!(output.succeeded(), "{output}");
         let successor =
             Self(site.event("daemon.succeeded")["successor"].as_u64().unwrap().try_into().unwrap());
         assert!(seen.iter().chain([&advice(site)]).all(|it| *it == before), "{before}: {seen:?}");

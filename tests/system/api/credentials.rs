@@ -67,8 +67,8 @@ fn a_reload_revokes_on_open_connections_and_cannot_be_rolled_back() {
         body.len()
     ));
     let refuses_a_trial = |what: &str| {
-        let said = site.daemon.cli(&["reload", "--confirm-within", "5m"]);
-        assert!(!said.succeeded() && said.to_string().contains(what), "{said}");
+        let output = site.daemon.cli(&["reload", "--confirm-within", "5m"]);
+        assert!(!output.succeeded() && output.to_string().contains(what), "{output}");
         site.reload();
     };
     site.daemon.write("pointsman.yaml", &without);
@@ -124,7 +124,7 @@ fn client_certificates_are_verified_for_each_request() {
     }
     site.daemon.write("carol.pem", &carol);
     let (ca, pem) = (site.path("ca.pem"), site.path("carol.pem"));
-    let said = site.daemon.cli(&[
+    let output = site.daemon.cli(&[
         "api",
         "whoami",
         "--server",
@@ -134,7 +134,7 @@ fn client_certificates_are_verified_for_each_request() {
         "--client-certificate",
         &pem,
     ]);
-    assert!(said.out.starts_with("carol (credential carol)\nrole alice: read, "), "{said}");
+    assert!(output.out.starts_with("carol (credential carol)\nrole alice: read, "), "{output}");
 
     let mut client = connect(&carol);
     assert_eq!(client.ask(WHOAMI, "", "").status, 200);

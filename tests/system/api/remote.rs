@@ -88,8 +88,8 @@ fn an_order_without_an_answer_is_not_sent_again() {
             let _ = StreamOwned::new(session, stream.unwrap()).read(&mut [0; 4096]);
         }
     });
-    let said = site.remote(&servers, "alice", &["dial", "shop", "us=1", "--reason", "test"]);
-    assert!(said.code == Some(3) && said.to_string().contains("outcome is unknown"), "{said}");
+    let output = site.remote(&servers, "alice", &["dial", "shop", "us=1", "--reason", "test"]);
+    assert!(output.code == Some(3) && output.to_string().contains("outcome is unknown"), "{output}");
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
     assert!(site.remote(&servers, "alice", &["api", "whoami"]).succeeded(), "a read is repeated");
 }
@@ -104,10 +104,10 @@ fn the_listener_is_handed_over_by_an_upgrade() {
         }
     }
     let mut site = Site::start("api-upgrade", &[("alice", OPERATOR)], "");
-    let said = site.remote(&site.api, "alice", &["upgrade"]);
+    let output = site.remote(&site.api, "alice", &["upgrade"]);
     let control = std::os::unix::net::UnixStream::connect(site.daemon.control()).unwrap();
     let _successor = Successor(rustix::net::sockopt::socket_peercred(&control).unwrap().pid);
-    assert!(said.succeeded(), "{said}");
+    assert!(output.succeeded(), "{output}");
     assert!(site.daemon.ends_well());
     assert_eq!(site.connect().ask("GET /v1/status", &site.bearer("alice"), "").status, 200);
 }

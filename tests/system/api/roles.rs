@@ -333,7 +333,7 @@ fn errors_in_roles_and_credentials_are_reported() {
         ("clients.pem", "move.yaml", "no certificate in it"),
     ] {
         site.daemon.write("pointsman.yaml", &valid.replace(from, to));
-        let said = site.daemon.cli(&["check"]);
-        assert!(said.code == Some(1) && said.to_string().contains(message), "{to}: {said}");
+        let output = site.daemon.cli(&["check"]);
+        assert!(output.code == Some(1) && output.to_string().contains(message), "{to}: {output}");
     }
 }

@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, Said, binary, complete};
+use crate::common::daemon::{CommandOutput, Daemon, binary, complete};
 use crate::common::{ports, until};
 
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -133,8 +133,8 @@ api:
 
     #[track_caller]
     pub fn reload(&self) {
-        let said = self.daemon.cli(&["reload"]);
-        assert!(said.succeeded(), "{said}");
+        let output = self.daemon.cli(&["reload"]);
+        assert!(output.succeeded(), "{output}");
     }
 
     /// The header with the token of a role.
@@ -173,7 +173,7 @@ api:
     }
 
     /// Runs a command with the token of a role, and without a configuration.
-    pub fn remote(&self, servers: &str, role: &str, arguments: &[&str]) -> Said {
+    pub fn remote(&self, servers: &str, role: &str, arguments: &[&str]) -> CommandOutput {
         let (ca, token) = (self.path("ca.pem"), self.path(&format!("{role}.token")));
         let options = ["-c", "/nowhere", "--server", servers, "--server-ca", &ca, "--token-file", &token];
         binary().args(options).args(arguments).output().unwrap().into()

@@ -114,9 +114,9 @@ fn a_dead_address_does_not_hide_one_that_replies() {
     let mut command = pair.0.on(0, "sh");
     command.args(["-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]).arg(&hosts);
     command.args([daemon::BINARY, "--config"]).arg(&file).args(["probe", "eu/reach/icmp"]);
-    let said = command.output().unwrap();
-    let out = String::from_utf8_lossy(&said.stdout);
-    assert!(out.contains("both.example → 2001:db8::9, 10.77.0.2"), "{said:?}");
+    let output = command.output().unwrap();
+    let out = String::from_utf8_lossy(&output.stdout);
+    assert!(out.contains("both.example → 2001:db8::9, 10.77.0.2"), "{output:?}");
     assert!(out.contains("no echo from 2001:db8::9 to 3 requests in "), "{out}");
     assert!(out.contains("  pass: 3 of 3 echoes"), "{out}");
 }
@@ -137,19 +137,19 @@ fn a_ping_without_permission_suggests_a_working_fix() {
         command.args(["--bounding-set=-all", "--inh-caps=-all", daemon::BINARY, "--config"]);
         command.arg(&file).args(["probe", "eu/reach/icmp"]).output().unwrap()
     };
-    let said = probe();
-    let out = String::from_utf8_lossy(&said.stdout);
-    assert!(out.contains("  unknown: cannot ping 127.0.0.1: permission denied"), "{said:?}");
+    let output = probe();
+    let out = String::from_utf8_lossy(&output.stdout);
+    assert!(out.contains("  unknown: cannot ping 127.0.0.1: permission denied"), "{output:?}");
     assert!(
         out.contains("net.ipv4.ping_group_range=\"0 2147483647\"") && out.contains("CAP_NET_RAW"),
         "{out}"
     );
-    assert_eq!(said.status.code(), Some(3));
+    assert_eq!(output.status.code(), Some(3));
     // The fix that the message suggests works.
     pair.allow("0 2147483647");
-    let said = probe();
-    assert!(String::from_utf8_lossy(&said.stdout).contains("  pass: 3 of 3 echoes"), "{said:?}");
-    assert!(said.status.success());
+    let output = probe();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("  pass: 3 of 3 echoes"), "{output:?}");
+    assert!(output.status.success());
 }
 
 #[tokio::test]

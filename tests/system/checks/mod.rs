@@ -44,18 +44,27 @@ async fn run(kind: CheckKind) -> Finding {
 }
 
 #[track_caller]
-fn fails(finding: Finding, words: &str) {
-    assert!(matches!(&finding, Finding::Fail(found) if found.contains(words)), "{finding:?}, not {words}");
+fn fails(finding: Finding, description: &str) {
+    assert!(
+        matches!(&finding, Finding::Fail(found) if found.contains(description)),
+        "{finding:?}, not {description}"
+    );
 }
 
 #[track_caller]
-fn passes(finding: Finding, words: &str) {
-    assert!(matches!(&finding, Finding::Pass(found) if found.contains(words)), "{finding:?}, not {words}");
+fn passes(finding: Finding, description: &str) {
+    assert!(
+        matches!(&finding, Finding::Pass(found) if found.contains(description)),
+        "{finding:?}, not {description}"
+    );
 }
 
 #[track_caller]
-fn unknown(finding: Finding, words: &str) {
-    assert!(matches!(&finding, Finding::Unknown(found) if found.contains(words)), "{finding:?}, not {words}");
+fn unknown(finding: Finding, description: &str) {
+    assert!(
+        matches!(&finding, Finding::Unknown(found) if found.contains(description)),
+        "{finding:?}, not {description}"
+    );
 }
 
 fn at(host: &str, port: u16) -> HostPort {

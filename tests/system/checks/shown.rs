@@ -49,8 +49,8 @@ fn shows_the_result_of_each_phase() {
     std::fs::write(&file, configuration(&nginx, ports::free())).unwrap();
     let run = |arguments: &[&str]| daemon::pointsman(&file, &[&["probe"], arguments].concat());
 
-    let said = run(&["eu-west/service/http"]);
-    assert_eq!(said.code, Some(0), "{}{}", said.out, said.err);
+    let printed = run(&["eu-west/service/http"]);
+    assert_eq!(printed.code, Some(0), "{}{}", printed.out, printed.err);
     for words in [
         "eu-west/service/http\n",
         "resolve    localhost → ",
@@ -63,33 +63,33 @@ fn shows_the_result_of_each_phase() {
         "answer     HTTP/2.0, status 200 OK",
         "  pass: status 200 in ",
     ] {
-        assert!(said.out.contains(words), "no `{words}` in\n{}", said.out);
+        assert!(printed.out.contains(words), "no `{words}` in\n{}", printed.out);
     }
 
     // Probes everything below a name. The exit code is that of the worst result, and a failure is worse than
     // a check that could not measure.
-    let said = run(&["eu-west/reach"]);
-    assert_eq!(said.code, Some(0), "{}{}", said.out, said.err);
-    assert_eq!(said.out.matches("  pass: ").count(), 2, "{}", said.out);
-    let said = run(&["eu-west/service"]);
-    assert_eq!(said.code, Some(1), "{}{}", said.out, said.err);
-    assert!(said.out.contains("  fail: more than 1 redirects"), "{}", said.out);
-    assert!(said.out.contains("  unknown: `/bin/sh` exited with 3"), "{}", said.out);
+    let printed = run(&["eu-west/reach"]);
+    assert_eq!(printed.code, Some(0), "{}{}", printed.out, printed.err);
+    assert_eq!(printed.out.matches("  pass: ").count(), 2, "{}", printed.out);
+    let printed = run(&["eu-west/service"]);
+    assert_eq!(printed.code, Some(1), "{}{}", printed.out, printed.err);
+    assert!(printed.out.contains("  fail: more than 1 redirects"), "{}", printed.out);
+    assert!(printed.out.contains("  unknown: `/bin/sh` exited with 3"), "{}", printed.out);
     assert_eq!(run(&["eu-west/service/exec"]).code, Some(3));
 
-    let said = run(&["eu-west/service/prometheus"]);
+    let printed = run(&["eu-west/service/prometheus"]);
     for words in ["  request    POST http://127.0.0.1:", "/api/v1/query for up\n", "  answer     status "] {
-        assert!(said.out.contains(words), "no `{words}` in\n{}", said.out);
+        assert!(printed.out.contains(words), "no `{words}` in\n{}", printed.out);
     }
     // Control characters in a target's output are escaped, so that it cannot change the terminal.
-    let said = run(&["eu-west/service/exec-2"]);
-    assert!(said.out.contains("all\\x1b[2Jfine"), "{}", said.out);
-    assert!(said.out.contains("\\x1b]0;mine\\x07\\u{202e}"), "{}", said.out);
-    assert!(!said.out.contains(|char: char| char.is_control() && char != '\n'), "{:?}", said.out);
+    let printed = run(&["eu-west/service/exec-2"]);
+    assert!(printed.out.contains("all\\x1b[2Jfine"), "{}", printed.out);
+    assert!(printed.out.contains("\\x1b]0;mine\\x07\\u{202e}"), "{}", printed.out);
+    assert!(!printed.out.contains(|char: char| char.is_control() && char != '\n'), "{:?}", printed.out);
 
     // A cluster check shows the answer of each voter.
-    let said = run(&["sessions", "--output", "json"]);
-    let groups: Value = serde_json::from_str(&said.out).unwrap();
+    let printed = run(&["sessions", "--output", "json"]);
+    let groups: Value = serde_json::from_str(&printed.out).unwrap();
     let voters = groups[0]["voters"].as_array().unwrap();
     assert_eq!(groups[0]["group"], "sessions/eu-west");
     assert_eq!(voters.len(), 3);
@@ -97,11 +97,11 @@ fn shows_the_result_of_each_phase() {
         assert_eq!(voter["says"], "refused");
         assert!(voter["words"].as_str().unwrap().starts_with("connection refused by 127.0.0."), "{voter}");
     }
-    assert_ne!(said.code, Some(0));
+    assert_ne!(printed.code, Some(0));
     assert_ne!(groups[0]["standing"], "quorum");
 
-    let said = run(&["eu-west/reach/tcp", "--output", "json"]);
-    let checks: Value = serde_json::from_str(&said.out).unwrap();
+    let printed = run(&["eu-west/reach/tcp", "--output", "json"]);
+    let checks: Value = serde_json::from_str(&printed.out).unwrap();
     assert_eq!(checks[0]["finding"], "pass");
     let phases: Vec<&str> = checks[0]["phases"]
         .as_array()
@@ -122,9 +122,9 @@ fn shows_the_result_of_each_phase() {
     assert!(output.status.success(), "{output:?}");
 
     // A name that does not exist.
-    let said = run(&["eu-west/service/htp"]);
-    assert_eq!(said.code, Some(1));
-    assert!(said.err.contains("did you mean `eu-west/service/http`?"), "{}", said.err);
+    let printed = run(&["eu-west/service/htp"]);
+    assert_eq!(printed.code, Some(1));
+    assert!(printed.err.contains("did you mean `eu-west/service/http`?"), "{}", printed.err);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn invalid_checks_are_reported_as_configuration_errors() {
             Err(diagnostics) => diagnostics.render(false),
         }
     };
-    for (check, words) in [
+    for (check, description) in [
         (r#"tcp: {address: "a:1", send: x}"#, "`send` needs `expect`"),
         (r#"tcp: {address: "a:1", expect: {equals: x}}"#, "has no defined end"),
         (r#"tcp: {address: "a:1", expect: {matches: "("}}"#, "is not a regular expression"),
@@ -179,6 +179,6 @@ fn invalid_checks_are_reported_as_configuration_errors() {
         (r#"exec: {argv: [a], codes: posix}"#, "posix"),
     ] {
         let told = diagnostics(check);
-        assert!(told.contains(words), "{check}: no `{words}` in\n{told}");
+        assert!(told.contains(description), "{check}: no `{description}` in\n{told}");
     }
 }

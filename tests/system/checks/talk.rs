@@ -94,12 +94,12 @@ async fn reports_the_unexpected_text_that_it_received() {
     .await;
     fails(run(talk(reset.port(), "PING\r\n", "+PONG")).await, "closed the connection without an answer");
     // The expected text, followed by a reset at once: the check passes.
-    let said = Server::start(|mut stream: TcpStream| async move {
+    let output = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 16]).await;
         let _ = stream.write_all(b"+PONG\r\n").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
         let _ = socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO));
     })
     .await;
-    passes(run(talk(said.port(), "PING\r\n", "+PONG")).await, "heard `+PONG`");
+    passes(run(talk(output.port(), "PING\r\n", "+PONG")).await, "heard `+PONG`");
 }

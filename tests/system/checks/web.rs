@@ -69,9 +69,9 @@ async fn uses_the_configured_http_version() {
     fails(see(clear(nginx.plain, V2)).await, "does not speak HTTP/2");
     fails(see(clear(nginx.h2c, V1_1)).await, "does not speak HTTP");
     // The result shows the duration of each phase.
-    let Finding::Pass(words) = see(secure(nginx.tls, V2)).await else { panic!() };
+    let Finding::Pass(description) = see(secure(nginx.tls, V2)).await else { panic!() };
     for phase in ["connect ", "TLS ", "first byte "] {
-        assert!(words.contains(phase), "{words}");
+        assert!(description.contains(phase), "{description}");
     }
 }
 
@@ -166,10 +166,10 @@ async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
         }
     })
     .await;
-    let Finding::Pass(words) = see(HttpCheck { redirects: 1, ..http(&slow.url("/")) }).await else {
+    let Finding::Pass(description) = see(HttpCheck { redirects: 1, ..http(&slow.url("/")) }).await else {
         panic!()
     };
-    assert!(words.contains("(connect ") && !words.contains("resolve "), "{words}");
+    assert!(description.contains("(connect ") && !description.contains("resolve "), "{description}");
     fails(see(check("/nowhere", 5)).await, "connection refused by 127.0.0.1:1 (redirected there by ");
     fails(see(check("/odd", 5)).await, "neither http:// nor https://");
     // An expected redirect status is the answer, and is not followed.

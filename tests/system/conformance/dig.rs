@@ -149,10 +149,10 @@ fn output_matches_dig() {
         let theirs = String::from_utf8(command.output().unwrap().stdout).unwrap();
         let zone = daemon.directory().join("example.com.zone");
         let arguments = [&["query", "--zone", zone.to_str().unwrap(), name, rtype][..], to_us].concat();
-        let said = pointsman(Path::new("/nowhere"), &arguments);
-        assert!(said.succeeded(), "{arguments:?}: {said}");
-        let (theirs, ours) = (body(&theirs), body(&said.out));
-        assert!(ours.contains("->>HEADER<<-"), "{said}");
+        let output = pointsman(Path::new("/nowhere"), &arguments);
+        assert!(output.succeeded(), "{arguments:?}: {output}");
+        let (theirs, ours) = (body(&theirs), body(&output.out));
+        assert!(ours.contains("->>HEADER<<-"), "{output}");
         if ours != theirs {
             wrong.push(format!("{name} {rtype} {to_us:?}\nwe:\n{ours}\ndig:\n{theirs}\n"));
         }
@@ -181,9 +181,9 @@ fn json_output_describes_the_reply() {
     std::fs::write(&zone, ZONE).unwrap();
     let zone = zone.to_str().unwrap();
     let arguments = ["query", "--zone", zone, "lab.example.com", "NS", "--output", "json", "--dnssec"];
-    let said = pointsman(Path::new("/nowhere"), &arguments);
-    assert!(said.succeeded(), "{said}");
-    let json: serde_json::Value = serde_json::from_str(&said.out).unwrap();
+    let output = pointsman(Path::new("/nowhere"), &arguments);
+    assert!(output.succeeded(), "{output}");
+    let json: serde_json::Value = serde_json::from_str(&output.out).unwrap();
     assert_eq!((&json["status"], &json["transport"]), (&"NOERROR".into(), &"udp".into()));
     assert_eq!(json["flags"], serde_json::json!(["qr"]), "a referral has no authority");
     assert_eq!(json["edns"]["dnssec_ok"], true);
@@ -211,9 +211,9 @@ fn a_file_without_an_origin_gets_a_hint_to_name_the_apex() {
         let file = daemon.directory().join(name);
         let arguments =
             [&["query", "--zone", file.to_str().unwrap(), "www.example.com", "A"][..], more].concat();
-        let said = pointsman(Path::new("/nowhere"), &arguments);
-        assert!(!said.succeeded(), "{name}: {said}");
-        said.err.contains("--origin")
+        let output = pointsman(Path::new("/nowhere"), &arguments);
+        assert!(!output.succeeded(), "{name}: {output}");
+        output.err.contains("--origin")
     };
     let soa = "@ 300 SOA ns1.example.org. h.example.org. 1 1h 10m 2w 30\n@ 300 NS ns1.example.org.\n";
     let broken = "www 300 AAA 192.0.2.1\n";

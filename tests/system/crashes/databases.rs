@@ -241,8 +241,8 @@ struct Bootstrap(Scene<Galera>);
 
 impl Bootstrap {
     fn is(&self, status: &str) -> bool {
-        let said = self.0.system.sql(self.0.scratch.path(), 0, "SHOW STATUS LIKE 'wsrep_cluster_status'");
-        said.is_some_and(|said| said.ends_with(&format!("\t{status}")))
+        let output = self.0.system.sql(self.0.scratch.path(), 0, "SHOW STATUS LIKE 'wsrep_cluster_status'");
+        output.is_some_and(|output| output.ends_with(&format!("\t{status}")))
     }
 }
 

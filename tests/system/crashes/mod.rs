@@ -151,7 +151,7 @@ impl<S: System> Site<S> {
             Victim::Agent => self.agents[way as usize].as_ref().unwrap().pid(),
         };
         self.proxy.arm(pid, point);
-        let said = self.daemon.cli(&[
+        let output = self.daemon.cli(&[
             "workflow",
             "run",
             &format!("{way:?}"),
@@ -160,7 +160,7 @@ impl<S: System> Site<S> {
             "--reason",
             "test",
         ]);
-        assert!(said.succeeded() || self.proxy.has_killed(), "{said}");
+        assert!(output.succeeded() || self.proxy.has_killed(), "{output}");
         let (mut restarted, mut approved) = (false, false);
         until("the execution to succeed", PATIENCE, || {
             if self.proxy.has_killed() && !std::mem::replace(&mut restarted, true) {

@@ -54,10 +54,12 @@ pub(super) async fn writes_are_approved_and_saved(program: &Path) {
     let attempt = || perform(approved(stage("east"), &question));
 
     // A move has the server or the writer, even with an older token.
-    for (server, words) in [(east, "a later attempt is running"), (west, "another stage is acting on west")] {
+    for (server, description) in
+        [(east, "a later attempt is running"), (west, "another stage is acting on west")]
+    {
         let mut promotion = Client::open(server.port).unwrap();
         promotion.ask("CLIENT SETNAME pointsman-lock-1.1").unwrap();
-        not_applied(attempt().await, Retry::Backoff, words);
+        not_applied(attempt().await, Retry::Backoff, description);
         promotion.ask("CLIENT SETNAME over").unwrap();
         is_untouched(east);
     }

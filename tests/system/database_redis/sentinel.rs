@@ -106,10 +106,10 @@ impl Regions {
     }
 
     /// A move to west and the readiness test both name the problem, and nothing changes.
-    async fn is_refused(&self, words: &str) {
-        not_applied(apply(PROMOTE, self.writer(1)).await, Retry::Backoff, words);
+    async fn is_refused(&self, description: &str) {
+        not_applied(apply(PROMOTE, self.writer(1)).await, Retry::Backoff, description);
         let found = obstacles(self.writer(1)).await;
-        assert!(found.contains(words), "{found}");
+        assert!(found.contains(description), "{found}");
         assert!(self.servers[0].accepts_writes());
         assert_eq!(self.sentinels[0][0].monitors(), Some(self.servers[0].port));
     }

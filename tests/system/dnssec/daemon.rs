@@ -117,13 +117,13 @@ zones: [{{name: gtm.example.com, file: gtm.example.com.zone{dnssec}}}]
         ))
     };
     daemon.write("pointsman.yaml", &config(", dnssec: {}"));
-    let said = daemon.cli(&["check"]);
+    let output = daemon.cli(&["check"]);
     assert!(
-        !said.succeeded()
-            && said.to_string().contains("a record of type DNSKEY in a zone that is signed here"),
-        "{said}"
+        !output.succeeded()
+            && output.to_string().contains("a record of type DNSKEY in a zone that is signed here"),
+        "{output}"
     );
     daemon.write("pointsman.yaml", &config(""));
-    let said = daemon.cli(&["check"]);
-    assert!(!said.to_string().contains("signed here"), "{said}");
+    let output = daemon.cli(&["check"]);
+    assert!(!output.to_string().contains("signed here"), "{output}");
 }

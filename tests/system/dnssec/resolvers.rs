@@ -312,15 +312,15 @@ fn delv_validates_every_state() {
             command.args(["-4", "@127.0.0.1", "-p", &running.address.port().to_string(), "-a"]).arg(&anchor);
             command.args(["+root=example.com", "+vtrace", text, "-t", &rtype.to_string()]);
             let output = command.output().unwrap();
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
+            let printed = String::from_utf8_lossy(&output.stdout).into_owned();
             let what =
-                format!("{state}: {text} {rtype}\n{said}\n{}", String::from_utf8_lossy(&output.stderr));
+                format!("{state}: {text} {rtype}\n{printed}\n{}", String::from_utf8_lossy(&output.stderr));
             if state.ends_with("servfail") && ![15, 16].contains(&rtype.0) {
-                assert!(!said.contains("validated"), "{what}");
+                assert!(!printed.contains("validated"), "{what}");
                 continue;
             }
-            assert!(said.contains("fully validated"), "{what}");
-            assert!(!said.contains("; unsigned answer"), "{what}");
+            assert!(printed.contains("fully validated"), "{what}");
+            assert!(!printed.contains("; unsigned answer"), "{what}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::common::daemon::{Daemon, Said, command_of, complete, tested};
+use crate::common::daemon::{CommandOutput, Daemon, command_of, complete, tested};
 use crate::common::mysql_pair::Server;
 use crate::common::postgres::{Postgres, query};
 use crate::common::shop::Shop;
@@ -214,7 +214,7 @@ stages:
         self.daemon.start_by(command_of(&self.program));
     }
 
-    pub fn cli(&self, arguments: &[&str]) -> Said {
+    pub fn cli(&self, arguments: &[&str]) -> CommandOutput {
         let mut command = command_of(&self.program);
         command.arg("--config").arg(self.daemon.config()).args(arguments).output().unwrap().into()
     }
@@ -231,16 +231,16 @@ stages:
     /// Gives an order, which must be accepted.
     #[track_caller]
     pub fn order(&self, arguments: &[&str]) {
-        let said = self.cli(&[arguments, &["--reason", "test"]].concat());
-        assert!(said.succeeded(), "{arguments:?}: {said}");
+        let output = self.cli(&[arguments, &["--reason", "test"]].concat());
+        assert!(output.succeeded(), "{arguments:?}: {output}");
     }
 
     /// The output of `workflow ready`, which must exit with this code.
     #[track_caller]
     pub fn ready(&self, code: i32) -> String {
-        let said = self.cli(&["workflow", "ready"]);
-        assert_eq!(said.code, Some(code), "{said}");
-        said.out
+        let output = self.cli(&["workflow", "ready"]);
+        assert_eq!(output.code, Some(code), "{output}");
+        output.out
     }
 
     /// The newest execution, or null.

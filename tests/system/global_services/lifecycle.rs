@@ -106,9 +106,10 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
         prepare("objects-upgrade", [&eu.kubeconfig(), &us.kubeconfig()], "", "dns: {open_after: 1m}\n");
     install(&daemon, &tested());
     daemon.start_by(Command::new(program(&daemon)));
-    let said = daemon.cli(&["upgrade"]);
-    assert!(said.succeeded(), "{said}");
-    let _successor = Successor(Pid::from_raw(said.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
+    let output = daemon.cli(&["upgrade"]);
+    assert!(output.succeeded(), "{output}");
+    let _successor =
+        Successor(Pid::from_raw(output.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
     eu.put("globalservices", object("a"));
     until("the successor's watch", PATIENCE, || daemon.log().contains("a.shop answers eu"));
 }

@@ -76,7 +76,7 @@ fn until_answer(daemon: &Daemon, name: &str, wanted: &str) {
 #[track_caller]
 fn until_status_says(daemon: &Daemon, text: &str) {
     let words = || daemon.cli(&["status"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
-    until(text, PATIENCE, || words().contains(text));
+    until(text, PATIENCE, || description().contains(text));
 }
 
 #[track_caller]

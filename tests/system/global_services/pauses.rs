@@ -86,9 +86,10 @@ fn a_successor_keeps_objects_that_arrived_while_it_started() {
     start.write_all(&older).unwrap();
     drop(start);
 
-    let said = upgrade.join().unwrap();
-    assert!(said.succeeded(), "{said}");
-    let _successor = Successor(Pid::from_raw(said.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
+    let output = upgrade.join().unwrap();
+    assert!(output.succeeded(), "{output}");
+    let _successor =
+        Successor(Pid::from_raw(output.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
     assert!(daemon.ends_well());
     until_answer(&daemon, "late", EU);
 }

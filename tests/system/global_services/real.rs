@@ -22,8 +22,8 @@ fn clusters() -> Option<[(Kubernetes, PathBuf); 2]> {
     let admin = eu.admin();
     let install =
         ["install", "pointsman", "--create-namespace", "-n", "dns", "--kubeconfig", admin.to_str()?];
-    let said = helm.run(&install, &json!({"rbac": {"watch": true}}));
-    assert!(said.succeeded(), "{said}");
+    let output = helm.run(&install, &json!({"rbac": {"watch": true}}));
+    assert!(output.succeeded(), "{output}");
     let token =
         eu.ask("POST", "/api/v1/namespaces/dns/serviceaccounts/pointsman/token", &json!({"spec": {}}));
     let of_pod = eu.kubeconfig("pod");

@@ -21,9 +21,9 @@ fn start_with_half_an_object(name: &str) -> (Daemon, Mock, TcpListener) {
 
 #[track_caller]
 fn output(daemon: &Daemon, arguments: &[&str]) -> String {
-    let said = daemon.cli(arguments);
-    assert!(said.succeeded(), "{said}");
-    said.out
+    let printed = daemon.cli(arguments);
+    assert!(printed.succeeded(), "{printed}");
+    printed.out
 }
 
 fn explained(daemon: &Daemon) -> String {

@@ -17,9 +17,9 @@ fn files_dials_and_signatures_work_with_objects() {
         (daemon.config().display().to_string(), std::fs::read_to_string(daemon.config()).unwrap());
     let write = |text: &str| std::fs::write(&path, text).unwrap();
     let succeeds = |arguments: &[&str]| {
-        let said = daemon.cli(arguments);
-        assert!(said.succeeded(), "{said}");
-        said.out
+        let printed = daemon.cli(arguments);
+        assert!(printed.succeeded(), "{printed}");
+        printed.out
     };
     succeeds(&["dial", "n1.shop", "us=100", "--expires", "1h", "--reason", "test"]);
     eu.put("globalservices", object("a"));

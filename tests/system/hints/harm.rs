@@ -162,7 +162,7 @@ fn a_key_without_effect_is_an_error() {
     ] {
         let daemon = Daemon::prepare("hints");
         daemon.write("pointsman.yaml", &text("", &[check.to_owned()]));
-        let said = daemon.cli(&["check"]);
-        assert!(!said.succeeded() && said.err.contains(error), "{}", said.err);
+        let output = daemon.cli(&["check"]);
+        assert!(!output.succeeded() && output.err.contains(error), "{}", output.err);
     }
 }

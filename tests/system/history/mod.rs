@@ -82,8 +82,8 @@ stages:
 /// Runs a command that must succeed.
 #[track_caller]
 fn run(daemon: &Daemon, command: &str) {
-    let said = daemon.cli(&command.split(' ').collect::<Vec<_>>());
-    assert!(said.succeeded(), "{command}: {said}");
+    let output = daemon.cli(&command.split(' ').collect::<Vec<_>>());
+    assert!(output.succeeded(), "{command}: {output}");
 }
 
 /// Runs `move` with an approval.

@@ -100,7 +100,7 @@ fn a_browser_s_measurements_move_its_network() {
     }
     assert_eq!(eu_requests.load(Ordering::Relaxed), VISITS * FETCHES);
 
-    let said = daemon.cli(&[
+    let output = daemon.cli(&[
         "latency",
         "build",
         &log,
@@ -109,8 +109,8 @@ fn a_browser_s_measurements_move_its_network() {
         "--min-samples",
         "1",
     ]);
-    assert!(said.out.contains(" 0 malformed") && !said.out.contains(" 6 valid"), "{said}");
-    let said = daemon.cli(&["latency", "build", &log, "--min-samples", &VISITS.to_string()]);
-    assert!(said.out.contains(" 6 valid"), "{said}");
+    assert!(output.out.contains(" 0 malformed") && !output.out.contains(" 6 valid"), "{output}");
+    let output = daemon.cli(&["latency", "build", &log, "--min-samples", &VISITS.to_string()]);
+    assert!(output.out.contains(" 6 valid"), "{output}");
     until("the daemon to follow the map", PATIENCE, || daemon.addresses(NAME) == [US]);
 }

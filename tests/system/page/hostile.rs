@@ -48,8 +48,8 @@ fn hostile_text_in_every_field_stays_text() {
         &["dial", "www", "us-east=100", "--expires", "1h"],
         &["region", "drain", "eu-west", "--expires", "1h"],
     ] {
-        let said = daemon.cli(&[order, &["--owner", MARKUP, "--reason", MARKUP]].concat());
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&[order, &["--owner", MARKUP, "--reason", MARKUP]].concat());
+        assert!(output.succeeded(), "{output}");
     }
     report(&daemon, "eu-west", "fail", MARKUP);
     let id = daemon.executions()[0].id.to_string();

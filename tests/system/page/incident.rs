@@ -25,8 +25,11 @@ fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
     assert_eq!(browser.texts("tr:has(.state.critical) .name"), ["cart"]);
     assert_eq!(browser.texts("tr:has(.state.good) .name"), ["www"]);
     browser.wait_for(".timeline", "eu-west became unreachable");
-    let said = daemon.cli(&["status", "--problems"]);
-    assert!(said.out.contains(problem) && !said.out.contains("\nwww "), "the command line agrees: {said}");
+    let output = daemon.cli(&["status", "--problems"]);
+    assert!(
+        output.out.contains(problem) && !output.out.contains("\nwww "),
+        "the command line agrees: {output}"
+    );
 
     paste(&daemon, &browser.texts(".waits code")[0]);
     browser.wait_for(".answer.good", "Yes, 2 of 2 services");

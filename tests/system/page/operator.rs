@@ -11,9 +11,9 @@ pub const OPERATOR: &str = "{allow: [read, drain, release, dial, approve]}";
 
 /// Starts the workflow `move`, which two persons must approve. Returns the execution's ID and its question's.
 pub fn ask(site: &Site) -> (String, String) {
-    let said =
+    let output =
         site.daemon.cli(&["workflow", "run", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    assert!(output.succeeded(), "{output}");
     until("the question", PATIENCE, || !site.daemon.executions()[0].decisions.is_empty());
     let execution = site.daemon.executions().remove(0);
     (execution.id.to_string(), execution.decisions[0].question.as_ref().unwrap().to_string())

@@ -23,8 +23,8 @@ const LOSE_FIRST_REPLY: &str = "
 
 #[track_caller]
 fn run(site: &Site, command: &str) {
-    let said = site.daemon.cli(&command.split(' ').chain(["--reason", "meanwhile"]).collect::<Vec<_>>());
-    assert!(said.succeeded(), "{said}");
+    let output = site.daemon.cli(&command.split(' ').chain(["--reason", "meanwhile"]).collect::<Vec<_>>());
+    assert!(output.succeeded(), "{output}");
 }
 
 #[track_caller]

@@ -54,8 +54,9 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
     let Some(mut browser) = Browser::start("page-twenty") else { return };
     let daemon = start_with_services("page-twenty", &TWENTY, 300);
     report(&daemon, "eu-central-1", "fail", "status 500");
-    let said = daemon.cli(&["region", "drain", "eu-west-3", "--expires", "1h", "--reason", "switch upgrade"]);
-    assert!(said.succeeded(), "{said}");
+    let output =
+        daemon.cli(&["region", "drain", "eu-west-3", "--expires", "1h", "--reason", "switch upgrade"]);
+    assert!(output.succeeded(), "{output}");
     browser.open(&daemon, "");
     browser.wait_for(".problems", "15 services still send clients to eu-west-3");
     browser.wait_for(".problems", "15 services send clients to the unhealthy region eu-central-1");

@@ -67,6 +67,6 @@ pub fn service(name: &str, [first, second]: [&str; 2], more: &str) -> String {
 #[track_caller]
 pub fn paste(daemon: &Daemon, command: &str) {
     let words: Vec<_> = command.split(' ').skip(1).map(|word| word.trim_matches('"')).collect();
-    let said = daemon.cli(&words);
-    assert!(said.succeeded(), "{command}: {said}");
+    let output = daemon.cli(&words);
+    assert!(output.succeeded(), "{command}: {output}");
 }

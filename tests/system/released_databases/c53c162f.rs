@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{Store, execution, pair, reserve, run};
 use crate::api::site::{issue, new_ca};
-use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
+use crate::common::daemon::{CommandOutput, Daemon, at_time, binary, tested};
 use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
@@ -58,8 +58,9 @@ fn configurations_are_still_accepted() {
         "check config/shop.yaml",
         "test config/scenarios.yaml --config config/pointsman.yaml",
     ] {
-        let said = Said::from(binary().current_dir(&root).args(arguments.split(' ')).output().unwrap());
-        assert!(said.succeeded(), "{arguments}: {said}");
+        let output =
+            CommandOutput::from(binary().current_dir(&root).args(arguments.split(' ')).output().unwrap());
+        assert!(output.succeeded(), "{arguments}: {output}");
     }
 }
 
@@ -135,8 +136,8 @@ impl Site {
 
     #[track_caller]
     fn order(&self, arguments: &[&str]) {
-        let said = self.daemon.cli(&[arguments, &["--reason", "sample", "--owner", "ops"]].concat());
-        assert!(said.succeeded(), "{said}");
+        let output = self.daemon.cli(&[arguments, &["--reason", "sample", "--owner", "ops"]].concat());
+        assert!(output.succeeded(), "{output}");
     }
 
     /// Reports more load than its target for `eu`, and little for `us`.

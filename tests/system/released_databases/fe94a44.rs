@@ -9,7 +9,7 @@ use pointsman_base::Timestamp;
 use serde_json::Value;
 
 use super::{Store, execution, pair, reserve, run};
-use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
+use crate::common::daemon::{CommandOutput, Daemon, at_time, binary, tested};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
 use crate::common::update::Update;
@@ -43,8 +43,8 @@ fn configurations_are_still_accepted() {
     ] {
         let mut check = binary();
         check.envs(site.map(|site| ("POINTSMAN_SITE", site))).arg("check").arg(root.join(file));
-        let said = Said::from(check.output().unwrap());
-        assert!(said.succeeded(), "{file}: {said}");
+        let output = CommandOutput::from(check.output().unwrap());
+        assert!(output.succeeded(), "{file}: {output}");
     }
 }
 
@@ -93,8 +93,9 @@ impl Site {
 
     #[track_caller]
     fn approve(&self, workflow: &str) {
-        let said = self.daemon.cli(&["workflow", "approve", workflow, "--reason", "gone", "--owner", "ops"]);
-        assert!(said.succeeded(), "{said}");
+        let output =
+            self.daemon.cli(&["workflow", "approve", workflow, "--reason", "gone", "--owner", "ops"]);
+        assert!(output.succeeded(), "{output}");
         let mut execution = Value::Null;
         until("the execution to end or to need an operator", PATIENCE, || {
             execution = self.execution(workflow);

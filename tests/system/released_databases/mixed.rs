@@ -159,9 +159,9 @@ fn the_history_survives_a_downgrade() {
     let start = |daemon: &mut Daemon, program: &Path, owner: &str| {
         daemon.write("pointsman.yaml", &complete(config));
         daemon.start_by(command_of(program));
-        let said =
+        let output =
             daemon.cli(&["region", "hold", "eu", "--expires", "1h", "--owner", owner, "--reason", "test"]);
-        assert!(said.succeeded() && !said.out.contains("not stored"), "{said}");
+        assert!(output.succeeded() && !output.out.contains("not stored"), "{output}");
         moment()
     };
     let before = start(&mut daemon, &tested(), "ada");
@@ -170,8 +170,8 @@ fn the_history_survives_a_downgrade() {
     daemon.stop();
     let during = start(&mut daemon, &released, "bob");
     for command in [&["history"][..], &["explain", "www", "--at", "1s"]] {
-        let said = daemon.cli(command);
-        assert!(said.code == Some(3) && said.err.contains("too old"), "{said}");
+        let output = daemon.cli(command);
+        assert!(output.code == Some(3) && output.err.contains("too old"), "{output}");
     }
     daemon.stop();
     start(&mut daemon, &tested(), "cid");

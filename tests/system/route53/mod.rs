@@ -115,7 +115,7 @@ async fn late_calls_and_refusals() {
     let reads = credentials(&scratch, &moto.reads);
     let wrong = credentials(&scratch, &[moto.changes[0].clone() + "X", "wrong".to_owned()]);
     let forged = credentials(&scratch, &[moto.reads[0].clone(), "wrong".to_owned()]);
-    for (zone, credentials, words) in [
+    for (zone, credentials, description) in [
         (moto.zone.as_str(), reads, "allow `route53:ChangeResourceRecordSets` on hosted zone"),
         ("Z404", self::credentials(&scratch, &moto.changes), "`aws route53 list-hosted-zones` shows"),
         (moto.zone.as_str(), wrong, "this access key does not exist"),
@@ -127,9 +127,9 @@ async fn late_calls_and_refusals() {
             refused.starts_with("NotApplied") && refused.ends_with("retry: Never, shut: None }"),
             "{refused}"
         );
-        assert!(refused.contains(words), "{refused}");
+        assert!(refused.contains(description), "{refused}");
         let found = ready(&op).await;
-        assert!(found.contains(words), "{found}");
+        assert!(found.contains(description), "{found}");
     }
     is_moved();
 }
@@ -254,8 +254,8 @@ workflows: [{{file: move.yaml}}]
             until("the regions to be healthy", PATIENCE, || daemon.health(region) == "healthy");
         }
         gate.send_replace(closed);
-        let said = daemon.cli(&["workflow", "run", "move", "--from", from, "--to", to, "--reason", "test"]);
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&["workflow", "run", "move", "--from", from, "--to", to, "--reason", "test"]);
+        assert!(output.succeeded(), "{output}");
         until("the change to be held", PATIENCE, || held.load(Ordering::SeqCst) == number + 1);
         daemon.kill();
         gate.send_replace(Gate::Open);
@@ -272,6 +272,6 @@ workflows: [{{file: move.yaml}}]
     }
     // Neither the journal nor the log has the keys.
     daemon.stop();
-    let said = daemon.cli(&["workflow", "show", "move"]);
-    assert!(!said.out.contains(&moto.changes[1]) && !daemon.log().contains(&moto.changes[1]), "{said}");
+    let output = daemon.cli(&["workflow", "show", "move"]);
+    assert!(!output.out.contains(&moto.changes[1]) && !daemon.log().contains(&moto.changes[1]), "{output}");
 }

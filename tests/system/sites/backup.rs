@@ -11,15 +11,15 @@ use crate::common::until;
 
 fn back_up(site: &Daemon) -> String {
     let file = site.directory().join("backup.tar.gz").display().to_string();
-    let said = site.cli(&["backup", &file]);
-    assert!(said.succeeded(), "{said}");
+    let output = site.cli(&["backup", &file]);
+    assert!(output.succeeded(), "{output}");
     file
 }
 
 #[track_caller]
 fn restore(site: &mut Daemon, file: &str) {
-    let said = site.cli(&["restore", file]);
-    assert!(said.succeeded(), "{said}");
+    let output = site.cli(&["restore", file]);
+    assert!(output.succeeded(), "{output}");
     site.start();
 }
 

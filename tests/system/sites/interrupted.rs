@@ -3,12 +3,12 @@
 use super::link::LinkState;
 use super::trio::{EU, Trio, US, answer};
 use super::world::PATIENCE;
-use crate::common::daemon::{Said, pointsman};
+use crate::common::daemon::{CommandOutput, pointsman};
 use crate::common::until;
 
 /// Kills the leader between storing and answering an order of site 1, and gives a later order. Returns the reply to the
 /// first one.
-pub fn overtake_unanswered_order(trio: &mut Trio) -> Said {
+pub fn overtake_unanswered_order(trio: &mut Trio) -> CommandOutput {
     let config = trio.sites[1].config();
     // The leader waits a second for this site before it answers.
     trio.sites[2].pause();
@@ -30,7 +30,9 @@ pub fn overtake_unanswered_order(trio: &mut Trio) -> Said {
 async fn an_order_returns_its_stored_result_after_its_leader_has_ended() {
     let Some(mut trio) = Trio::with_three_members() else { return };
     trio.start_all();
-    let kind = |said: Said| serde_json::from_str::<serde_json::Value>(&said.out).unwrap()["kind"].clone();
+    let kind = |output: CommandOutput| {
+        serde_json::from_str::<serde_json::Value>(&output.out).unwrap()["kind"].clone()
+    };
     assert_eq!(kind(overtake_unanswered_order(&mut trio)), "stored");
     assert_eq!(
         kind(trio.sites[1].cli(&["-o", "json", "dial", "nothing", "us=1", "--reason", "test"])),

@@ -89,8 +89,8 @@ async fn history_is_compacted_only_if_the_configuration_allows_it() {
     let Some(mut trio) = Trio::running() else { return };
     let revision = trio.etcd.revision(0).to_string();
     let is_compacted = |trio: &Trio| {
-        let (found, said) = trio.etcd.ctl(0, &["get", "/other", "--rev", &revision]);
-        assert!(found || said.contains("compacted"), "{said}");
+        let (found, output) = trio.etcd.ctl(0, &["get", "/other", "--rev", &revision]);
+        assert!(found || output.contains("compacted"), "{output}");
         !found
     };
     trio.add(1, "new");

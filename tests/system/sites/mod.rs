@@ -36,8 +36,9 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     let Some(mut world) = World::new("sites-orders", MOVE) else { return };
     let leader = world.leader().unwrap();
     let follower = (leader + 1) % 3;
-    let said = world.sites[follower].cli(&["region", "drain", "eu", "--expires", "1h", "--reason", "works"]);
-    assert!(said.out.contains("in force at ams1, fra1, nyc1"), "{said}");
+    let output =
+        world.sites[follower].cli(&["region", "drain", "eu", "--expires", "1h", "--reason", "works"]);
+    assert!(output.out.contains("in force at ams1, fra1, nyc1"), "{output}");
     assert_eq!(world.answers("shop"), ["us"; 3], "in force when it is answered");
     let explain = |name: &str| world.sites[follower].cli(&["explain", name]).out;
     assert!(explain("shop").contains("by its own checks"), "{}", explain("shop"));
@@ -46,8 +47,8 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     let away = (leader + 2) % 3;
     world.sites[away].kill();
     until("the site to be missed", PATIENCE, || !world.sites[leader].status().sites[away].connected);
-    let said = world.sites[leader].cli(&["region", "release", "eu", "--reason", "done"]);
-    assert!(said.out.contains(&format!("{} is disconnected", SITES[away])), "{said}");
+    let output = world.sites[leader].cli(&["region", "release", "eu", "--reason", "done"]);
+    assert!(output.out.contains(&format!("{} is disconnected", SITES[away])), "{output}");
     world.start(away);
     assert_eq!(world.answers("shop"), ["eu"; 3]);
 }
@@ -86,8 +87,8 @@ async fn without_the_store_each_site_answers_and_none_starts_anything() {
     });
     assert!(world.sites[1].status().sites.iter().all(|site| !site.connected), "old reports are not shown");
     let drain = ["region", "drain", "us", "--expires", "1h", "--reason", "alone", "--even-if-empty"];
-    let said = world.sites[1].cli(&drain);
-    assert!(said.out.contains("the order applies only at fra1"), "{said}");
+    let output = world.sites[1].cli(&drain);
+    assert!(output.out.contains("the order applies only at fra1"), "{output}");
     world.sites[1].cli(&["region", "release", "us", "--reason", "back"]);
     world.eu.set_healthy(false);
     until("every site to answer by its own checks", PATIENCE, || world.answers("shop") == ["us"; 3]);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use super::link::LinkState;
 use super::trio::{EU, NAMES, REACTION, TRIGGER, Trio, US, answer, leader_at, throughout, try_add};
 use super::world::{LEASE, PATIENCE};
-use crate::common::daemon::{Said, at_time, tested};
+use crate::common::daemon::{CommandOutput, at_time, tested};
 use crate::common::until;
 use crate::history::{ASKING_WORKFLOW, history, owners, run_and_approve};
 
 /// The sites at which a reply says that the order is in force, and the sites that it names as exceptions.
 #[track_caller]
-fn sites_named(reply: &Said) -> (Vec<&'static str>, Vec<&'static str>) {
+fn sites_named(reply: &CommandOutput) -> (Vec<&'static str>, Vec<&'static str>) {
     let (_, rest) = reply.out.split_once("in force at ").unwrap_or_else(|| panic!("{reply}"));
     let (in_force, exceptions) = rest.split_once(';').unwrap_or((rest, ""));
     let named = |text: &str| NAMES.into_iter().filter(|name| text.contains(name)).collect();

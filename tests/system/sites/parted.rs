@@ -103,8 +103,8 @@ fn survives(world: &World, case: &[Cut], number: usize) -> Result<Duration, Stri
     }
     let reason = |site: usize| format!("case {number} at {}", SITES[site]);
     let refused = |site: usize| {
-        let said = world.dial_own(site, &reason(site));
-        (!said.succeeded()).then(|| format!("{case:?}: {} refuses an order: {said}", SITES[site]))
+        let output = world.dial_own(site, &reason(site));
+        (!output.succeeded()).then(|| format!("{case:?}: {} refuses an order: {output}", SITES[site]))
     };
     let refused: Vec<String> = std::thread::scope(|scope| {
         let orders: Vec<_> = (0..SITES.len()).map(|site| scope.spawn(move || refused(site))).collect();

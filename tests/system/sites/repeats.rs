@@ -2,7 +2,7 @@
 
 use super::trio::{EU, Trio, US, first_release};
 use super::world::PATIENCE;
-use crate::common::daemon::{Daemon, Said, command_of};
+use crate::common::daemon::{CommandOutput, Daemon, command_of};
 use crate::common::until;
 
 const RUN: &str = "workflow run move --from eu --to us";
@@ -12,13 +12,13 @@ stages:
   dial: {agent: dial, spec: {service: shop}}
 ";
 
-fn try_order(site: &Daemon, command: &str) -> Said {
+fn try_order(site: &Daemon, command: &str) -> CommandOutput {
     site.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn assert_fails(said: &Said, code: i32, why: &str) {
-    assert!(said.code == Some(code) && said.err.contains(why), "{said}");
+fn assert_fails(output: &CommandOutput, code: i32, why: &str) {
+    assert!(output.code == Some(code) && output.err.contains(why), "{output}");
 }
 
 /// Waits until a site shows a question other than `old`.
@@ -32,14 +32,14 @@ fn next_question(site: &Daemon, old: &str) -> String {
 async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     let Some(mut trio) = Trio::running() else { return };
     let run = format!("{RUN} --idempotency-key change-17");
-    let said: Vec<Said> = std::thread::scope(|scope| {
+    let output: Vec<CommandOutput> = std::thread::scope(|scope| {
         let run = &run;
         let each = trio.sites.iter().cycle().take(6).map(|site| scope.spawn(move || try_order(site, run)));
         each.collect::<Vec<_>>().into_iter().map(|it| it.join().unwrap()).collect()
     });
-    assert_eq!(said.iter().filter(|it| it.err.contains("was given before")).count(), 5);
-    let said: Vec<String> = said.into_iter().map(|it| it.out).collect();
-    assert!(said[0].starts_with("move-") && said.iter().all(|it| *it == said[0]), "{said:?}");
+    assert_eq!(output.iter().filter(|it| it.err.contains("was given before")).count(), 5);
+    let output: Vec<String> = output.into_iter().map(|it| it.out).collect();
+    assert!(output[0].starts_with("move-") && output.iter().all(|it| *it == output[0]), "{output:?}");
     trio.until_succeeded(1);
     let drain = "region drain eu --expires 1h --idempotency-key change-18";
     assert!(!trio.order(1, &format!("{drain} -o json")).out.contains("repeated"));
@@ -48,7 +48,7 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     trio.sites.iter_mut().for_each(Daemon::start);
     trio.until_connected();
     for site in 0..3 {
-        assert_eq!(trio.order(site, &run).out, said[0]);
+        assert_eq!(trio.order(site, &run).out, output[0]);
     }
     assert!(trio.order(0, &format!("{drain} -o json")).out.contains("\"repeated\": true"));
     trio.until_answer("www", EU);
@@ -73,8 +73,8 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
     trio.order(1, RUN);
     let first = next_question(&trio.sites[1], "");
     for command in [&["workflow", "list"][..], &["workflow", "show", "move"]] {
-        let said = trio.sites[1].cli(command);
-        assert!(said.out.contains(&format!("--question {first}")), "{said}");
+        let output = trio.sites[1].cli(command);
+        assert!(output.out.contains(&format!("--question {first}")), "{output}");
     }
     trio.order(2, "workflow retry move");
     let second = next_question(&trio.sites[1], &first);

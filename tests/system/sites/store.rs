@@ -86,13 +86,13 @@ fn endures(binary: PathBuf) {
 }
 
 fn root(etcd: &Etcd, member: usize, order: &[&str]) {
-    let (done, said) = etcd.ctl(member, &[&["--user", "root:secret"], order].concat());
-    assert!(done, "{order:?}: {said}");
+    let (done, output) = etcd.ctl(member, &[&["--user", "root:secret"], order].concat());
+    assert!(done, "{order:?}: {output}");
 }
 
 fn order(world: &World, site: usize, what: &str) {
-    let said = world.dial_own(site, what);
-    assert!(said.succeeded(), "{what}: {said}");
+    let output = world.dial_own(site, what);
+    assert!(output.succeeded(), "{what}: {output}");
 }
 
 /// Causes a fault while a workflow runs. Afterwards all sites must agree and have the order that one of them gave
@@ -101,8 +101,8 @@ fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str)
     let before = world.sites[0].executions().len();
     let (from, to) = if before.is_multiple_of(2) { ("eu", "us") } else { ("us", "eu") };
     let run = ["workflow", "run", "move", "--from", from, "--to", to, "--reason", what];
-    let said = world.sites[before % MEMBERS].cli(&run);
-    assert!(said.succeeded(), "{what}: {said}");
+    let output = world.sites[before % MEMBERS].cli(&run);
+    assert!(output.succeeded(), "{what}: {output}");
     let site = trouble(world, what);
     let over = now();
     until(&format!("all sites to go on after {what}"), PATIENCE, || {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::link::Link;
 use super::world::PATIENCE;
-use crate::common::daemon::{Daemon, Said, binary, complete};
+use crate::common::daemon::{CommandOutput, Daemon, binary, complete};
 use crate::common::etcd::Etcd;
 use crate::common::shop::Shop;
 use crate::common::{Scratch, find_foreign, now, until};
@@ -222,11 +222,11 @@ services:
 
     /// Gives an order with a reason, which must succeed.
     #[track_caller]
-    pub fn order(&self, site: usize, command: &str) -> Said {
+    pub fn order(&self, site: usize, command: &str) -> CommandOutput {
         let arguments: Vec<&str> = command.split(' ').chain(["--reason", "test"]).collect();
-        let said = self.sites[site].cli(&arguments);
-        assert!(said.succeeded(), "`{command}` at {}: {said}", NAMES[site]);
-        said
+        let output = self.sites[site].cli(&arguments);
+        assert!(output.succeeded(), "`{command}` at {}: {output}", NAMES[site]);
+        output
     }
 
     /// Adds a name by a dynamic update, and waits until all running sites answer it.
@@ -239,9 +239,9 @@ services:
     /// Runs `etcdctl`, which must succeed.
     #[track_caller]
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
-        let (succeeded, said) = self.etcd.ctl(0, arguments);
-        assert!(succeeded, "etcdctl {arguments:?}: {said}");
-        said
+        let (succeeded, output) = self.etcd.ctl(0, arguments);
+        assert!(succeeded, "etcdctl {arguments:?}: {output}");
+        output
     }
 }
 

@@ -8,7 +8,7 @@ use pointsman_decide::view::Status;
 use pointsman_region::Duty;
 use pointsman_workflow::{ExecutionId, State};
 
-use crate::common::daemon::{Daemon, Said, complete};
+use crate::common::daemon::{CommandOutput, Daemon, complete};
 use crate::common::etcd::Etcd;
 use crate::common::net::{Host, Net};
 use crate::common::postgres::Postgres;
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Dials the service that only this site gives orders for.
-    pub fn dial_own(&self, site: usize, reason: &str) -> Said {
+    pub fn dial_own(&self, site: usize, reason: &str) -> CommandOutput {
         self.sites[site].cli(&["dial", SITES[site], "eu=50", "us=50", "--even-if-unfit", "--reason", reason])
     }
 }

@@ -98,8 +98,8 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
 
     let add = format!("update add new.{COUNTED} 60 A 192.0.2.77");
     for site in &sites {
-        let Some(said) = nsupdate(site.dns(), COUNTED, false, &add) else { return };
-        assert_eq!(said, "", "{}", site.log());
+        let Some(output) = nsupdate(site.dns(), COUNTED, false, &add) else { return };
+        assert_eq!(output, "", "{}", site.log());
     }
     until("every site to have the update", Duration::from_secs(1), || same("192.0.2.77").is_some());
 }

@@ -61,11 +61,11 @@ fn a_transfer_matches_the_zone_file() {
     };
     pretty(&lower(&got), &lower(&expected));
     // The number of messages shows that the transfer was split; each message is signed.
-    let said = dig(daemon.dns(), &["a.test", "AXFR", "-y", &key()]).unwrap();
+    let output = dig(daemon.dns(), &["a.test", "AXFR", "-y", &key()]).unwrap();
     let messages: usize =
-        said.split("messages ").nth(1).and_then(|rest| rest.split(',').next()).unwrap().parse().unwrap();
+        output.split("messages ").nth(1).and_then(|rest| rest.split(',').next()).unwrap().parse().unwrap();
     assert!((2..20).contains(&messages), "{messages}");
-    assert!(!said.contains("Couldn't verify"), "{said}");
+    assert!(!output.contains("Couldn't verify"), "{output}");
 }
 
 /// The copy of a zone that is kept for a start with a broken file is complete, whatever record types it has.
@@ -96,8 +96,8 @@ fn pretty(got: &[String], expected: &[String]) {
 fn only_listed_clients_may_transfer_a_zone() {
     let daemon = start("listed", 10, "");
     let dns = daemon.dns();
-    let Some(said) = dig(dns, &["a.test", "AXFR"]) else { return };
-    assert!(said.contains("Transfer failed"), "{said}");
+    let Some(output) = dig(dns, &["a.test", "AXFR"]) else { return };
+    assert!(output.contains("Transfer failed"), "{output}");
     let refused = |arguments: &[&str]| dig(dns, arguments).unwrap();
     let wrong = with_key("transfer-key", "hmac-sha256", WRONG);
     assert!(refused(&["a.test", "AXFR", "-y", &wrong]).contains("BADSIG"), "wrong secret");
@@ -123,21 +123,21 @@ fn signed_queries_get_signed_answers() {
     let daemon = start("signed", 10, "");
     let dns = daemon.dns();
     for transport in ["+notcp", "+tcp"] {
-        let Some(said) = dig(dns, &["host1.a.test", "A", transport, "-y", &key()]) else { return };
-        assert!(said.contains("198.18.0.1") && said.contains("TSIG"), "{said}");
-        assert!(!said.contains("Couldn't verify") && said.contains("NOERROR"), "{said}");
+        let Some(output) = dig(dns, &["host1.a.test", "A", transport, "-y", &key()]) else { return };
+        assert!(output.contains("198.18.0.1") && output.contains("TSIG"), "{output}");
+        assert!(!output.contains("Couldn't verify") && output.contains("NOERROR"), "{output}");
         let wrong = with_key("transfer-key", "hmac-sha256", WRONG);
-        let said = dig(dns, &["host1.a.test", "A", transport, "-y", &wrong]).unwrap();
+        let output = dig(dns, &["host1.a.test", "A", transport, "-y", &wrong]).unwrap();
         assert!(
-            said.contains("BADSIG") && said.contains("NOTAUTH") && !said.contains("198.18.0.1"),
-            "{said}"
+            output.contains("BADSIG") && output.contains("NOTAUTH") && !output.contains("198.18.0.1"),
+            "{output}"
         );
     }
     let Some(mut kdig) = tool("kdig", "knot-dnsutils") else { return };
     let port = dns.port().to_string();
-    let said = kdig.args(["@127.0.0.1", "-p", &port, "-y", &key(), "a.test", "AXFR"]).output().unwrap();
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.contains("host9.a.test.") && !said.contains(";; ERROR"), "{said}");
+    let output = kdig.args(["@127.0.0.1", "-p", &port, "-y", &key(), "a.test", "AXFR"]).output().unwrap();
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.contains("host9.a.test.") && !output.contains(";; ERROR"), "{output}");
 }
 
 /// A NOTIFY for a zone that is not a secondary here still gets an answer (RFC 1996 §3.10).
@@ -146,13 +146,13 @@ fn a_notify_gets_an_answer() {
     let daemon = start("notice", 1, "");
     let port = daemon.dns().port().to_string();
     let Some(mut kdig) = tool("kdig", "knot-dnsutils") else { return };
-    let said = kdig.args(["@127.0.0.1", "-p", &port, "a.test", "NOTIFY=7"]).output().unwrap();
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.contains("opcode: NOTIFY; status: REFUSED"), "{said}");
+    let output = kdig.args(["@127.0.0.1", "-p", &port, "a.test", "NOTIFY=7"]).output().unwrap();
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.contains("opcode: NOTIFY; status: REFUSED"), "{output}");
     let mut kdig = tool("kdig", "knot-dnsutils").unwrap();
-    let said = kdig.args(["@127.0.0.1", "-p", &port, "b.test", "NOTIFY=7"]).output().unwrap();
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.contains("opcode: NOTIFY; status: NOTAUTH"), "{said}");
+    let output = kdig.args(["@127.0.0.1", "-p", &port, "b.test", "NOTIFY=7"]).output().unwrap();
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.contains("opcode: NOTIFY; status: NOTAUTH"), "{output}");
 }
 
 /// One zone is reloaded although another one's file is broken.
@@ -161,30 +161,30 @@ fn a_single_zone_can_be_reloaded() {
     let daemon = start("reload", 3, "");
     daemon.write("a.zone", &zone("a.test", 2, 4, ""));
     daemon.write("child.zone", "rubbish");
-    let said = daemon.cli(&["reload", "--zone", "a.test"]);
-    assert!(said.succeeded() && said.out.contains("a.test"), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "a.test"]);
+    assert!(output.succeeded() && output.out.contains("a.test"), "{output}");
     assert_eq!(daemon.addresses("host3.a.test"), ["198.18.0.3"]);
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"], "served from what was read before");
-    let said = daemon.cli(&["reload", "--zone", "child.a.test"]);
-    assert!(!said.succeeded() && said.err.contains("child.zone:1:"), "{said}");
-    assert!(said.err.contains("the served zone is unchanged"), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "child.a.test"]);
+    assert!(!output.succeeded() && output.err.contains("child.zone:1:"), "{output}");
+    assert!(output.err.contains("the served zone is unchanged"), "{output}");
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"]);
-    let said = daemon.cli(&["reload", "--zone", "b.test"]);
-    assert!(!said.succeeded() && said.err.contains("there is no zone b.test"), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "b.test"]);
+    assert!(!output.succeeded() && output.err.contains("there is no zone b.test"), "{output}");
     let status = daemon.status();
     let shown: Vec<_> =
         status.zones.iter().map(|zone| (zone.name.as_str(), zone.serial, zone.records)).collect();
     assert_eq!(shown, [("a.test.", 2, 7), ("child.a.test.", 7, 6)]);
     // Changed content under the same serial is applied, with a warning that secondaries will not fetch it.
     daemon.write("a.zone", &zone("a.test", 2, 5, ""));
-    let said = daemon.cli(&["reload", "--zone", "a.test"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "a.test"]);
+    assert!(output.succeeded(), "{output}");
     let doubt =
         "the serial in its file is 2, which is not newer than 2: secondary servers will not fetch the change";
-    assert!(said.out.contains(doubt), "{said}");
+    assert!(output.out.contains(doubt), "{output}");
     // Reading the unchanged file again gives no warning.
-    let said = daemon.cli(&["reload", "--zone", "a.test"]);
-    assert!(said.succeeded() && !said.out.contains("not newer"), "{said}");
+    let output = daemon.cli(&["reload", "--zone", "a.test"]);
+    assert!(output.succeeded() && !output.out.contains("not newer"), "{output}");
     assert_eq!(daemon.addresses("host4.a.test"), ["198.18.0.4"]);
     assert!(daemon.log().contains("secondary servers will not fetch the change"), "{}", daemon.log());
 }

@@ -10,8 +10,8 @@ use crate::transfer::secondaries::{SYNC, Secondary, in_sync, serial, setup};
 use crate::transfer::world::{dig, zone};
 
 fn reload(daemon: &Daemon) {
-    let said = daemon.cli(&["reload"]);
-    assert!(said.succeeded(), "{said}");
+    let output = daemon.cli(&["reload"]);
+    assert!(output.succeeded(), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,8 +73,8 @@ async fn secondaries_converge_on_the_daemons_records() {
     // the name.
     for region in ["east", "west"] {
         let why = ["--expires", "1h", "--reason", "a test", "--even-if-empty"];
-        let said = daemon.cli(&[&["region", "drain", region][..], &why].concat());
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&[&["region", "drain", region][..], &why].concat());
+        assert!(output.succeeded(), "{output}");
     }
     until("SERVFAIL", SYNC, || daemon.addresses("shop.d.test").is_empty());
     shop_is(&["192.0.2.1", "192.0.2.2"]);

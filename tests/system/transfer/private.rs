@@ -83,17 +83,17 @@ fn zones_go_out_over_tls() {
     let ca = daemon.directory().join("server.pem").display().to_string();
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
     let (ca, host) = (format!("+tls-ca={ca}"), format!("+tls-hostname={HOST}"));
-    let Some(said) = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]) else { return };
-    assert!(said.contains("XFR size: 2004 records") && said.contains("host1999.a.test."), "{said}");
+    let Some(output) = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]) else { return };
+    assert!(output.contains("XFR size: 2004 records") && output.contains("host1999.a.test."), "{output}");
     daemon.write("a.zone", &zone("a.test", 2, 2001, ""));
     assert!(daemon.cli(&["reload"]).succeeded());
-    let said = dig(tls, &["+tls", &ca, &host, "a.test", "IXFR=1", "-y", &key]).unwrap();
-    assert!(said.contains("XFR size: 5 records") && said.contains("host2000.a.test."), "{said}");
+    let output = dig(tls, &["+tls", &ca, &host, "a.test", "IXFR=1", "-y", &key]).unwrap();
+    assert!(output.contains("XFR size: 5 records") && output.contains("host2000.a.test."), "{output}");
     let Some(mut kdig): Option<Command> = tool("kdig", "knot-dnsutils") else { return };
     let port = tls.port().to_string();
     kdig.args(["@127.0.0.1", "-p", &port, "+tls", &ca, &host, "-y", &key, "a.test", "AXFR"]);
-    let said = String::from_utf8_lossy(&kdig.output().unwrap().stdout).into_owned();
-    assert!(said.contains("host2000.a.test.") && !said.contains(";; ERROR"), "{said}");
+    let output = String::from_utf8_lossy(&kdig.output().unwrap().stdout).into_owned();
+    assert!(output.contains("host2000.a.test.") && !output.contains(";; ERROR"), "{output}");
     // Queries are answered over TLS 1.2 too, but zone transfers are not (RFC 9103 §7.2).
     let name = Name::parse("a.test").unwrap();
     for (version, rcode) in [(&TLS12, Rcode::REFUSED), (&TLS13, Rcode::NOERROR)] {

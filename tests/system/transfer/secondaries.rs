@@ -216,8 +216,8 @@ key transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};
 }
 
 pub fn serial(server: SocketAddr, zone: &str) -> Option<u32> {
-    let said = dig(server, &["+noall", "+answer", zone, "SOA"])?;
-    said.split_whitespace().nth(6)?.parse().ok()
+    let output = dig(server, &["+noall", "+answer", zone, "SOA"])?;
+    output.split_whitespace().nth(6)?.parse().ok()
 }
 
 /// Waits until every secondary has this version of a zone, and compares all records.
@@ -329,9 +329,9 @@ async fn knot_nsd_and_bind_stay_in_sync() {
 
     // A secondary that was away gets all steps in one transfer: dig asks for the changes since serial 2.
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let said = dig(daemon.dns(), &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key]).unwrap();
-    let soas = said.lines().filter(|line| line.contains("SOA")).count();
-    assert_eq!(soas, 4, "one difference, condensed: {said}");
+    let output = dig(daemon.dns(), &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key]).unwrap();
+    let soas = output.lines().filter(|line| line.contains("SOA")).count();
+    assert_eq!(soas, 4, "one difference, condensed: {output}");
 
     // A flip raises the serial; the daemon sends a NOTIFY at once, and answers SOA queries with the new serial.
     let before = serial(daemon.dns(), "d.test").unwrap();

@@ -34,8 +34,12 @@ services:
 ";
 
 fn serial(daemon: &Daemon) -> u32 {
-    let said = dig(daemon.dns(), &["+noall", "+answer", "d.test", "SOA"]).unwrap();
-    said.split_whitespace().nth(6).and_then(|serial| serial.parse().ok()).unwrap_or_else(|| panic!("{said}"))
+    let output = dig(daemon.dns(), &["+noall", "+answer", "d.test", "SOA"]).unwrap();
+    output
+        .split_whitespace()
+        .nth(6)
+        .and_then(|serial| serial.parse().ok())
+        .unwrap_or_else(|| panic!("{output}"))
 }
 
 #[allow(clippy::disallowed_methods, reason = "serials are compared with the clock")]
@@ -62,8 +66,8 @@ fn unixtime_serials_follow_the_clock() {
     assert!((before..=now()).contains(&first), "{first} at {before}");
     // A flip changes the zone, and so does another one within the same second.
     let order = |words: &[&str]| {
-        let said = daemon.cli(&[&["region"], words, &["--reason", "a test"]].concat());
-        assert!(said.succeeded(), "{said}");
+        let output = daemon.cli(&[&["region"], words, &["--reason", "a test"]].concat());
+        assert!(output.succeeded(), "{output}");
     };
     let answers = |address: &str| until(address, PATIENCE, || daemon.addresses("shop.d.test") == [address]);
     order(&["drain", "east", "--expires", "1h"]);
@@ -74,11 +78,11 @@ fn unixtime_serials_follow_the_clock() {
     answers("192.0.2.1");
     let third = serial(&daemon);
     assert!(third > second && third <= now().max(second + 1), "{third} after {second}");
-    let said = dig(daemon.dns(), &["d.test", &format!("IXFR={first}"), "+noall", "+answer"]).unwrap();
-    assert_eq!(said.lines().count(), 4, "there and back, nothing has changed: {said}");
+    let output = dig(daemon.dns(), &["d.test", &format!("IXFR={first}"), "+noall", "+answer"]).unwrap();
+    assert_eq!(output.lines().count(), 4, "there and back, nothing has changed: {output}");
     // Negative answers have the SOA record with the same serial.
-    let said = dig(daemon.dns(), &["+noall", "+authority", "nothing.d.test", "A"]).unwrap();
-    assert!(said.contains(&format!(" {third} 60 5 ")), "{said}");
+    let output = dig(daemon.dns(), &["+noall", "+authority", "nothing.d.test", "A"]).unwrap();
+    assert!(output.contains(&format!(" {third} 60 5 ")), "{output}");
     // A serial in the file that is ahead of the clock is used; one that is behind is not.
     let ahead = now() + 1_000_000;
     for (wanted, file) in [(ahead, ahead), (ahead + 1, 8)] {
@@ -111,9 +115,9 @@ fn the_primary_is_another_site() {
         assert_eq!(daemon.addresses("shop.d.test"), ["192.0.2.1"]);
         assert_eq!(serial(&daemon), 7 + u32::from(hands_out), "the file's, and who counts begins above it");
         for asked in [&["d.test", "AXFR"][..], &["d.test", "IXFR=6"], &["d.test", "IXFR=6", "+notcp"]] {
-            let said = dig(daemon.dns(), &[asked, &["+noall", "+answer"]].concat()).unwrap();
-            assert_eq!(said.contains(" SOA") || said.contains("\tSOA"), hands_out, "{asked:?}: {said}");
-            assert_eq!(said.contains("192.0.2.1"), hands_out && asked.len() == 2, "{asked:?}: {said}");
+            let output = dig(daemon.dns(), &[asked, &["+noall", "+answer"]].concat()).unwrap();
+            assert_eq!(output.contains(" SOA") || output.contains("\tSOA"), hands_out, "{asked:?}: {output}");
+            assert_eq!(output.contains("192.0.2.1"), hands_out && asked.len() == 2, "{asked:?}: {output}");
         }
         let heard = told.recv(&mut [0; 512]);
         assert_eq!(heard.is_ok(), hands_out);

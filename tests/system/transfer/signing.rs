@@ -45,11 +45,11 @@ fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
     let (own, peer) = (ports::free_for_both(), ports::free_for_both());
     let daemon = start("signed-out", own, peer);
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let Some(said) = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]) else { return };
-    assert!(said.contains("Transfer failed") && !said.contains("host1"), "{said}");
+    let Some(output) = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]) else { return };
+    assert!(output.contains("Transfer failed") && !output.contains("host1"), "{output}");
     assert!(daemon.log().contains("`unsigned: true` to transfer it unsigned"), "{}", daemon.log());
-    let said = dig(daemon.dns(), &["b.test", "SOA", "+dnssec"]).unwrap();
-    assert!(said.contains("RRSIG"), "it is signed: {said}");
+    let output = dig(daemon.dns(), &["b.test", "SOA", "+dnssec"]).unwrap();
+    assert!(output.contains("RRSIG"), "it is signed: {output}");
 
     let (serial, records) = fetch(daemon.dns(), "a.test", &["-y", &key]).unwrap();
     assert_eq!((serial, records.len()), (1, 13), "{records:?}");
@@ -80,15 +80,19 @@ fn knot_signs_a_zone_transferred_without_signatures() {
         let mut delv = tool("delv", "bind9-dnsutils").unwrap();
         delv.args(["@127.0.0.1", "-p", &peer.to_string(), "-a"]).arg(&anchors);
         let output = delv.args(["+root=a.test", name, "A"]).output().unwrap();
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(said.contains("fully validated") && said.contains(words), "{said}\n{}", secondary.log());
+        let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(
+            printed.contains("fully validated") && printed.contains(words),
+            "{printed}\n{}",
+            secondary.log()
+        );
     };
     validated("host9.a.test", "198.18.0.9");
     validated("host10.a.test", "negative response");
     // The next version arrives as an incremental transfer, and is signed too.
     daemon.write("a.zone", &zone("a.test", 2, 11, ""));
-    let said = daemon.cli(&["reload", "--zone", "a.test"]);
-    assert!(said.succeeded(), "{said}");
+    let printed = daemon.cli(&["reload", "--zone", "a.test"]);
+    assert!(printed.succeeded(), "{printed}");
     until("the next version", SYNC, || short("host10.a.test", "A").trim() == "198.18.0.10");
     validated("host10.a.test", "198.18.0.10");
     assert_eq!(daemon.metric("pointsman_query_events_total{event=\"transfer_refused\"}"), Some(0.0));

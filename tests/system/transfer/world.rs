@@ -127,13 +127,13 @@ pub fn with_key(name: &str, algorithm: &str, secret: &str) -> String {
 
 /// Serial and records of a zone, by a transfer from a server; `None` if it refuses.
 pub fn fetch(server: SocketAddr, zone: &str, more: &[&str]) -> Option<(u32, BTreeSet<String>)> {
-    let said = dig(server, &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat())?;
-    records(&said)
+    let output = dig(server, &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat())?;
+    records(&output)
 }
 
 /// Serial and records in dig's output.
-pub fn records(said: &str) -> Option<(u32, BTreeSet<String>)> {
-    let lines = said.lines().filter(|line| !line.starts_with(';') && !line.trim().is_empty());
+pub fn records(output: &str) -> Option<(u32, BTreeSet<String>)> {
+    let lines = output.lines().filter(|line| !line.starts_with(';') && !line.trim().is_empty());
     let lines: BTreeSet<String> =
         lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     let soa = lines.iter().find(|line| line.contains(" IN SOA "))?;

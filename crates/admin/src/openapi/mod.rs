@@ -32,9 +32,9 @@ pub(super) fn document(routes: &[Route]) -> Value {
 }
 
 fn operation(route: &Route) -> Value {
-    let words = route.path.split(|char: char| !char.is_ascii_alphanumeric());
-    let words: Vec<_> = words.filter(|word| !word.is_empty() && *word != "v1").collect();
-    let name = if words.is_empty() { "index".to_owned() } else { words.join("_") };
+    let description = route.path.split(|char: char| !char.is_ascii_alphanumeric());
+    let description: Vec<_> = description.filter(|word| !word.is_empty() && *word != "v1").collect();
+    let name = if description.is_empty() { "index".to_owned() } else { description.join("_") };
     let problem = json!({"application/problem+json": {"schema": reference("Problem")}});
     let mut operation = json!({
         "operationId": format!("{}_{name}", route.method),

@@ -62,7 +62,7 @@ fn samples() -> Vec<OrderKind> {
         OrderKind::ResetUpdates { zone: text(), name: Some(text()), rtype: Some(text()) },
         OrderKind::Steer {
             of: Subject::Obligation(ObligationId(1)),
-            word: OrderVerb::Approve,
+            verb: OrderVerb::Approve,
             question: Some(QuestionId(text())),
             even_if,
         },
@@ -105,20 +105,20 @@ fn variants<T: DeserializeOwned>(
         named.insert(name, schema);
         reference
     };
-    let (mut cases, mut words) = (Vec::new(), Vec::new());
+    let (mut cases, mut description) = (Vec::new(), Vec::new());
     for sample in samples {
         let Some((tag, content)) = sample.as_object().and_then(|sample| sample.iter().next()) else {
-            words.push(sample);
+            description.push(sample);
             continue;
         };
-        let name: String = tag.split('_').map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+        let name: String = tag.split('_').map(|verb| verb[..1].to_uppercase() + &verb[1..]).collect();
         let content = match content {
             Value::Object(fields) => add(name.clone(), struct_variant::<T>(tag, fields)),
             other => field(tag, other),
         };
         cases.push(add(name + suffix, record(&json!({tag: content}))));
     }
-    cases.extend((!words.is_empty()).then(|| json!({"type": "string", "enum": words})));
+    cases.extend((!description.is_empty()).then(|| json!({"type": "string", "enum": description})));
     json!({"oneOf": cases})
 }
 

@@ -431,10 +431,10 @@ impl<'a, S: Server> Attempt<'a, S> {
         let writer =
             plan.writer.and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
         let Some((writer, state)) = writer.filter(|_| task.call.act == Act::Apply) else { return };
-        let said = match self.survey.locked(id).await {
+        let message = match self.survey.locked(id).await {
             Ok(session) => session.follow(task, (&task.op.nodes[writer], &state)).await,
             Err(outcome) => Some(outcome.kind_and_text().1.to_owned()),
         };
-        self.report.remarks.extend(said);
+        self.report.remarks.extend(message);
     }
 }

@@ -72,12 +72,13 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
 
     let last_majority = notes.size.map_or(majority, |size| majority.min(size / 2 + 1));
     let (verdict, reason) =
-        if let Some(words) = part.as_ref().and_then(|part| part.split(case, notes, &answered)) {
-            (Standing::SplitBrain, words)
+        if let Some(description) = part.as_ref().and_then(|part| part.split(case, notes, &answered)) {
+            (Standing::SplitBrain, description)
         } else if let Some(span) = hanging {
             evidence.margin = -1;
-            let words = format!("{votes} members answer, and requests that need others have hung for {span}");
-            (Standing::NoQuorum, words)
+            let description =
+                format!("{votes} members answer, and requests that need others have hung for {span}");
+            (Standing::NoQuorum, description)
         } else if let Some(part) = part.as_ref().filter(|_| votes >= majority || read_passed) {
             past.leaderless_since = None;
             notes.size = Some(part.view.size);
@@ -144,8 +145,8 @@ fn committing(
         past.catching_up = Some(CatchUp::To(target));
         let there = members.iter().filter(|(_, facts)| has_caught_up(facts, target)).count();
         if there < majority.min(members.len()) {
-            let words = format!("quorum is back; {there} members have all {target} transactions");
-            return (Standing::Recovering, words);
+            let description = format!("quorum is back; {there} members have all {target} transactions");
+            return (Standing::Recovering, description);
         }
         past.catching_up = None;
     }
@@ -158,15 +159,15 @@ fn committing(
         return (Standing::ReadOnly, format!("membership {} takes no writes: read-only", view.number));
     }
     let stalled = members.iter().filter(|(_, facts)| facts.stalled).count();
-    let mut words =
+    let mut description =
         format!("{} of {} voters are in membership {}", evidence.agreeing, evidence.voters, view.number);
     if evidence.agreeing < majority {
-        words = format!("{words}, of {}, which proved that it commits", view.size);
+        description = format!("{description}, of {}, which proved that it commits", view.size);
     }
     if stalled > 0 {
-        words = format!("{words}; {stalled} held up by flow control");
+        description = format!("{description}; {stalled} held up by flow control");
     }
-    absent.standing_with_margin(is_intact(case, evidence), words)
+    absent.standing_with_margin(is_intact(case, evidence), description)
 }
 
 /// The states of these members, as the system names them.
@@ -185,7 +186,7 @@ fn outside(
 ) -> (Standing, String) {
     let Evidence { voters, reached, agreeing, .. } = *evidence;
     let (states, others) = (states(answered), absent.bracketed());
-    let (words, then) = match agreeing {
+    let (description, then) = match agreeing {
         0 => (
             format!(
                 "{reached} of {voters} voters answer, in no membership that may commit ({states}){others}"
@@ -195,7 +196,7 @@ fn outside(
         // These members report that they commit, and nothing has proved it; others may be out of our sight.
         n => (format!("only {n} of {voters} voters are in one membership{others}"), Standing::Unknown),
     };
-    case.in_time(past.leaderless_for(case.now), words, then)
+    case.in_time(past.leaderless_for(case.now), description, then)
 }
 
 fn lag_max(answered: &[Member<'_>]) -> Option<u64> {

@@ -37,8 +37,8 @@ pub(super) fn stand(
             past.back_in_group(case, region, end);
             within(past, region, best, whole)
         } else if heard.iter().any(|facts| facts.view.is_none()) {
-            let words = format!("its members are not in membership {}", part.view.number);
-            past.out_of_group(case, (region, &local), &words)
+            let description = format!("its members are not in membership {}", part.view.number);
+            past.out_of_group(case, (region, &local), &description)
         } else if !heard.is_empty() {
             (
                 Standing::Unknown,
@@ -67,8 +67,8 @@ fn within(
     if let Some(catch_up) = past.rejoining.get(&region) {
         let target = catch_up.target(*committed);
         if !has_caught_up(facts, target) {
-            let words = format!("back in the group ({state}); {committed} of {target} transactions");
-            return (Standing::Recovering, words);
+            let description = format!("back in the group ({state}); {committed} of {target} transactions");
+            return (Standing::Recovering, description);
         }
         past.rejoining.remove(&region);
     }

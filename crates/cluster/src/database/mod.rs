@@ -74,20 +74,20 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
         ([old], Some((standby, followed))) => {
             let (place, standby) = (case.place(old.0), case.place(*standby));
             let (timeline, newer) = (old.1.timeline, followed.timeline);
-            let words = format!(
+            let description = format!(
                 "{place} accepts writes on timeline {timeline}, and {standby} follows another writer on timeline {newer}"
             );
-            (Standing::SplitBrain, words)
+            (Standing::SplitBrain, description)
         }
         ([one], None) => {
             past.catching_up = None;
             *last_writer = Some(one.0);
             let place = case.place(one.0);
             if one.1.commits_wait {
-                let words =
+                let description =
                     format!("the commits of {place} wait for synchronous standbys that are not there");
                 let lasting = past.leaderless_for(case.now);
-                return waiting(case.in_time(lasting, words, Standing::NoQuorum), evidence);
+                return waiting(case.in_time(lasting, description, Standing::NoQuorum), evidence);
             }
             past.leaderless_since = None;
             if one.1.read_only {
@@ -107,8 +107,9 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
                 let place = case.place(*position);
                 format!("; {place} replicates from another server, and should be read-only: SET GLOBAL read_only = ON")
             });
-            let words = format!("{} all accept writes{}", places.join(" and "), replicas.collect::<String>());
-            (Standing::SplitBrain, words)
+            let description =
+                format!("{} all accept writes{}", places.join(" and "), replicas.collect::<String>());
+            (Standing::SplitBrain, description)
         }
     };
     let regions = match verdict {
@@ -176,7 +177,7 @@ fn no_writer(
         return standing_without_answers("server", absent, &case.round.views);
     }
     let last = writer.map(|position| (&case.round.views[position], case.place(position)));
-    let words = match last {
+    let description = match last {
         Some((NodeView::Refused(_), place)) => format!("the writer {place} refuses connections"),
         Some((NodeView::Answered(Facts::Database(DatabaseFacts { trouble: Some(why), .. })), place)) => {
             format!("{place} {why}, and no other is the writer")
@@ -188,14 +189,15 @@ fn no_writer(
             return (Standing::Unknown, format!("the writer {place} does not answer{error}"));
         }
         None if absent.refused == case.group.members.len() => {
-            let words = "every server refuses connections; it was never seen working: is the address right?";
-            return (Standing::Unknown, words.to_owned());
+            let description =
+                "every server refuses connections; it was never seen working: is the address right?";
+            return (Standing::Unknown, description.to_owned());
         }
         None if absent.refused + answered.len() < case.group.members.len() => {
             past.leaderless_since = None;
             let others = absent.bracketed();
-            let words = format!("the writer may be a server that could not be probed{others}{error}");
-            return (Standing::Unknown, words);
+            let description = format!("the writer may be a server that could not be probed{others}{error}");
+            return (Standing::Unknown, description);
         }
         None => {
             let fenced = answered.iter().find(|(_, facts)| facts.fenced);
@@ -211,7 +213,7 @@ fn no_writer(
             }
         }
     };
-    case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
+    case.in_time(past.leaderless_for(case.now), description, Standing::NoQuorum)
 }
 
 /// Standings of the regions if the writer is gone, or out of sight, and standbys answer. Unlike a raft group
@@ -243,8 +245,8 @@ fn without_writer(
         let member = &case.group.members[position];
         let standing = regions.entry(member.region).or_insert_with(|| (verdict, reason.to_owned()));
         if standby(position) && gone != Some(member.region) {
-            let words = format!("{} is a standby and can be promoted; {reason}", member.endpoint);
-            *standing = (Standing::Degraded, words);
+            let description = format!("{} is a standby and can be promoted; {reason}", member.endpoint);
+            *standing = (Standing::Degraded, description);
         }
     }
     regions
@@ -261,7 +263,7 @@ fn regions(
         let place = &member.endpoint;
         let standing = match view {
             NodeView::Answered(Facts::Database(facts)) if !facts.standby && facts.fenced => {
-                let words = match &facts.trouble {
+                let description = match &facts.trouble {
                     Some(trouble) => format!("{place} {trouble}"),
                     // A fenced MySQL writer is not rewound: its transactions are compared with the new writer's
                     // before it follows.
@@ -270,7 +272,7 @@ fn regions(
                     }
                     None => format!("{place} is fenced and must be rewound"),
                 };
-                (Standing::Degraded, words)
+                (Standing::Degraded, description)
             }
             NodeView::Answered(Facts::Database(facts))
                 if facts.standby && !writer.is_some_and(|(_, writer)| follows(case, facts, writer)) =>

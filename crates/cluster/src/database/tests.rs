@@ -151,13 +151,16 @@ fn every_combination_of_two_to_four() {
             assert_eq!(evidence.reached, count("WRHOFSsNl"), "{states}");
             let writing = count("WROH") > 0 && (expected == SplitBrain || count("H") == 0);
             assert_eq!(evidence.margin >= 0, writing, "{states}");
-            for (state, (standing, words)) in states.chars().zip(judgement.regions.values()) {
+            for (state, (standing, description)) in states.chars().zip(judgement.regions.values()) {
                 // A region that may serve or take over has a server that writes, follows, or can be promoted.
                 let fit = *standing <= Degraded;
-                assert!(!fit || expected <= Degraded || "SsNl".contains(state), "{states}: {state}: {words}");
-                assert!(!fit || !"-?".contains(state), "{states}: {state}: {words}");
+                assert!(
+                    !fit || expected <= Degraded || "SsNl".contains(state),
+                    "{states}: {state}: {description}"
+                );
+                assert!(!fit || !"-?".contains(state), "{states}: {state}: {description}");
                 let sound = expected <= Degraded && (state == 'W' || followed_by.contains(state));
-                assert!(!sound || fit, "{states}: {state}: {words}");
+                assert!(!sound || fit, "{states}: {state}: {description}");
             }
         }
     }
@@ -465,11 +468,11 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
     assert_eq!((judgement.verdict, judgement.evidence.margin), (Standing::Degraded, 0), "{judgement:?}");
     assert_eq!(judgement.regions[&RegionId(0)].0, Standing::Degraded);
     assert_eq!(judgement.regions[&RegionId(2)].0, Standing::Recovering);
-    let (standing, words) = &judgement.regions[&RegionId(3)];
+    let (standing, description) = &judgement.regions[&RegionId(3)];
     assert_eq!(*standing, Standing::Recovering);
     assert!(
-        words.ends_with("does not follow the writer: its applier thread is stopped: Duplicate entry"),
-        "{words}"
+        description.ends_with("does not follow the writer: its applier thread is stopped: Duplicate entry"),
+        "{description}"
     );
     // A replica of a replica does.
     let chain = [restarted(1), mysql(2, None), mysql(3, Some(2)), mysql(4, Some(3))];

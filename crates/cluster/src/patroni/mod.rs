@@ -75,24 +75,25 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PatroniHistory
     let (verdict, reason) = match writers.as_slice() {
         [(position, _)] if waiting => {
             notes.writer = Some(*position);
-            let words = format!("{} is the writer, and its commits wait", case.place(*position));
-            let words = format!("{words} for a synchronous standby that is not there");
-            case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
+            let description = format!("{} is the writer, and its commits wait", case.place(*position));
+            let description = format!("{description} for a synchronous standby that is not there");
+            case.in_time(past.leaderless_for(case.now), description, Standing::NoQuorum)
         }
         [(position, facts)] => {
             past.leaderless_since = None;
             past.catching_up = None;
             notes.writer = Some(*position);
-            let words = format!("{} is the writer; {followers} replicas stream", case.place(*position));
+            let description = format!("{} is the writer; {followers} replicas stream", case.place(*position));
             match (facts.failsafe, facts.paused) {
                 (true, _) => {
-                    (Standing::Degraded, format!("{words}; failsafe mode: the store of leases is lost"))
+                    (Standing::Degraded, format!("{description}; failsafe mode: the store of leases is lost"))
                 }
-                (_, true) => {
-                    (Standing::Degraded, format!("{words}; Patroni is paused: no replica would take over"))
-                }
-                _ if followers == 0 => (Standing::Degraded, words),
-                _ => (Standing::Quorum, words),
+                (_, true) => (
+                    Standing::Degraded,
+                    format!("{description}; Patroni is paused: no replica would take over"),
+                ),
+                _ if followers == 0 => (Standing::Degraded, description),
+                _ => (Standing::Quorum, description),
             }
         }
         [] => no_writer(case, past, notes, &answered, &absent),
@@ -134,8 +135,9 @@ fn no_writer(
         return standing_without_answers("voter", absent, &case.round.views);
     }
     if all_refuse && !past.seen_well {
-        let words = "every member refuses connections; it was never seen working: is the address right?";
-        return (Standing::Unknown, words.to_owned());
+        let description =
+            "every member refuses connections; it was never seen working: is the address right?";
+        return (Standing::Unknown, description.to_owned());
     }
     let last = notes.writer.map(|position| (&case.round.views[position], case.place(position)));
     let spoke = answered.len() + absent.refused;
@@ -148,7 +150,7 @@ fn no_writer(
     let gone = spoke == case.group.members.len() || !knows_of_one;
     let sure =
         gone && (spoke == case.group.members.len() || answered.iter().any(|(_, facts)| facts.unlocked));
-    let (words, lost) = match last {
+    let (description, lost) = match last {
         Some((NodeView::Refused(_), place)) => (format!("the writer {place} refuses connections"), gone),
         Some((NodeView::Answered(Facts::Patroni(facts)), place)) => {
             (format!("{place} is no longer the writer ({}), and no other is", facts.state), gone)
@@ -160,18 +162,18 @@ fn no_writer(
         }
     };
     // If the loss is not certain, the writer may still be running where we cannot see it.
-    let (words, then) = if notes.paused != Some(false) && absent.refused > 0 {
+    let (description, then) = if notes.paused != Some(false) && absent.refused > 0 {
         let was = if notes.paused.is_some() { "was" } else { "may have been" };
         (
-            format!("{words}; Patroni {was} paused, and PostgreSQL may still be running without it"),
+            format!("{description}; Patroni {was} paused, and PostgreSQL may still be running without it"),
             Standing::Unknown,
         )
     } else if lost && absent.hidden() == 0 {
-        (words, Standing::NoQuorum)
+        (description, Standing::NoQuorum)
     } else {
-        (format!("{words}{}", absent.bracketed()), Standing::Unknown)
+        (format!("{description}{}", absent.bracketed()), Standing::Unknown)
     };
-    case.in_time(past.leaderless_for(case.now), words, then)
+    case.in_time(past.leaderless_for(case.now), description, then)
 }
 
 /// Address of a member's REST API as Patroni writes it: `host:port`.
@@ -212,8 +214,8 @@ fn regions(
             });
             match in_it {
                 None => {
-                    let words = "the writer reports that its members have no lease in the store";
-                    past.out_of_group(case, (region, &local), words)
+                    let description = "the writer reports that its members have no lease in the store";
+                    past.out_of_group(case, (region, &local), description)
                 }
                 Some((position, facts)) => {
                     if past.cut_off.remove(&region).is_some() {
@@ -225,8 +227,8 @@ fn regions(
                     };
                     let behind = facts.timeline < reported.timeline || facts.position < target;
                     if position != writer && target > 0 && behind {
-                        let words = format!("back, at {} of {target}", facts.position);
-                        (Standing::Recovering, words)
+                        let description = format!("back, at {} of {target}", facts.position);
+                        (Standing::Recovering, description)
                     } else {
                         past.rejoining.remove(&region);
                         (verdict, reason.to_owned())

@@ -68,8 +68,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
     let (verdict, reason) = if let Some(span) = notes.proofs.fail_throughout(case, claiming()) {
         evidence.margin = -1;
         let (n, how) = (answered.len(), if proven { "are live" } else { "see a majority" });
-        let words = format!("{n} of {members} members answer, and a write has failed for {span}");
-        (Standing::NoQuorum, format!("{words} through all that {how}{}", absent.bracketed()))
+        let description = format!("{n} of {members} members answer, and a write has failed for {span}");
+        (Standing::NoQuorum, format!("{description} through all that {how}{}", absent.bracketed()))
     } else if passed || agreed {
         past.leaderless_since = None;
         past.catching_up = None;
@@ -77,7 +77,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
             // Proven by the write alone: how many more may be lost is not known from here.
             evidence.margin = 0;
         }
-        let words = match (agreed, proven) {
+        let description = match (agreed, proven) {
             (true, true) => format!("{} of {members} nodes are live", side.len()),
             (true, false) => format!("{} of {members} members see each other", side.len()),
             (false, _) => "a write was confirmed by a quorum".to_owned(),
@@ -85,18 +85,18 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         let others = absent.describe();
         let others = if others.is_empty() { others } else { format!("; {others}") };
         let standing = if is_intact(case, &evidence) { Standing::Quorum } else { Standing::Degraded };
-        (standing, format!("{words}{others}"))
+        (standing, format!("{description}{others}"))
     } else if absent.refused >= majority {
         past.refused(format!("{} of {members} members refuse connections", absent.refused))
     } else if answered.is_empty() {
         past.leaderless_since = None;
         standing_without_answers("voter", &absent, &case.round.views)
     } else if claiming().next().is_none() {
-        let words = format!("{} of {members} members answer, and see no majority", answered.len());
-        case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
+        let description = format!("{} of {members} members answer, and see no majority", answered.len());
+        case.in_time(past.leaderless_for(case.now), description, Standing::NoQuorum)
     } else {
-        let words = "the members that answer see a majority, but its other members do not answer us";
-        (Standing::Unknown, format!("{words}{}", absent.bracketed()))
+        let description = "the members that answer see a majority, but its other members do not answer us";
+        (Standing::Unknown, format!("{description}{}", absent.bracketed()))
     };
 
     let (verdict, reason, lost) = match verdict {

@@ -59,10 +59,10 @@ impl Leader {
     }
 
     /// The leader's term with a prefix; empty if the system reports no terms.
-    pub(super) fn describe_term(&self, words: &str) -> String {
+    pub(super) fn describe_term(&self, description: &str) -> String {
         match self.term {
             0 => String::new(),
-            term => format!("{words} {term}"),
+            term => format!("{description} {term}"),
         }
     }
 

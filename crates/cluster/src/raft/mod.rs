@@ -120,14 +120,14 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         || notes.accepted_leader.is_some()
         || past.leaderless_since.is_some_and(|since| case.has_lasted(since));
 
-    let (verdict, reason) = if let Some(words) = split(&answered) {
-        (Standing::SplitBrain, words)
+    let (verdict, reason) = if let Some(description) = split(&answered) {
+        (Standing::SplitBrain, description)
     } else if let Some(span) = hanging {
         evidence.margin = -1;
-        let words = format!(
+        let description = format!(
             "{reached} of {voters} voters answer, and requests that need a quorum have hung for {span}"
         );
-        (Standing::NoQuorum, format!("{words} at all that name a leader{}", absent.bracketed()))
+        (Standing::NoQuorum, format!("{description} at all that name a leader{}", absent.bracketed()))
     } else if (agreed && settled) || read_passed {
         // From now on a loss has the whole time to truth before it counts.
         let lacks_copies = spare_copies(&answered, &voting, voters, majority) < 0;
@@ -144,8 +144,9 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
             Some(_) => {
                 evidence.margin = -1;
                 let who = evidence.leader.as_deref().unwrap_or("the leader");
-                let words = format!("{agreeing} of {voters} voters follow {who}, and nothing that it writes");
-                (Standing::NoQuorum, format!("{words} reaches a majority"))
+                let description =
+                    format!("{agreeing} of {voters} voters follow {who}, and nothing that it writes");
+                (Standing::NoQuorum, format!("{description} reaches a majority"))
             }
             None => committing(case, past, &answered, leader.as_ref(), majority, &evidence, &absent),
         }
@@ -249,8 +250,8 @@ fn committing(
         let applied = answered.iter().filter(|(_, facts)| facts.applied >= target).count();
         let with_data = answered.iter().filter(|(_, facts)| facts.has_data()).count();
         if applied < majority.min(with_data) {
-            let words = format!("quorum is back; {applied} voters have applied up to {target}");
-            return (Standing::Recovering, words);
+            let description = format!("quorum is back; {applied} voters have applied up to {target}");
+            return (Standing::Recovering, description);
         }
         past.catching_up = None;
     }
@@ -281,7 +282,7 @@ fn committing(
 fn leaderless(case: &Case<'_>, past: &mut Past, evidence: &Evidence, absent: &Absent) -> (Standing, String) {
     let Evidence { voters, reached, agreeing, .. } = *evidence;
     let others = absent.bracketed();
-    let (words, then) = match agreeing {
+    let (description, then) = match agreeing {
         0 => {
             (format!("{reached} of {voters} voters answer and know of no leader{others}"), Standing::NoQuorum)
         }
@@ -292,7 +293,7 @@ fn leaderless(case: &Case<'_>, past: &mut Past, evidence: &Evidence, absent: &Ab
         }
         n => (format!("only {n} of {voters} voters name a leader{others}"), Standing::Unknown),
     };
-    case.in_time(past.leaderless_for(case.now), words, then)
+    case.in_time(past.leaderless_for(case.now), description, then)
 }
 
 fn lag_max(answered: &[Voter<'_>]) -> Option<u64> {

@@ -36,8 +36,9 @@ pub(super) fn stand(
             past.back_in_group(case, region, leader.confirmed_index);
             rejoined(past, region, &case.round.views[*position], whole)
         } else if answered.iter().any(|(position, _)| local.contains(position)) {
-            let words = format!("its voters are cut off from the leader{}", leader.describe_term(" of term"));
-            past.out_of_group(case, (region, &local), &words)
+            let description =
+                format!("its voters are cut off from the leader{}", leader.describe_term(" of term"));
+            past.out_of_group(case, (region, &local), &description)
         } else if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
             (
                 Standing::Unknown,
@@ -86,9 +87,9 @@ fn without_vote(
     }
     if heard.iter().all(|(_, facts)| facts.outside) {
         // They were removed, or have not joined yet: that does not tell whether the region reaches the others.
-        let words =
+        let description =
             "its members belong to no group: add them to the group, or remove them from the configuration";
-        return (Standing::Unknown, format!("{words}; the group is still working"));
+        return (Standing::Unknown, format!("{description}; the group is still working"));
     }
     match heard.iter().find(|(_, facts)| !foreign(facts) && leader.leads(facts)) {
         Some((position, _)) => {
@@ -97,8 +98,8 @@ fn without_vote(
         }
         None => {
             let term = leader.describe_term(" of term");
-            let words = format!("its members, none with a vote, are cut off from the leader{term}");
-            past.out_of_group(case, (region, local), &words)
+            let description = format!("its members, none with a vote, are cut off from the leader{term}");
+            past.out_of_group(case, (region, local), &description)
         }
     }
 }
@@ -115,8 +116,8 @@ fn rejoined(
         let target = catch_up.target(facts.index);
         if facts.applied < target && !facts.arbiter {
             *catch_up = CatchUp::To(target);
-            let words = format!("back in the group; applied {} of {target}", facts.applied);
-            return (Standing::Recovering, words);
+            let description = format!("back in the group; applied {} of {target}", facts.applied);
+            return (Standing::Recovering, description);
         }
         past.rejoining.remove(&region);
     }

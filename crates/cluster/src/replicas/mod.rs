@@ -55,13 +55,13 @@ pub(super) fn judge(
     let mut regions = BTreeMap::new();
     let mut worst: Option<Tally> = None;
     for (region, local) in case.group.by_region() {
-        let (standing, words, tally) = region::stands(&view_of_ring, past, region, &local);
+        let (standing, description, tally) = region::stands(&view_of_ring, past, region, &local);
         if let Some(tally) = tally
             && worst.as_ref().is_none_or(|worst| worst.badness() < tally.badness())
         {
             worst = Some(tally);
         }
-        regions.insert(region, (standing, words));
+        regions.insert(region, (standing, description));
     }
     where_nobody_is_left(case, &answered, &mut regions);
 
@@ -108,8 +108,8 @@ fn whole(
             match sides.get(1).and_then(|other| Some((sides[0].first()?, other.first()?))) {
                 Some((one, other)) => {
                     let (one, other) = (case.place(*one), case.place(*other));
-                    let words = "do not hear each other: each side misses the writes of the other";
-                    (Standing::Degraded, format!("{one} and {other} {words}; {worst}"))
+                    let description = "do not hear each other: each side misses the writes of the other";
+                    (Standing::Degraded, format!("{one} and {other} {description}; {worst}"))
                 }
                 None if regions.values().all(|(standing, _)| *standing == Standing::Quorum) => {
                     (Standing::Quorum, worst)

@@ -37,38 +37,38 @@ pub(super) fn stands(
     let lost = tally.as_ref().map(|tally| found(&tally.shards, noun, lost_max));
     let worst_case = tally.as_ref().map(|tally| found(&tally.worst_case, noun, lost_max));
 
-    if let (Some(Found::TooMany(words)), Some(tally)) = (&lost, &tally) {
+    if let (Some(Found::TooMany(description)), Some(tally)) = (&lost, &tally) {
         let began = *past.cut_off.entry(region).or_insert(case.now);
         let all = tally.shards.lost == tally.shards.total;
         if let Some(member) = view_of_ring.proven(&coordinators, Some(began)).filter(|_| all) {
-            let words = format!("a read passes through {}, though {words}", case.place(member));
-            return (Standing::Degraded, words, Some(tally.clone()));
+            let description = format!("a read passes through {}, though {description}", case.place(member));
+            return (Standing::Degraded, description, Some(tally.clone()));
         }
-        let words = format!("{words} at {}{absent}", view_of_ring.levels());
-        let (standing, words) = lost_since(view_of_ring, past, region, began, words);
-        return (standing, words, Some(tally.clone()));
+        let description = format!("{description} at {}{absent}", view_of_ring.levels());
+        let (standing, description) = lost_since(view_of_ring, past, region, began, description);
+        return (standing, description, Some(tally.clone()));
     }
     let refuses = |view: &NodeView| matches!(view, NodeView::Refused(_));
     if tally.is_none() && past.seen_well && case.round.views.iter().all(refuses) {
         // The cluster is lost whichever ranges there are.
         let began = *past.cut_off.entry(region).or_insert(case.now);
-        let words = format!("all {} members refuse connections", case.group.members.len());
-        let (standing, words) = lost_since(view_of_ring, past, region, began, words);
-        return (standing, words, None);
+        let description = format!("all {} members refuse connections", case.group.members.len());
+        let (standing, description) = lost_since(view_of_ring, past, region, began, description);
+        return (standing, description, None);
     }
     if view_of_ring.disproved(&coordinators) {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
-        let words = format!(
+        let description = format!(
             "{} of {} members answer, but {}",
             coordinators.len(),
             local.len(),
             view_of_ring.notes.error
         );
-        return (Standing::NoQuorum, words, tally);
+        return (Standing::NoQuorum, description, tally);
     }
     let doubt = match worst_case {
-        Some(Found::TooMany(words)) => {
-            Some(format!("if the members in doubt are down, {words} at {}", view_of_ring.levels()))
+        Some(Found::TooMany(description)) => {
+            Some(format!("if the members in doubt are down, {description} at {}", view_of_ring.levels()))
         }
         None => {
             Some("no majority of the members reports the same ring with the configured keyspaces".to_owned())
@@ -79,36 +79,36 @@ pub(super) fn stands(
         past.cut_off.entry(region).or_insert(case.now);
         if let Some(member) = view_of_ring.proven(&coordinators, None) {
             past.cut_off.remove(&region);
-            let words = format!("a read passes through {}{absent}", case.place(member));
-            return (Standing::Degraded, words, tally);
+            let description = format!("a read passes through {}{absent}", case.place(member));
+            return (Standing::Degraded, description, tally);
         }
         if tally.is_some() && view_of_ring.all_locked_out(&coordinators) {
             past.rejoining.insert(region, CatchUp::ToBeSeen);
-            let words =
+            let description =
                 format!("its members accept no logins, because replicas of the roles are missing; {doubt}");
-            return (Standing::NoQuorum, words, tally);
+            return (Standing::NoQuorum, description, tally);
         }
         return (Standing::Unknown, format!("{doubt}{absent}"), tally);
     }
 
     past.cut_off.remove(&region);
     if coordinators.is_empty() {
-        let (standing, words) =
+        let (standing, description) =
             standing_without_reports(local.iter().map(|member| &case.round.views[*member]));
-        return (standing, words, tally);
+        return (standing, description, tally);
     }
     let hints = view_of_ring.hints(local);
     if past.rejoining.contains_key(&region) && hints > 0 {
-        let words = format!(
+        let description = format!(
             "its members are back; {hints} hint files with writes that they missed are still to be delivered"
         );
-        return (Standing::Recovering, words, tally);
+        return (Standing::Recovering, description, tally);
     }
     past.rejoining.remove(&region);
     let whole = format!("{} of {} members answer{absent}", coordinators.len(), local.len());
     match lost {
-        Some(Found::Some(words)) => {
-            (Standing::Degraded, format!("{words} at {}; {whole}", view_of_ring.levels()), tally)
+        Some(Found::Some(description)) => {
+            (Standing::Degraded, format!("{description} at {}; {whole}", view_of_ring.levels()), tally)
         }
         _ => (Standing::Quorum, format!("every token range has {}; {whole}", view_of_ring.levels()), tally),
     }
@@ -121,9 +121,10 @@ fn lost_since(
     past: &mut Past,
     region: RegionId,
     began: Mono,
-    words: String,
+    description: String,
 ) -> (Standing, String) {
-    let stands = view_of_ring.case.in_time(view_of_ring.case.now.since(began), words, Standing::NoQuorum);
+    let stands =
+        view_of_ring.case.in_time(view_of_ring.case.now.since(began), description, Standing::NoQuorum);
     if stands.0 == Standing::NoQuorum {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
     }

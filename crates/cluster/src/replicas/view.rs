@@ -79,8 +79,8 @@ impl ReplicaView<'_> {
 
     /// The member that a host of the ring is: as it reported itself, or by the address that others report.
     fn member_of(&self, host: HostId) -> Option<usize> {
-        let said = self.notes.hosts.iter().find(|(_, (known, _))| *known == host);
-        said.map(|(member, _)| *member).or_else(|| {
+        let message = self.notes.hosts.iter().find(|(_, (known, _))| *known == host);
+        message.map(|(member, _)| *member).or_else(|| {
             let place = self.notes.places.get(&host)?;
             let unknown = |member: &usize| !self.notes.hosts.contains_key(member);
             (0..self.case.group.members.len())

@@ -84,30 +84,30 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             match left_behind(case, notes, master, &masters) {
                 Some(other) => {
                     let (place, epoch) = (case.place(master.0), named.epoch);
-                    let words = format!("{place} is the master of epoch {epoch}");
-                    (Standing::SplitBrain, format!("{words}, and {other} still takes writes as one"))
+                    let description = format!("{place} is the master of epoch {epoch}");
+                    (Standing::SplitBrain, format!("{description}, and {other} still takes writes as one"))
                 }
                 None => standing_with_master(case, past, named, master, &evidence, &absent),
             }
         }
         (Some(named), Some((position, _))) => {
             let place = case.place(position);
-            let words =
+            let description =
                 format!("{place} was made the master of epoch {} but does not act as one", named.epoch);
-            case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum)
+            case.in_time(past.leaderless_for(case.now), description, Standing::NoQuorum)
         }
         (Some(named), None) => {
-            let words = format!("the master {} does not answer", named.address);
+            let description = format!("the master {} does not answer", named.address);
             let hidden = named.is_out_of_sight(case, &servers);
             let then = if hidden { Standing::Unknown } else { Standing::NoQuorum };
-            case.in_time(past.leaderless_for(case.now), words, then)
+            case.in_time(past.leaderless_for(case.now), description, then)
         }
         (None, _) => match followed(case, &masters) {
             Some(place) if !sentinels.is_empty() || absent.leaves_no(majority, voters) => {
                 past.leaderless_since = None;
-                let words = format!("{place} is the master and is followed");
-                let words = format!("{words}; {agreeing} of {voters} Sentinels could replace it");
-                (Standing::Degraded, words)
+                let description = format!("{place} is the master and is followed");
+                let description = format!("{description}; {agreeing} of {voters} Sentinels could replace it");
+                (Standing::Degraded, description)
             }
             _ if sentinels.is_empty() && !absent.leaves_no(majority, voters) => {
                 past.leaderless_since = None;
@@ -116,8 +116,8 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             _ => {
                 let stands = standing_without_master(case, past, &sentinels, &masters, &evidence, &absent);
                 match (stands, unseen_master(case, &sentinels, &servers)) {
-                    ((Standing::NoQuorum, words), Some(unseen)) if masters.is_empty() => {
-                        (Standing::Unknown, format!("{words}; {unseen}"))
+                    ((Standing::NoQuorum, description), Some(unseen)) if masters.is_empty() => {
+                        (Standing::Unknown, format!("{description}; {unseen}"))
                     }
                     (stands, _) => stands,
                 }
@@ -186,12 +186,12 @@ fn standing_with_master(
         return (Standing::Recovering, format!("{place} is the master again; no replica follows yet"));
     }
     past.catching_up = None;
-    let words = format!(
+    let description = format!(
         "{} of {} Sentinels name {place} as the master of epoch {}, {} replicas follow",
         evidence.agreeing, evidence.voters, named.epoch, facts.good_replicas
     );
     let has_replica = servers_of(case) == 1 || facts.good_replicas > 0;
-    absent.standing_with_margin(has_replica && is_intact(case, evidence), words)
+    absent.standing_with_margin(has_replica && is_intact(case, evidence), description)
 }
 
 /// The only master, if most servers follow it, whatever becomes of the Sentinels.
@@ -217,22 +217,22 @@ fn standing_without_master(
     let spared = voters - (voters / 2 + 1);
     if cut_off().count() + absent.refused <= spared && cut_off().count() < n {
         let missing = sentinels.iter().filter(|(_, facts)| facts.reaches && facts.down).count();
-        let (words, then) = match masters.is_empty() && missing > voters / 2 {
+        let (description, then) = match masters.is_empty() && missing > voters / 2 {
             true => (format!("{missing} of {voters} Sentinels consider the master down"), Standing::NoQuorum),
             false => (format!("only {agreeing} of {voters} Sentinels name one master"), Standing::Unknown),
         };
-        return case.in_time(past.leaderless_for(case.now), format!("{words}{others}"), then);
+        return case.in_time(past.leaderless_for(case.now), format!("{description}{others}"), then);
     }
-    let words = match cut_off().next() {
+    let description = match cut_off().next() {
         Some((_, facts)) => {
-            let said = facts.description.split('.').next().unwrap_or_default();
-            format!("{n} of {voters} Sentinels answer: {said}{others}")
+            let message = facts.description.split('.').next().unwrap_or_default();
+            format!("{n} of {voters} Sentinels answer: {message}{others}")
         }
         None => format!("{} of {voters} Sentinels refuse connections", absent.refused),
     };
     match n {
-        0 if !past.seen_well => past.refused(words),
-        _ => case.in_time(past.leaderless_for(case.now), words, Standing::NoQuorum),
+        0 if !past.seen_well => past.refused(description),
+        _ => case.in_time(past.leaderless_for(case.now), description, Standing::NoQuorum),
     }
 }
 

@@ -30,8 +30,8 @@ pub(super) fn stand(
             // The group is lost as a whole, or unknown: nothing is known of a region where no member answers.
             let absent = Absent::count(case.views_of(&local));
             if !heard && absent.refused < local.len() && verdict != Standing::Unreachable {
-                let words = format!("its members: {}", absent.describe());
-                regions.insert(region, (Standing::Unknown, words));
+                let description = format!("its members: {}", absent.describe());
+                regions.insert(region, (Standing::Unknown, description));
             }
             continue;
         };
@@ -50,8 +50,8 @@ pub(super) fn stand(
             .collect();
         let standing = if let Some((position, _)) = left_behind {
             past.cut_off.entry(region).or_insert(case.now);
-            let words = format!("{} still takes writes as a master", case.place(position));
-            (Standing::SplitBrain, format!("{words}, but the master is {}", named.address))
+            let description = format!("{} still takes writes as a master", case.place(position));
+            (Standing::SplitBrain, format!("{description}, but the master is {}", named.address))
         } else if apart && !inside {
             past.out_of_group(case, (region, &sentinels), "its Sentinels are cut off from the majority")
         } else if heard {

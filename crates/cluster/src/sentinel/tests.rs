@@ -179,9 +179,9 @@ fn votes_of_two_epochs_are_not_summed() {
 #[test]
 fn reasons_describe_the_evidence() {
     let mut bench = well(true);
-    let words = "3 of 3 Sentinels name h0:1 as the master of epoch 5, 2 replicas follow";
-    assert_eq!(bench.round("000", "Mrr").reason, words);
+    let description = "3 of 3 Sentinels name h0:1 as the master of epoch 5, 2 replicas follow";
+    assert_eq!(bench.round("000", "Mrr").reason, description);
     bench.settled("c--", "m--");
-    let words = "1 of 3 Sentinels answer: NOQUORUM 1 usable Sentinels (2 silent)";
-    assert_eq!(bench.round("c--", "m--").reason, words);
+    let description = "1 of 3 Sentinels answer: NOQUORUM 1 usable Sentinels (2 silent)";
+    assert_eq!(bench.round("c--", "m--").reason, description);
 }

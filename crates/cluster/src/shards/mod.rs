@@ -69,35 +69,35 @@ pub(super) fn weigh(case: &Case<'_>, lost_since: &mut Option<Mono>, judgement: &
     let Some(shards) = gather(case.round, &judgement.evidence) else { return };
     if let Some(why) = shards.unknown_reason {
         let lasting = case.now.since(*lost_since.get_or_insert(case.now));
-        let (standing, words) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
-        return worsen_all(judgement, standing, &words);
+        let (standing, description) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
+        return worsen_all(judgement, standing, &description);
     }
     judgement.evidence.parts_total = Some(shards.total);
     judgement.evidence.parts_lost = Some(shards.lost);
     judgement.evidence.parts_critical = Some(shards.critical);
-    let (standing, words) = match found(&shards, noun, lost_max) {
+    let (standing, description) = match found(&shards, noun, lost_max) {
         Found::Well => {
             *lost_since = None;
             return;
         }
-        Found::Some(words) => {
+        Found::Some(description) => {
             *lost_since = None;
-            (Standing::Degraded, words)
+            (Standing::Degraded, description)
         }
-        Found::TooMany(words) => {
+        Found::TooMany(description) => {
             let lasting = case.now.since(*lost_since.get_or_insert(case.now));
-            case.in_time(lasting, words, Standing::NoQuorum)
+            case.in_time(lasting, description, Standing::NoQuorum)
         }
     };
     let margin = &mut judgement.evidence.margin;
     *margin = (*margin).min(if standing == Standing::Degraded { 0 } else { -1 });
-    worsen_all(judgement, standing, &words);
+    worsen_all(judgement, standing, &description);
 }
 
-fn worsen_all(judgement: &mut Judgement, standing: Standing, words: &str) {
-    worsen(&mut judgement.verdict, &mut judgement.reason, standing, words);
+fn worsen_all(judgement: &mut Judgement, standing: Standing, description: &str) {
+    worsen(&mut judgement.verdict, &mut judgement.reason, standing, description);
     for (known, reason) in judgement.regions.values_mut() {
-        worsen(known, reason, standing, words);
+        worsen(known, reason, standing, description);
     }
 }
 
@@ -106,7 +106,7 @@ fn commits(standing: Standing) -> bool {
 }
 
 /// Lowers the standing of a region, or of the group, to that of the parts.
-fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, words: &str) {
+fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, description: &str) {
     let worse = match standing {
         Standing::Degraded => matches!(*known, Standing::Quorum | Standing::Degraded),
         _ => commits(*known),
@@ -114,8 +114,8 @@ fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, words: 
     if worse {
         *reason = match standing {
             // The reason why it was degraded before still holds.
-            Standing::Degraded => format!("{words}; {reason}"),
-            _ => words.to_owned(),
+            Standing::Degraded => format!("{description}; {reason}"),
+            _ => description.to_owned(),
         };
         *known = standing;
     }
@@ -141,13 +141,13 @@ pub(super) fn found(shards: &Shards, noun: &str, lost_max: LostMax) -> Found {
             format!(" ({}{more})", names.join(", "))
         }
     };
-    let words = match (lost, critical) {
+    let description = match (lost, critical) {
         (0, 0) => return Found::Well,
         (0, _) => format!("{critical} of {total} {noun} can lose no further member{names}"),
         _ => format!("{lost} of {total} {noun} cannot take a write{names}"),
     };
     match lost_max.exceeded(*lost, *total) {
-        true => Found::TooMany(words),
-        false => Found::Some(words),
+        true => Found::TooMany(description),
+        false => Found::Some(description),
     }
 }

@@ -15,7 +15,7 @@ impl Reloader {
     pub async fn backup(&self) -> Result<Vec<u8>, String> {
         let _turn = self.turn.lock().await;
         let query = self.handle.query(|daemon, running| {
-            let gap = daemon.knowledge().and_then(|knowledge| knowledge.gap().cloned());
+            let gap = daemon.storage().knowledge().and_then(|knowledge| knowledge.gap().cloned());
             (Arc::clone(&daemon.setup().config), running.journal.clone(), gap)
         });
         let (config, store, gap) = query.await.map_err(|gone| gone.to_string())?;

@@ -60,8 +60,8 @@ impl Basis {
         };
         Self {
             setup: Arc::clone(daemon.setup()),
-            image: Arc::clone(daemon.image()),
-            has_updates: daemon.has_joined() && daemon.amendment().is_none(),
+            image: Arc::clone(daemon.publisher().image()),
+            has_updates: daemon.storage().has_joined() && daemon.amendment().is_none(),
             writes_status: is_chosen && config.mode != Mode::Observe,
             answers: (daemon.generation(), daemon.traffic().revision()),
         }
@@ -246,8 +246,9 @@ impl Reloader {
 
     /// Which held deletions the hashes of a reload accept.
     pub(super) async fn held_deletions(&self, hashes: &[String]) -> Result<Acceptance, DaemonStopped> {
-        let clusters =
-            self.handle.query(|daemon, _| daemon.declared_view().map(|view| view.clusters.clone()));
+        let clusters = self.handle.query(|daemon, _| {
+            daemon.reported().declared_view(daemon.setup()).map(|view| view.clusters.clone())
+        });
         Ok(Acceptance::of(clusters.await?.unwrap_or_default(), hashes))
     }
 
@@ -285,7 +286,10 @@ impl Reloader {
             return Ok(());
         }
         if state.pointing.0 != now.answers {
-            state.pointing = (now.answers, Arc::new(self.handle.query(|daemon, _| daemon.pointing()).await?));
+            state.pointing = (
+                now.answers,
+                Arc::new(self.handle.query(|daemon, _| daemon.situation().pointing(daemon.aliases())).await?),
+            );
             state.regions.values_mut().for_each(|region| region.compare_at = Mono::default());
         }
         // A status that is written while an older form is served would be wrong.
@@ -301,7 +305,7 @@ impl Reloader {
         let stopped = |gone: DaemonStopped| gone.to_string();
         let query = self.handle.query(|daemon, _| {
             let keys: Vec<_> =
-                daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned().collect();
+                daemon.publisher().signed().into_iter().flat_map(|signed| signed.keys()).cloned().collect();
             (Arc::clone(daemon.setup()), keys)
         });
         let (before, keys) = query.await.map_err(stopped)?;

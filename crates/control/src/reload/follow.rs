@@ -143,7 +143,7 @@ impl Reloader {
         self.read.send_replace(seen);
         // Errors are logged where the reload is refused.
         if let Ok(reloaded) = self.complete(&mut state, request, None, prepared).await {
-            info!("reloaded: {}", reloaded.said);
+            info!("reloaded: {}", reloaded.message);
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ZoneFile};
-use pointsman_decide::{self as decide, Compiled, Conditions, INLINE_NAMES_MAX, Setup};
+use pointsman_decide::{self as decide, Compiled, INLINE_NAMES_MAX, Setup, TrafficConditions};
 use pointsman_declared::Ledger;
 use pointsman_diff::Diff;
 use pointsman_io::Clock;
@@ -82,7 +82,8 @@ impl ReloadRequest {
 #[derive(Clone, Debug, Serialize)]
 pub struct Reloaded {
     /// For the operator: one line, then the changes and what needs attention.
-    pub said: String,
+    #[serde(rename = "said")]
+    pub message: String,
     /// Empty for a confirmation.
     #[serde(flatten)]
     pub review: Review,
@@ -96,7 +97,7 @@ impl Reloaded {
         let parts = [headline, changes.details(Diff::SUMMARY_ENTRIES), notes.join("\n")];
         let parts: Vec<_> =
             parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
-        Self { said: parts.join("\n\n"), review: Review::new(Some(changes), hazards) }
+        Self { message: parts.join("\n\n"), review: Review::new(Some(changes), hazards) }
     }
 }
 
@@ -106,7 +107,7 @@ pub struct Served {
     /// With its zones, and without secrets.
     pub configuration: Saved,
     /// Health and orders.
-    pub conditions: Conditions,
+    pub conditions: TrafficConditions,
     /// The Kubernetes objects; `None` if there are none, and from an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objects: Option<Arc<Ledger>>,
@@ -215,7 +216,7 @@ impl Reloader {
     pub async fn reload_unattended(&self, zone: Option<&Name>, reason: &str) -> bool {
         let request = ReloadRequest::unattended(zone, reason);
         // Errors are logged where the reload is refused.
-        self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.said)).is_ok()
+        self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.message)).is_ok()
     }
 
     /// Returns what [`Self::reload`] would, and changes nothing.
@@ -242,7 +243,7 @@ impl Reloader {
         Ok(Served { configuration: blocking(move || Saved::of(&setup)).await?, conditions, objects })
     }
 
-    async fn served(&self) -> Result<(Arc<Setup>, Conditions), DaemonStopped> {
+    async fn served(&self) -> Result<(Arc<Setup>, TrafficConditions), DaemonStopped> {
         self.handle.query(|daemon, _| (Arc::clone(daemon.setup()), daemon.conditions())).await
     }
 
@@ -277,7 +278,11 @@ impl Reloader {
     /// store.
     async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
         let query = self.handle.query(|daemon, _| {
-            (Arc::clone(daemon.setup()), Arc::clone(daemon.image()), daemon.keys_in_force())
+            (
+                Arc::clone(daemon.setup()),
+                Arc::clone(daemon.publisher().image()),
+                daemon.publisher().keys_in_force(),
+            )
         });
         let (setup, image, keys) = query.await?;
         if setup.image.lags_by_more_than(INLINE_NAMES_MAX, image.updates()) {
@@ -360,7 +365,13 @@ impl Reloader {
     ) -> Result<Vec<String>, ReloadRefused> {
         let before = Arc::clone(before);
         let query = self.handle.query(|daemon, _| {
-            daemon.signed().into_iter().flat_map(|signed| signed.keys()).cloned().collect::<Vec<_>>()
+            daemon
+                .publisher()
+                .signed()
+                .into_iter()
+                .flat_map(|signed| signed.keys())
+                .cloned()
+                .collect::<Vec<_>>()
         });
         let in_force = query.await?;
         // Reloading one zone leaves the keys as they are, taken from the table: those in the setup may have
@@ -382,7 +393,7 @@ impl Reloader {
         let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);
-        let unknown = self.handle.query(move |daemon, _| daemon.unknown_aliases(&next)).await?;
+        let unknown = self.handle.query(move |daemon, _| daemon.aliases().unknown_aliases(&next)).await?;
         let mut found = Vec::new();
         let looked_up = aliases::resolve(unknown, &setup.config, &mut found);
         // Whatever was not found by then is looked up while the new configuration is served.
@@ -398,8 +409,8 @@ impl Reloader {
     async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
         let query = self.handle.query(|daemon, _| {
             (
-                Arc::clone(daemon.image()),
-                daemon.signed().cloned(),
+                Arc::clone(daemon.publisher().image()),
+                daemon.publisher().signed().cloned(),
                 daemon.stored_updates().clone(),
                 Arc::clone(daemon.setup()),
             )
@@ -462,12 +473,15 @@ fn unless_refused(
     if messages.is_empty() {
         return Ok(reloaded);
     }
-    let rest =
-        if only.is_none() { format!("; everything else: {outcome}{}", reloaded.said) } else { String::new() };
+    let rest = if only.is_none() {
+        format!("; everything else: {outcome}{}", reloaded.message)
+    } else {
+        String::new()
+    };
     Err(ReloadRefused::in_files(messages.join("\n") + &rest, diagnostics).with_review(reloaded.review))
 }
 
-async fn compare(setups: [&Arc<Setup>; 2], conditions: Conditions) -> Result<Diff, String> {
+async fn compare(setups: [&Arc<Setup>; 2], conditions: TrafficConditions) -> Result<Diff, String> {
     let [old, new] = setups.map(Arc::clone);
     blocking(move || pointsman_diff::compare(&old, &new, &conditions)).await
 }

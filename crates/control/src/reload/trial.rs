@@ -221,16 +221,16 @@ impl Reloader {
     /// There is none, or the confirmation cannot be written.
     pub async fn confirm(&self, by: By) -> Result<String, ReloadRefused> {
         let mut state = self.turn.lock().await;
-        let said = format!("the reload by {} is confirmed", state.pending()?.owner);
+        let message = format!("the reload by {} is confirmed", state.pending()?.owner);
         self.write_trial(None).await?;
         if state.overdue(Clock.now()).is_some() {
             // Clears the report of a rollback that has failed.
             self.handle.reloaded(None, Ok(()), None).await?;
         }
         self.enter(&mut state, TrialState::default()).await?;
-        info!(event = "config.confirmed", owner = by.who, "{said}");
+        info!(event = "config.confirmed", owner = by.who, "{message}");
         self.handle.confirmed(by).await?;
-        Ok(said)
+        Ok(message)
     }
 
     /// Returns to the previous configuration before the deadline.
@@ -249,7 +249,7 @@ impl Reloader {
         self.show_trial(state).await?;
         self.save_trial(state).await?;
         if state.is_unsaved {
-            reloaded.said +=
+            reloaded.message +=
                 "\nwarning: the rollback is not saved yet, so a restart would undo it; the log says why";
         }
         Ok(reloaded)
@@ -299,8 +299,10 @@ impl Reloader {
         let Some(by) = by else { return Ok(if state.is_unsaved { RETRY_AFTER } else { POLL_EVERY }) };
         let Err(why) = self.restore_previous(&mut state, by).await else { return Ok(POLL_EVERY) };
         // A reload that has succeeded since the last attempt has cleared the alert.
-        let is_alerting =
-            self.handle.query(|daemon, _| daemon.refused_reloads().any(|it| it.zone.is_none())).await?;
+        let is_alerting = self
+            .handle
+            .query(|daemon, _| daemon.reported().refused_reloads().any(|it| it.zone.is_none()))
+            .await?;
         if reported.replace(why.brief.clone()).as_ref() != Some(&why.brief) || !is_alerting {
             let explain = |why: String| {
                 format!(

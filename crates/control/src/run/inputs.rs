@@ -84,8 +84,8 @@ impl Control {
     }
 
     pub(super) fn call_ended(&mut self, call: &Call, outcome: Outcome) {
-        let (word, words) = outcome.kind_and_text();
-        self.trace_call(call, Some(format!("{word}: {words}")));
+        let (word, description) = outcome.kind_and_text();
+        self.trace_call(call, Some(format!("{word}: {description}")));
         self.daemon.outcome(call, outcome);
     }
 
@@ -116,12 +116,12 @@ impl Control {
             ControlMessage::Confirmed(by) => self.daemon.reload_confirmed(by, Clock.now()),
             ControlMessage::Unconfirmed(reload) => self.daemon.set_unconfirmed(reload),
             ControlMessage::Reconfigure(setup, compiled, change, reply) => {
-                let said = self.reconfigure(setup, compiled, change, inputs).await;
-                self.is_saving |= said.is_ok();
+                let reported = self.reconfigure(setup, compiled, change, inputs).await;
+                self.is_saving |= reported.is_ok();
                 // Publish first: a client that hears of the reload must find it served.
                 self.decide();
                 // An error means that the client has gone.
-                let _ = reply.send(said);
+                let _ = reply.send(reported);
             }
             ControlMessage::Redeclare(setup, compiled, reply) => {
                 // An error means that the client has gone.
@@ -132,8 +132,8 @@ impl Control {
             ControlMessage::Relocate(base, setup, reply) => {
                 let fits = Arc::ptr_eq(&base, self.daemon.setup());
                 if fits {
-                    let words = databases(&setup);
-                    self.daemon.relocate(setup, words);
+                    let description = databases(&setup);
+                    self.daemon.relocate(setup, description);
                 }
                 // An error means that the client has gone.
                 let _ = reply.send(fits);
@@ -193,7 +193,7 @@ impl Control {
         &mut self,
         setup: Arc<Setup>,
         Compiled { image, signed }: Compiled,
-        (words, by): (String, By),
+        (description, by): (String, By),
         inputs: &mut Inputs,
     ) -> Result<Vec<String>, String> {
         let old = Arc::clone(self.daemon.setup().file_config());
@@ -208,7 +208,7 @@ impl Control {
         }
         self.systemd.reloading();
         let same_config = Arc::ptr_eq(&old, setup.file_config());
-        let doubts = self.daemon.stale_zones(&setup);
+        let doubts = self.daemon.publisher().stale_zones(&setup);
         // Reloading one zone does not change what is probed.
         if !same_config && let Some(probes) = self.probes.take() {
             let (probes, reports) = probes.replace(&setup.config).await;
@@ -225,10 +225,15 @@ impl Control {
             self.durations = Durations::of(&setup.config);
         }
         telemetry::start_counters(&setup);
-        self.daemon.reconfigure_with(setup, &image, words, Some(by));
+        self.daemon.reconfigure_with(setup, &image, description, Some(by));
         self.daemon.sign(signed);
         self.systemd.ready();
-        let aliases = self.daemon.alias_views().into_iter().filter(|view| view.addresses.is_empty());
+        let aliases = self
+            .daemon
+            .aliases()
+            .alias_views(self.daemon.setup())
+            .into_iter()
+            .filter(|view| view.addresses.is_empty());
         let unresolved = aliases.map(|view| format!("alias target {}: {}", view.target, view.why));
         Ok(doubts.into_iter().chain(unresolved).collect())
     }
@@ -259,7 +264,7 @@ impl Control {
         }
         self.daemon.show_keys(zones);
         if let Some(keys) = keys {
-            self.signatures.set_keys(keys, setup, self.daemon.image());
+            self.signatures.set_keys(keys, setup, self.daemon.publisher().image());
         }
     }
 
@@ -270,13 +275,13 @@ impl Control {
         self.systemd.alive();
         let now = Clock.now();
         let setup = Arc::clone(self.daemon.setup());
-        self.signatures.renew(&setup, self.daemon.image(), now.wall);
+        self.signatures.renew(&setup, self.daemon.publisher().image(), now.wall);
         self.unmeasured.log_changes(&self.daemon, now.mono);
         self.stale_load.log_changes(&self.daemon, now.mono);
         self.collect_answers_if_due(now.mono);
         self.catch_up.try_if_due(
             setup.config.state_directory(),
-            || self.daemon.owed_state().clone(),
+            || self.daemon.storage().owed_state().clone(),
             now.mono,
         );
         self.daemon.keep_writers(false, now);

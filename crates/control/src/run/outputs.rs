@@ -28,14 +28,14 @@ impl Control {
             }
             telemetry::concluded(Clock.mono().since(now.mono));
         }
-        self.beacon.publish(self.daemon.announcement());
+        self.beacon.publish(self.daemon.anycast().announcement());
         // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
         // calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
         for call in effects.calls.into_iter().filter(|_| leads) {
             self.perform(call);
         }
-        self.calls.call_off(|call| self.daemon.waits_in_vain(call));
+        self.calls.call_off(|call| self.daemon.situation().waits_in_vain(call));
         if let Some(probes) = &self.probes {
             probes.probe_early(effects.early_probes);
         }
@@ -99,7 +99,7 @@ impl Control {
 
     /// Ends the recording of answers, just before the store is closed.
     pub(super) fn end_recording(&mut self, kind: FrameKind) {
-        if let Some(frame) = self.daemon.last_frame(kind, Clock.now()) {
+        if let Some(frame) = self.daemon.recorder().last_frame(self.daemon.storage(), kind, Clock.now()) {
             self.write(Write { frames: vec![frame], ..Write::default() });
         }
     }

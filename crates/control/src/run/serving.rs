@@ -34,8 +34,8 @@ impl Control {
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
         // addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
-        let is_prepared = self.daemon.has_joined()
-            && self.daemon.has_asked_for_aliases()
+        let is_prepared = self.daemon.storage().has_joined()
+            && self.daemon.aliases().has_asked_for_aliases()
             && self.daemon.has_asked_for_objects()
             && has_updates;
         if !(late || ((first_round || self.fresh) && is_prepared)) {
@@ -56,7 +56,7 @@ impl Control {
         self.daemon.record_answers(opened);
         // The next turn writes that frame.
         self.wake = Some(opened.mono);
-        if matches!(self.daemon.knowledge(), Some(Knowledge::Older(_))) {
+        if matches!(self.daemon.storage().knowledge(), Some(Knowledge::Older(_))) {
             warn!(
                 target: LOG_TARGET, "the shared store cannot be used: DNS is served from this site's copy"
             );
@@ -78,7 +78,7 @@ impl Control {
 
     /// Logs when the site begins and ceases to answer without the shared state.
     pub(super) fn log_gap(&mut self) {
-        let gap = self.daemon.knowledge().and_then(Knowledge::gap);
+        let gap = self.daemon.storage().knowledge().and_then(Knowledge::gap);
         match gap {
             _ if gap == self.logged_gap.as_ref() => return,
             Some(gap) => error!(

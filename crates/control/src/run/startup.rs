@@ -97,8 +97,8 @@ impl Control {
             warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: earlier dials, overrides and executions are unknown");
         }
         daemon.begin_reading_fences(new, now);
-        let fresh = daemon.knows_every_region() && is_fresh(alive, now);
-        let signed = signatures::with_updates(signed, &setup, daemon.image()).await;
+        let fresh = daemon.situation().knows_every_region() && is_fresh(alive, now);
+        let signed = signatures::with_updates(signed, &setup, daemon.publisher().image()).await;
         let signatures = Signatures::of(signed.as_ref());
         daemon.sign(signed);
         let effects = daemon.conclude(now);

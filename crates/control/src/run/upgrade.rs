@@ -221,7 +221,7 @@ impl Control {
     /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
         let Self { daemon, table, server, socket_tests, sockets, listener, systemd, succession, .. } = self;
-        let (setup, signed) = (daemon.setup_to_resume(), daemon.signed().cloned());
+        let (setup, signed) = (daemon.setup_to_resume(), daemon.publisher().signed().cloned());
         let options = Options { setup, signed, sockets, listener, systemd, succession, succeeds: false };
         Ended::Again(Box::new(options), server.map(|server| Service { server, socket_tests, table }))
     }

@@ -15,7 +15,7 @@ pub(super) fn describe() {
 pub(super) fn refresh(daemon: &Daemon) {
     for state in Advice::ALL {
         gauge!("pointsman_anycast_state", "state" => state.as_str())
-            .set(u8::from(daemon.announcement().state == state));
+            .set(u8::from(daemon.anycast().announcement().state == state));
     }
-    gauge!("pointsman_site_drained").set(u8::from(daemon.own_drain().is_some()));
+    gauge!("pointsman_site_drained").set(u8::from(daemon.anycast().own_drain(daemon.setup()).is_some()));
 }

@@ -100,7 +100,7 @@ pub(crate) fn keep(daemon: &Daemon, durations: &Durations) {
     for outcome in ["hint", "idle_timeout", "over_budget"] {
         counter!("pointsman_held_connections_closed_total", "outcome" => outcome).increment(0);
     }
-    if daemon.signed().is_some() {
+    if daemon.publisher().signed().is_some() {
         for name in SIGNING {
             gauge!(name).increment(0.0);
         }

@@ -31,14 +31,14 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
         set("pointsman_mode", &[("mode", word)], mode == config.mode);
     }
     gauge!("pointsman_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    gauge!("pointsman_config_reload_success").set(bit(daemon.refused_reloads().next().is_none()));
+    gauge!("pointsman_config_reload_success").set(bit(daemon.reported().refused_reloads().next().is_none()));
     gauge!("pointsman_serving").set(bit(running.serving));
     gauge!("pointsman_blind").set(bit(daemon.senses().self_check.blind().is_some()));
     gauge!("pointsman_silences_waiting").set(daemon.senses().waiting() as f64);
     gauge!("pointsman_table_generation").set(daemon.generation().0 as f64);
-    gauge!("pointsman_automation_enabled").set(bit(daemon.automation().enabled));
-    gauge!("pointsman_roles_armed").set(bit(daemon.disarmed().is_none()));
-    gauge!("pointsman_store_healthy").set(bit(daemon.store_trouble().is_none()));
+    gauge!("pointsman_automation_enabled").set(bit(daemon.situation().automation().enabled));
+    gauge!("pointsman_roles_armed").set(bit(daemon.arming().disarmed().is_none()));
+    gauge!("pointsman_store_healthy").set(bit(daemon.storage().store_trouble().is_none()));
     if let Some(ends) = running.certificate_ends {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
     }
@@ -48,7 +48,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
                 .set(expires.as_second() as f64);
         }
     }
-    counter!("pointsman_journal_facts_lost_total").absolute(daemon.facts_given_up());
+    counter!("pointsman_journal_facts_lost_total").absolute(daemon.storage().facts_given_up());
     sites(daemon);
     regions(daemon, config);
     super::anycast::refresh(daemon);
@@ -67,15 +67,19 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     for (outcome, count) in ["told", "failed", "ahead"].into_iter().zip(running.notified) {
         counter!("pointsman_notify_total", "outcome" => outcome).absolute(count);
     }
-    keys(daemon.signed_zones(), running.now.wall);
+    keys(daemon.reported().signed_zones(), running.now.wall);
     geo(daemon);
     queries(running);
 }
 
 fn sites(daemon: &Daemon) {
     for site in daemon.site_views() {
-        let blocked =
-            daemon.signed_zones().iter().filter(|zone| zone.blocked_by.contains(&site.name)).count();
+        let blocked = daemon
+            .reported()
+            .signed_zones()
+            .iter()
+            .filter(|zone| zone.blocked_by.contains(&site.name))
+            .count();
         let labels = [("site", site.name)];
         gauge!("pointsman_site_blocked_rollovers", &labels).set(blocked as f64);
         gauge!("pointsman_site_connected", &labels).set(bit(site.connected));
@@ -85,26 +89,29 @@ fn sites(daemon: &Daemon) {
             gauge!("pointsman_site_clock_offset_seconds", &labels).set(offset as f64 / 1000.0);
         }
     }
-    if let Some(knowledge) = daemon.knowledge() {
+    if let Some(knowledge) = daemon.storage().knowledge() {
         for name in Knowledge::NAMES {
             gauge!("pointsman_shared_state", "condition" => name).set(bit(name == knowledge.as_str()));
         }
     }
-    gauge!("pointsman_store_behind").set(bit(daemon.is_recovering()));
-    if let Some(usage) = daemon.store_usage() {
+    gauge!("pointsman_store_behind").set(bit(daemon.storage().is_recovering()));
+    if let Some(usage) = daemon.storage().store_usage() {
         gauge!("pointsman_store_size_bytes").set(usage.bytes as f64);
         gauge!("pointsman_store_quota_bytes").set(usage.quota_or_default() as f64);
     }
     // A workflow can have several triggers for one region.
     let mut stalls = std::collections::BTreeMap::new();
-    daemon.stall_states().for_each(|(names, is)| *stalls.entry(names).or_insert(false) |= is);
+    daemon
+        .triggers()
+        .stall_states(daemon.setup())
+        .for_each(|(names, is)| *stalls.entry(names).or_insert(false) |= is);
     for ((workflow, region), is) in stalls {
         set("pointsman_failover_stalled", &[("workflow", workflow), ("region", region)], is);
     }
 }
 
 fn geo(daemon: &Daemon) {
-    gauge!("pointsman_geo_reload_success").set(bit(daemon.geo_trouble().is_none()));
+    gauge!("pointsman_geo_reload_success").set(bit(daemon.reported().geo_trouble(daemon.setup()).is_none()));
     for database in daemon.setup().world.databases() {
         let labels = [("file", database.file.clone()), ("kind", database.kind.clone())];
         gauge!("pointsman_geo_networks", &labels).set(database.networks as f64);
@@ -219,12 +226,12 @@ fn services(daemon: &Daemon, config: &Config) {
             gauge!("pointsman_service_share", "service" => name.to_owned(), "region" => region).set(share);
         }
         gauge!("pointsman_service_ttl_seconds", "service" => name.to_owned())
-            .set(f64::from(daemon.answer_ttl(id)));
+            .set(f64::from(daemon.aliases().answer_ttl(daemon.setup(), daemon.traffic(), id)));
     }
 }
 
 fn aliases(daemon: &Daemon) {
-    for view in daemon.alias_views() {
+    for view in daemon.aliases().alias_views(daemon.setup()) {
         for state in AliasState::ALL {
             let labels = [("target", view.target.as_str()), ("state", state.as_str())];
             set("pointsman_alias_state", &labels, view.state == state);
@@ -235,9 +242,9 @@ fn aliases(daemon: &Daemon) {
 
 fn workflows(daemon: &Daemon, running: &Running) {
     let executions = daemon.executions(running.now, 0);
-    let obligations = daemon.obligations(running.now);
+    let obligations = daemon.situation().obligations(running.now);
     for (position, workflow) in daemon.setup().workflows.iter().enumerate() {
-        let (state, _) = daemon.describe_triggers(position, running.now.mono);
+        let (state, _) = daemon.triggers().describe_triggers(daemon.situation(), position, running.now.mono);
         for each in ["idle", "holding", "blocked", "ran", "manual"] {
             set("pointsman_trigger", &[("workflow", &workflow.name), ("state", each)], state == each);
         }
@@ -247,7 +254,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
             gauge!("pointsman_executions", &labels).set(count.count() as f64);
         }
     }
-    for (workflow, ended) in daemon.passed_drills() {
+    for (workflow, ended) in daemon.situation().passed_drills() {
         gauge!("pointsman_drill_passed_timestamp_seconds", "workflow" => workflow)
             .set(ended.as_second() as f64);
     }
@@ -258,16 +265,16 @@ fn workflows(daemon: &Daemon, running: &Running) {
         let owed = obligations.iter().filter(|obligation| obligation.place() == region).count();
         gauge!("pointsman_obligations_open", "region" => region.to_owned()).set(owed as f64);
     }
-    for cluster in daemon.watched_databases() {
+    for cluster in daemon.oversight().watched_databases() {
         for kind in AlertKind::ALL {
             let labels = [("cluster", cluster), ("kind", kind.as_str())];
-            set("pointsman_database_alert", &labels, daemon.has_database_alert(cluster, kind));
+            set("pointsman_database_alert", &labels, daemon.oversight().has_database_alert(cluster, kind));
         }
     }
 }
 
 fn protection(daemon: &Daemon) {
-    for view in daemon.protection() {
+    for view in daemon.oversight().protection() {
         let Some(protected) = view.protected else { continue };
         set("pointsman_database_protected", &[("cluster", &view.cluster)], protected);
         let since = view.since.map_or(f64::NAN, |since| since.as_second() as f64);
@@ -276,7 +283,7 @@ fn protection(daemon: &Daemon) {
 }
 
 fn readiness(daemon: &Daemon) {
-    for of in daemon.readiness() {
+    for of in daemon.situation().readiness(daemon.reported()) {
         gauge!("pointsman_workflow_ready", "workflow" => of.workflow.clone()).set(bit(of.is_ready()));
     }
 }
@@ -289,7 +296,7 @@ fn zones(daemon: &Daemon) {
         gauge!("pointsman_zone_shrunk_timestamp_seconds", "zone" => zone.to_string())
             .set(shrinkage.as_second() as f64);
     }
-    for zone in daemon.zones() {
+    for zone in pointsman_report::zones(&daemon) {
         let name = zone.name;
         gauge!("pointsman_zone_serial", "zone" => name.clone()).set(f64::from(zone.serial));
         gauge!("pointsman_zone_records", "zone" => name.clone()).set(zone.records as f64);

@@ -28,13 +28,19 @@ pub(super) fn describe() {
 }
 
 pub(super) fn refresh(daemon: &Daemon, now: Mono) {
-    for (region, view) in daemon.setup().config.regions.names().zip(daemon.steering_views()) {
+    for (region, view) in daemon
+        .setup()
+        .config
+        .regions
+        .names()
+        .zip(daemon.balancer().steering_views(daemon.setup(), daemon.traffic()))
+    {
         let labels = [("region", region.to_owned())];
         gauge!("pointsman_region_keep_ratio", &labels).set(view.keep);
         gauge!("pointsman_region_ramp_services", &labels).set(view.ramps as f64);
         gauge!("pointsman_region_readmitted_services", &labels).set(view.readmissions as f64);
     }
-    for forecast in daemon.loss_forecasts(now) {
+    for forecast in daemon.balancer().loss_forecasts(daemon.situation(), now) {
         let lost = forecast.lost.join(",");
         gauge!("pointsman_forecast_shortfall", "lost" => lost.clone())
             .set(forecast.shortfall.unwrap_or(f64::NAN));

@@ -6,7 +6,7 @@
 //! `advice` has the rule, `drain` the order `pointsman site drain` and its guard, and `daemon` keeps both current.
 
 mod advice;
-mod daemon;
+mod advise;
 mod drain;
 mod state;
 

@@ -110,10 +110,10 @@ impl Daemon {
         report_changes(&self.setup, &self.senses, &mut self.events, changes);
         if turned {
             let blind = self.senses.self_check.blind();
-            let words = blind
+            let description = blind
                 .map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.description.clone());
             let blind = blind.is_some();
-            self.events.push(Event::Blind { blind, words });
+            self.events.push(Event::Blind { blind, description });
         }
         let turns = self.senses.turns(&config, now);
         for flip in turns.regions {

@@ -26,7 +26,7 @@ use crate::daemon::Daemon;
 use crate::declared::apply_readiness;
 use crate::event::Event;
 use crate::event_sources::report_changes;
-use crate::present::Present;
+use crate::live_state::LiveState;
 use crate::sites::{ServedKeys, Sites, StoreReview, subject};
 use crate::steering::Balancer;
 use crate::updates::Amended;
@@ -61,29 +61,29 @@ impl Daemon {
 
     /// Keeps the results of testing some workflows, in place of their earlier ones.
     pub fn note_readiness(&mut self, readiness: Vec<Readiness>) {
-        self.bulletin.note_readiness(readiness, &self.setup);
+        self.reported.note_readiness(readiness, &self.setup);
     }
 
     /// Keeps the state of the keys of signed zones.
     pub fn show_keys(&mut self, zones: Vec<ZoneView>) {
-        self.bulletin.show_keys(zones);
+        self.reported.show_keys(zones);
     }
 
     /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
     /// refused. `by`: who asked for it and why, for the history.
     /// Without `by` nobody has asked for a reload, and the journal gets no entry.
     pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, by: Option<By>, now: Now) {
-        self.bulletin.reloaded(&mut self.storage, zone, trouble, by, now);
+        self.reported.reloaded(&mut self.storage, zone, trouble, by, now);
     }
 
     /// Records the reload that is rolled back unless it is confirmed.
     pub fn set_unconfirmed(&mut self, unconfirmed: Option<view::Unconfirmed>) {
-        self.bulletin.set_unconfirmed(unconfirmed);
+        self.reported.set_unconfirmed(unconfirmed);
     }
 
     /// Journals what this process serves differently from the last one.
-    pub fn changed_at_start(&mut self, words: String, by: By, now: Now) {
-        self.storage.changed_at_start(&self.setup, words, by, now);
+    pub fn changed_at_start(&mut self, description: String, by: By, now: Now) {
+        self.storage.changed_at_start(&self.setup, description, by, now);
     }
 
     /// Journals that an operator has confirmed that reload.
@@ -93,7 +93,7 @@ impl Daemon {
 
     /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
     pub fn geo_in_trouble(&mut self, why: Option<String>) {
-        self.bulletin.geo_in_trouble(why);
+        self.reported.geo_in_trouble(why);
     }
 
     /// Processes the result of one check's probe.
@@ -290,7 +290,7 @@ impl Daemon {
 
     /// Keeps the state of the watches.
     pub fn show_declared(&mut self, view: DeclaredView) {
-        self.bulletin.show_declared(view);
+        self.reported.show_declared(view);
     }
 
     /// Records whether a channel has accepted a message.
@@ -300,7 +300,7 @@ impl Daemon {
 
     /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have advanced while its
     /// checks settled. `loads`: by region.
-    pub fn assume(&mut self, present: &Present, loads: &BTreeMap<String, f64>, now: Now) {
+    pub fn assume(&mut self, present: &LiveState, loads: &BTreeMap<String, f64>, now: Now) {
         let config = &self.setup.config;
         if let Some(conditions) = &present.conditions {
             self.traffic.assume(config, conditions, now.mono);

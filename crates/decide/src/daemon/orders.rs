@@ -111,9 +111,9 @@ impl Daemon {
         match order.what.clone() {
             OrderKind::Override { region, kind, expires, .. } => {
                 let id = self.situation().region(&region)?;
-                let word =
+                let region_override =
                     Override { kind, owner: order.owner, reason, since: now.wall, expires: expires.into() };
-                let said = self.traffic_editor().set_override(id, word);
+                let reported = self.traffic_editor().set_override(id, region_override);
                 if kind == OverrideKind::Drain {
                     stop_drills(&mut self.engine, &region, "was drained");
                 }
@@ -121,7 +121,7 @@ impl Daemon {
                     OverrideKind::Drain => self.situation().describe_ways_out(&region, &order.reason, now),
                     OverrideKind::Force | OverrideKind::Hold => String::new(),
                 };
-                Ok(done(said + &stays))
+                Ok(done(reported + &stays))
             }
             OrderKind::Release { region } => {
                 let id = self.situation().region(&region)?;
@@ -137,7 +137,7 @@ impl Daemon {
                     reason,
                     expires: expires.map(Expiry::from),
                 };
-                let words = describe_shares(&shares);
+                let description = describe_shares(&shares);
                 let dialled = self.traffic_editor().dial(&DialOp::of(&service, shares), dial, now);
                 dialled.map_err(|why| why.to_string())?;
                 let until = match (switched_by, expires) {
@@ -152,7 +152,7 @@ impl Daemon {
                         )
                     }
                 };
-                Ok(done(format!("{service} is dialled: {words}{until}")))
+                Ok(done(format!("{service} is dialled: {description}{until}")))
             }
             OrderKind::ReleaseDial { service } => {
                 self.traffic_editor().release_dial(service, order, now).map(done)
@@ -202,13 +202,13 @@ impl Daemon {
             }
             OrderKind::Drill { workflow, activate, deactivate, percent, whole, expires, .. } => {
                 expiry(expires, now)?;
-                let earnest =
+                let real_plan =
                     self.planner().plan(&workflow, activate.as_deref(), &deactivate, &BTreeMap::new())?;
                 let lasts = Duration::try_from(expires.duration_since(now.wall)).unwrap_or_default();
                 let plan = if whole {
-                    self.situation().whole_drill(earnest, expires)
+                    self.situation().whole_drill(real_plan, expires)
                 } else {
-                    self.situation().drill(&earnest, percent, lasts)
+                    self.situation().drill(&real_plan, percent, lasts)
                 };
                 self.run(plan?, order, "", now)
             }
@@ -222,14 +222,14 @@ impl Daemon {
                 })
             }
             OrderKind::ResetUpdates { zone, name, rtype } => {
-                let words = self.updater().reset_updates(
+                let description = self.updater().reset_updates(
                     &zone,
                     name.as_deref(),
                     rtype.as_deref(),
                     order.owner,
                     now,
                 )?;
-                Ok(self.updates.once_served(Accepted::stored(words), ticket))
+                Ok(self.updates.once_served(Accepted::stored(description), ticket))
             }
             OrderKind::ShareKeys { zone, before, keys } => {
                 let sites = self
@@ -249,9 +249,9 @@ impl Daemon {
             OrderKind::Adopt | OrderKind::AdoptCopy { .. } => {
                 Err(RefusedKind::Invalid.because("give this order to a running daemon, at its own site"))
             }
-            OrderKind::Steer { of, word, question, even_if: _ } => {
+            OrderKind::Steer { of, verb, question, even_if: _ } => {
                 let order =
-                    pointsman_workflow::Order { of, what: word, by: By { who: order.owner, why: reason } };
+                    pointsman_workflow::Order { of, what: verb, by: By { who: order.owner, why: reason } };
                 self.engine.order_on(question, order).map(Pending::Engine).map_err(Refused::from)
             }
         }
@@ -306,7 +306,7 @@ impl Daemon {
             epoch: self.storage.epoch,
             owner: order.owner.clone(),
             reason: order.reason.clone(),
-            words: lines.join("; "),
+            description: lines.join("; "),
         });
         self.arming.sync_engine_arming(&mut self.engine, &mut self.notices);
         Ok(self.replies.add_client(None, Pending::Write(Accepted::stored(lines.join("\n")), ticket)))

@@ -8,7 +8,7 @@ use pointsman_order::{EvenIf, OrderKind, suggested};
 use pointsman_routing::{HomeCondition, names_of};
 
 use super::{Homes, Move, awaits_leader, shared_entry};
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::view::StayingService;
 
 /// The most services that the status lists. Each needs the plan of a workflow.

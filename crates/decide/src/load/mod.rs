@@ -5,9 +5,8 @@ mod number;
 mod readings;
 mod view;
 
-pub(crate) use drain::DrainInputs;
-pub(crate) use drain::Drains;
 pub use drain::{Drain, DrainCause, DrainEnd, Ended, Progress, stored_drain};
+pub(crate) use drain::{DrainInputs, Drains};
 pub use number::show_load;
 pub use readings::Readings;
 pub use view::{LoadState, LoadView};

@@ -5,7 +5,7 @@ use pointsman_promotion::{OpenPromotion, WriterHistory};
 use pointsman_workflow::DatabaseRole;
 
 use crate::oversight::Oversight;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 impl Oversight {
     /// What is recorded about the writer of a cluster.

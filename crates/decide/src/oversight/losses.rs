@@ -3,7 +3,7 @@
 //! A count often comes from an obligation, long after its execution has ended. The journal does not read settled
 //! obligations back, so the counts have state keys of their own.
 
-mod daemon;
+mod collect;
 
 use std::collections::BTreeMap;
 

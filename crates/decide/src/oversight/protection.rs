@@ -2,7 +2,7 @@
 //!
 //! Each site judges from its own probes and keeps the time in its own state.
 
-mod daemon;
+mod update;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

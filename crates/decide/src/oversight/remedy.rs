@@ -13,7 +13,7 @@ use super::{AlertKind, AlertView, Problem, Route, describe};
 use crate::admit::Initiator;
 use crate::objection::{Obstacle, overriding_all};
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 /// Maximum number of workflows that are tried for one move.
 const WORKFLOWS_MAX: usize = 8;
@@ -178,7 +178,7 @@ impl Planner<'_> {
                 let of = Subject::Execution(holder.id.clone());
                 let cancel = OrderKind::Steer {
                     of,
-                    word: OrderVerb::Cancel,
+                    verb: OrderVerb::Cancel,
                     question: None,
                     even_if: EvenIf::default(),
                 };
@@ -287,20 +287,20 @@ impl Situation<'_> {
             Moved::Database(name) => name == cluster,
             Moved::Service(_) => matches!(problem, Problem::MisdirectedClients(_)),
         });
-        let cancel = decision.choices.iter().find(|word| **word == OrderVerb::Cancel && !helps);
-        let word = cancel.or(decision.choices.first()).copied().unwrap_or(OrderVerb::Cancel);
-        let of = match decision.stage.clone().filter(|_| word.is_for_a_stage()) {
+        let cancel = decision.choices.iter().find(|verb| **verb == OrderVerb::Cancel && !helps);
+        let verb = cancel.or(decision.choices.first()).copied().unwrap_or(OrderVerb::Cancel);
+        let of = match decision.stage.clone().filter(|_| verb.is_for_a_stage()) {
             Some(stage) => Subject::Stage { execution: id.clone(), stage },
             None => Subject::Execution(id.clone()),
         };
-        let advice = match word {
+        let advice = match verb {
             OrderVerb::Cancel => format!("{id} is open and holds the database. First cancel it:"),
             _ => {
                 format!("{id} waits for an operator. Read `pointsman workflow show {id}`, then continue it:")
             }
         };
-        let question = decision.question.clone().filter(|_| word.answers_a_question());
-        let steer = OrderKind::Steer { of, word, question, even_if: EvenIf::default() };
+        let question = decision.question.clone().filter(|_| verb.answers_a_question());
+        let steer = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
         let objections = self.against(&steer, now);
         Remedy::order(advice, overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve))
     }

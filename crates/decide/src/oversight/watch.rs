@@ -15,7 +15,7 @@ use super::{AlertKind, Assessment, DatabaseEvent, Notified, Route, Server, Snaps
 use crate::notices::Notices;
 use crate::oversight::{AlertView, Oversight};
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::watch::Triggers;
 use crate::{Event, TriggerState};
@@ -167,8 +167,9 @@ impl Oversight {
     ) -> bool {
         let history = &mut self.history;
         let Some(database) = self.databases.get_mut(cluster) else { return false };
-        let mut report =
-            |what, words| events.push(Event::Database { cluster: cluster.to_owned(), what, words });
+        let mut report = |what, description| {
+            events.push(Event::Database { cluster: cluster.to_owned(), what, description })
+        };
         history.keep(engine, cluster);
         let last = history.last(engine, cluster).cloned();
         engine.allow_restoring(
@@ -337,7 +338,7 @@ impl Situation<'_> {
 impl Planner<'_> {
     /// Describes a changed alert, with its remedy.
     pub(crate) fn alert_event(&self, cluster: &str, change: AlertChange, now: Now) -> Event {
-        let (what, words) = match change {
+        let (what, description) = match change {
             AlertChange::Raised(kind) => {
                 let alert = self.database_alert(cluster, kind, now);
                 (DatabaseEvent::Alert(kind), alert.map(|alert| alert.message()).unwrap_or_default())
@@ -347,7 +348,7 @@ impl Planner<'_> {
                 describe::resolved(self.oversight.databases.get(cluster), cluster, kind),
             ),
         };
-        Event::Database { cluster: cluster.to_owned(), what, words }
+        Event::Database { cluster: cluster.to_owned(), what, description }
     }
 }
 

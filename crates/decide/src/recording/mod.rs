@@ -9,9 +9,8 @@
 //!
 //! [`pointsman_stored::frame`] is the format. Frames are made after the table is published.
 
-mod daemon;
+mod markers;
 mod recorder;
 
 pub use recorder::Maps;
-pub(crate) use recorder::Recorder;
-pub(crate) use recorder::Sources;
+pub(crate) use recorder::{Recorder, Sources};

@@ -48,7 +48,22 @@ pub(crate) fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
             Some(StateKey::SiteDrain(site))
         }
         OrderKind::RollWithout { site } => Some(StateKey::Exempt(site)),
-        _ => subject(what),
+        OrderKind::Override { .. }
+        | OrderKind::Release { .. }
+        | OrderKind::Dial { .. }
+        | OrderKind::ReleaseDial { .. }
+        | OrderKind::AutomationOff { .. }
+        | OrderKind::AutomationOn
+        | OrderKind::Run { .. }
+        | OrderKind::Drill { .. }
+        | OrderKind::EndDrill { .. }
+        | OrderKind::Adopt
+        | OrderKind::AdoptCopy { .. }
+        | OrderKind::StartEmpty
+        | OrderKind::Update { .. }
+        | OrderKind::ResetUpdates { .. }
+        | OrderKind::ShareKeys { .. }
+        | OrderKind::Steer { .. } => subject(what),
     }
 }
 

@@ -49,17 +49,17 @@ pub(super) fn assess(
         let most = agreed.iter().max_by_key(|(_, sighting)| (count(sighting.health), sighting.health));
         let Some((_, sighting)) = most else { continue };
         let sites: Vec<&str> = agreed.iter().map(|(site, _)| site.as_str()).collect();
-        let words = match config.sites.len() {
-            1 => sighting.why.words.clone(),
-            _ => format!("{} (seen by {})", sighting.why.words, listed(&sites)),
+        let description = match config.sites.len() {
+            1 => sighting.why.description.clone(),
+            _ => format!("{} (seen by {})", sighting.why.description, listed(&sites)),
         };
-        return Assessment { health: sighting.health, why: Why { words, ..sighting.why.clone() } };
+        return Assessment { health: sighting.health, why: Why { description, ..sighting.why.clone() } };
     }
     let silent = voters.iter().filter(|(_, sighting)| sighting.is_none());
     let silent: Vec<&str> = silent.map(|(site, _)| site.as_str()).collect();
-    let mut words = format!("{} of the {needed} required sites report the region as lost", lost.len());
+    let mut description = format!("{} of the {needed} required sites report the region as lost", lost.len());
     if !silent.is_empty() {
-        words.push_str(&format!("; no report from {}", listed(&silent)));
+        description.push_str(&format!("; no report from {}", listed(&silent)));
     }
-    Assessment { health: Health::Unknown, why: Why { words, ..Why::default() } }
+    Assessment { health: Health::Unknown, why: Why { description, ..Why::default() } }
 }

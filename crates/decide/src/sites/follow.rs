@@ -205,15 +205,15 @@ impl TrafficEditor<'_> {
         let region = name.to_owned();
         match stored {
             Some(stored) => {
-                let (word, expires) = (stored.kind.as_str().to_owned(), stored.expires.at);
+                let (kind, expires) = (stored.kind.as_str().to_owned(), stored.expires.at);
                 let (owner, reason) = (stored.owner.clone(), stored.reason.clone());
-                self.events.push(Event::Overridden { region, word, owner, reason, expires });
+                self.events.push(Event::Overridden { region, kind, owner, reason, expires });
                 self.traffic.set_override(id, stored);
             }
             None => {
-                let word = self.traffic.end_override(id).map(|word| word.kind.as_str().to_owned());
+                let kind = self.traffic.end_override(id).map(|kind| kind.kind.as_str().to_owned());
                 let (owner, reason) = self.storage.ended_by(StateKey::Override(name), None);
-                self.events.push(Event::Released { region, word, owner, reason });
+                self.events.push(Event::Released { region, kind, owner, reason });
             }
         }
     }

@@ -81,8 +81,8 @@ impl Storage {
         now: Now,
     ) -> String {
         let Order { owner, reason, .. } = order;
-        let words = format!("{what}, by order of {owner}: {reason}");
-        events.push(Event::Sites { what: SitesEvent::Waived, words });
+        let description = format!("{what}, by order of {owner}: {reason}");
+        events.push(Event::Sites { what: SitesEvent::Waived, description });
         self.outbox.remark(now.wall, Remark::Waiver { what: what.clone(), owner, reason });
         what
     }

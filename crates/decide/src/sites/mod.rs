@@ -48,7 +48,7 @@ mod orders;
 mod outcomes;
 mod recovery;
 mod report;
-mod show;
+mod describe;
 mod signing;
 mod site_report;
 mod updates;
@@ -59,7 +59,7 @@ use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_region::RegionState;
 use pointsman_routing::DialBook;
 use pointsman_sign::SharedKeys;
-use pointsman_stored::{Changes, Head, STATE, StateKey, StoreUsage};
+use pointsman_stored::{COPY, Changes, Head, STATE, StateKey, StoreUsage};
 use pointsman_wire::Name;
 use pointsman_workflow::{LateOutcome, Replayed};
 use serde_json::Value;
@@ -77,14 +77,8 @@ use super::journal::Outbox;
 use super::zones::SharedVersion;
 
 pub(crate) use self::answered::tied_subject;
-pub(crate) use self::late::Defeat;
-pub(crate) use self::late::Precedence;
-pub(crate) use self::late::subject;
-pub(crate) use self::orders::Handed;
-pub(crate) use self::orders::LEADER_WAIT;
-pub(crate) use self::orders::UNCONFIRMED;
-pub(crate) use self::orders::clock_of;
-pub(crate) use self::orders::expiry_mut;
+pub(crate) use self::late::{Defeat, Precedence, subject};
+pub(crate) use self::orders::{Handed, LEADER_WAIT, UNCONFIRMED, clock_of, expiry_mut};
 pub(crate) use self::recovery::StoreReview;
 pub(crate) use self::report::SiteReporter;
 pub(crate) use self::site_report::SiteReport;
@@ -96,16 +90,16 @@ pub use self::knowledge::{Gap, Knowledge};
 pub(super) use self::late::Stamp;
 pub(super) use self::lineage::Lineage;
 pub(super) use self::orders::Ticket;
-pub use self::signing::ServedKeys;
 
-/// Prefix of the local state keys that hold a copy of the store's content.
-const COPY: &str = "shared/";
 /// Local state key of the orders that the leader does not have yet.
 const OWED: &str = "shared-owed";
 /// Local state key of the offsets of the other sites' clocks.
 const CLOCKS: &str = "shared-clocks";
 /// Why a site is cut off until its first attempt to reach the store has ended.
 const NOT_YET: &str = "the first connection is not established yet";
+
+/// For each signed zone, a digest of the keys that a site serves.
+pub type ServedKeys = BTreeMap<Name, u64>;
 
 /// The connection of this site to the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -245,16 +239,6 @@ impl Sites {
         sites.keep(&Content::default().changes_to(&copy));
         sites.reconfigured(setup);
         sites
-    }
-
-    /// Whether a local state key belongs to the copy of the shared state.
-    pub(super) fn is_copy_key(key: &str) -> bool {
-        key.starts_with(COPY)
-    }
-
-    /// The key of the shared state that a local key of the copy stands for.
-    pub(super) fn state_key_of_copy(key: &str) -> Option<&str> {
-        key.strip_prefix(COPY)?.strip_prefix(STATE)
     }
 
     /// Whether this site leads.

@@ -6,7 +6,7 @@
 //! A leader may have stored an order that it has not answered. So an order keeps its claim and its time on every way:
 //! the claim finds the stored result, and the time keeps the order from replacing a later one.
 
-mod daemon;
+mod origin;
 mod leader;
 
 use std::collections::BTreeMap;
@@ -24,9 +24,7 @@ use super::late::{Revision, subject};
 use crate::idempotency::Claim;
 use crate::journal::Outbox;
 
-pub(crate) use daemon::LEADER_WAIT;
-pub(crate) use daemon::UNCONFIRMED;
-pub(crate) use daemon::clock_of;
+pub(crate) use origin::{LEADER_WAIT, UNCONFIRMED, clock_of};
 
 /// Identifies the write that will hold an order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +124,7 @@ impl Handed {
 /// What a leader of an earlier release would ignore in an order, and what the operator can do instead.
 fn restriction(order: &Order, claim: Option<&Claim>) -> Option<(&'static str, &'static str)> {
     match &order.what {
-        OrderKind::Steer { word: OrderVerb::Approve, .. }
+        OrderKind::Steer { verb: OrderVerb::Approve, .. }
             if Identity::parse(&order.owner).has_credential() =>
         {
             Some(("the credentials of approvers", "approve on a control socket"))

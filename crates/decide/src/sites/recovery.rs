@@ -10,7 +10,7 @@
 //!
 //! A site that has never shared a store passes through the same state, without an alarm, to seed an empty one.
 
-mod daemon;
+mod steps;
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use super::content::Content;
 use super::copy_report::CopyReport;
 use super::fill::Fill;
 use super::lineage::Version;
-pub(crate) use daemon::StoreReview;
+pub(crate) use steps::StoreReview;
 
 #[derive(Debug)]
 pub(super) struct Recovery {

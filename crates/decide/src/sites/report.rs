@@ -17,7 +17,7 @@ use super::{CLOCKS, Sites};
 use crate::anycast::Anycast;
 use crate::event::SitesEvent;
 use crate::publisher::Publisher;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::steering::{Balancer, PoolReport};
 use crate::storage::Storage;
 use crate::trigger::TriggerState;
@@ -96,15 +96,15 @@ impl SiteReporter<'_> {
         });
         let each = busy.take(LISTED_MAX);
         each.map(|(position, workflow)| {
-            let (state, words) =
+            let (state, description) =
                 self.triggers.describe_own_triggers(self.situation, position, Mono::default());
             // The time that is left would make each report a new one.
-            let words = if state == "holding" && !self.triggers.watches_of(position).is_empty() {
+            let description = if state == "holding" && !self.triggers.watches_of(position).is_empty() {
                 "the workflow starts when its hold-down is over".to_owned()
             } else {
-                words
+                description
             };
-            (workflow.name.clone(), (state, words))
+            (workflow.name.clone(), (state, description))
         })
         .collect()
     }
@@ -199,8 +199,8 @@ impl Storage {
         if sites.clocks.hear(site, reading, now)
             && let Some(skew) = sites.skew_text(site)
         {
-            let words = format!("{site}: {skew}; check the time synchronisation of both sites");
-            events.push(Event::Sites { what: SitesEvent::ClockSkew, words });
+            let description = format!("{site}: {skew}; check the time synchronisation of both sites");
+            events.push(Event::Sites { what: SitesEvent::ClockSkew, description });
         }
     }
 }
@@ -262,7 +262,7 @@ impl SiteReport {
     fn facts(&self) -> Self {
         let mut facts = Self { table: Generation(0), ..self.clone() };
         for sighting in facts.regions.values_mut() {
-            sighting.why.words.clear();
+            sighting.why.description.clear();
         }
         facts
     }

@@ -1,8 +1,6 @@
 //! Which sites serve the newest DNSSEC keys. The waits of a rollover begin only when all of them do, because a resolver
 //! validates the answers of one site with the keys from another.
 
-use std::collections::BTreeMap;
-
 use pointsman_base::Now;
 use pointsman_config::Mode;
 use pointsman_order::{Order, Refused, RefusedKind};
@@ -14,10 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::Sites;
 use super::content::text;
 use crate::event::Event;
+use crate::sites::ServedKeys;
 use crate::storage::Storage;
-
-/// For each signed zone, a digest of the keys that a site serves.
-pub type ServedKeys = BTreeMap<Name, u64>;
 
 /// Why rollovers do not wait for a site. It is stored under [`StateKey::Exempt`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

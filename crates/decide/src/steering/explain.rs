@@ -9,7 +9,7 @@ use pointsman_table::rank_of;
 
 use super::SteeringView;
 use crate::load::{Readings, show_load};
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::steering::Balancer;
 
 impl Balancer {
@@ -63,7 +63,7 @@ impl Balancer {
                 let left =
                     rounded_up_span(Duration::try_from(end.duration_since(now.wall)).unwrap_or_default());
                 let portion = steer.returns.portion(*region);
-                reason.words +=
+                reason.description +=
                     &format!("; it has {portion} of its clients back, and gets all of them in {left}");
             }
             if service.steering.spill {
@@ -73,7 +73,7 @@ impl Balancer {
                 } else {
                     String::new()
                 };
-                reason.words +=
+                reason.description +=
                     &format!("; {keeps}{}", self.describe_load(setup, readings, *region, now.mono));
             }
         }

@@ -11,7 +11,7 @@ use super::LossForecast;
 use super::flows::{Departure, Routes};
 use crate::load::show_load;
 use crate::objection::{Objection, Obstacle};
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 impl Situation<'_> {
     pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {

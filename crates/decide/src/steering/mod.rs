@@ -7,7 +7,7 @@
 
 mod balancer;
 mod before_loss;
-mod daemon;
+mod rebalance;
 mod explain;
 mod flows;
 mod forecast;

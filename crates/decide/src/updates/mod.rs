@@ -11,7 +11,7 @@
 mod accept;
 mod ledger;
 mod serve;
-mod show;
+mod describe;
 mod stored;
 
 use std::sync::Arc;
@@ -21,9 +21,9 @@ use pointsman_table::{Image, Signed};
 use pointsman_update::Updates;
 
 pub(crate) use self::accept::Updater;
+pub use self::describe::{conflicts, overridden, zone_text};
 pub(super) use self::ledger::Ledger;
 use self::ledger::Progress;
-pub use self::show::{conflicts, overridden, zone_text};
 pub(super) use self::stored::{ZoneHead, read_set};
 use super::sites::Sites;
 
@@ -37,9 +37,9 @@ pub const INLINE_NAMES_MAX: usize = 64;
 /// A value cannot be read.
 pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
     let copy = state.iter().filter_map(|(key, text)| {
-        Some((Sites::state_key_of_copy(key)?, serde_json::from_str::<String>(text).ok()?.into()))
+        Some((pointsman_stored::state_key_of_copy(key)?, serde_json::from_str::<String>(text).ok()?.into()))
     });
-    let (ledger, unreadable) = match state.iter().any(|(key, _)| Sites::is_copy_key(key)) {
+    let (ledger, unreadable) = match state.iter().any(|(key, _)| pointsman_stored::is_copy_key(key)) {
         true => Ledger::restore(copy),
         false => Ledger::restore(state.iter().map(|(key, text)| (key.as_str(), text.into()))),
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, show_span};
 use pointsman_routing::Setup;
 
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::text::moment;
 use crate::trigger::TriggerState;
 use crate::watch::{Triggers, Watch};
@@ -34,12 +34,12 @@ impl Triggers {
         workflow: usize,
         now: Mono,
     ) -> (String, String) {
-        let (state, words) = self.describe_leader_triggers(situation, workflow, now);
+        let (state, description) = self.describe_leader_triggers(situation, workflow, now);
         match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
             Some(watch) if state != "blocked" && (state != "ran" || !situation.has_leader()) => {
                 ("blocked".to_owned(), self.stall_cause(situation, watch, now))
             }
-            _ => (state, words),
+            _ => (state, description),
         }
     }
 
@@ -73,9 +73,12 @@ impl Triggers {
             let by_hand = use_.schedules.is_empty() && use_.token.is_none();
             return ("manual".to_owned(), if by_hand { "started by an operator" } else { "" }.to_owned());
         };
-        let words: Vec<_> =
-            watches.into_iter().map(|(_, words)| words).filter(|words| !words.is_empty()).collect();
-        (state, words.join("; "))
+        let description: Vec<_> = watches
+            .into_iter()
+            .map(|(_, description)| description)
+            .filter(|description| !description.is_empty())
+            .collect();
+        (state, description.join("; "))
     }
 }
 
@@ -84,7 +87,7 @@ impl Situation<'_> {
     pub(crate) fn describe_watch(&self, watch: &Watch, now: Mono) -> (String, String) {
         let (trigger, state) = (watch.trigger(self.setup), &watch.state);
         let region = self.setup.config.regions.name(trigger.region);
-        let words = match state {
+        let description = match state {
             TriggerState::Idle => String::new(),
             TriggerState::Left { from, .. } => format!("nothing to move out of {from}"),
             TriggerState::Holding { .. } if watch.starting.is_some() => {
@@ -113,7 +116,7 @@ impl Situation<'_> {
                 format!("the workflow has already run for this health change of {region}")
             }
         };
-        (state.as_str().to_owned(), words)
+        (state.as_str().to_owned(), description)
     }
 }
 

@@ -20,7 +20,7 @@ use crate::Event;
 use crate::notices::Notices;
 use crate::oversight::AfterPromotion;
 use crate::planner::Planner;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::watch::Triggers;
 
@@ -230,8 +230,8 @@ impl Triggers {
         watch.state = state;
         if situation.storage.decides() {
             if has_changed {
-                let (state, words) = (watch.state.as_str().to_owned(), watch.state.describe(&key));
-                events.push(Event::Trigger { workflow: key.workflow.clone(), state, words });
+                let (state, description) = (watch.state.as_str().to_owned(), watch.state.describe(&key));
+                events.push(Event::Trigger { workflow: key.workflow.clone(), state, description });
             }
             notify_blocked_return(notices, &key, &mut watch, now.mono);
         }

@@ -303,8 +303,8 @@ fn an_old_serial_for_new_contents_is_reported() {
     for (serial, hosts) in [(5, "b"), (4, "b")] {
         primary.restart(version(serial, hosts), true);
         let problems = primary.problems();
-        let words = format!("the serial in its file is {serial}, which is not newer than 5");
-        assert!(problems.len() == 1 && problems[0].starts_with(&words), "{problems:?}");
+        let description = format!("the serial in its file is {serial}, which is not newer than 5");
+        assert!(problems.len() == 1 && problems[0].starts_with(&description), "{problems:?}");
     }
     primary.restart(version(6, "c"), true);
     assert!(primary.problems().is_empty());

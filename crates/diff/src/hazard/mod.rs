@@ -8,7 +8,7 @@ mod zone;
 
 use pointsman_base::{SourceSpan, stable_hash};
 use pointsman_config::ReloadGuard;
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_geo::World;
 use pointsman_wire::Name;
 use serde::Serialize;
@@ -97,7 +97,7 @@ pub struct ConfigChange<'a> {
     /// The effects of the change.
     pub diff: &'a Diff,
     /// Health and orders.
-    pub conditions: &'a Conditions,
+    pub conditions: &'a TrafficConditions,
     /// Finds the records of a zone that is removed.
     pub old_zone: &'a dyn Fn(&Name) -> Option<OldZone<'a>>,
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use pointsman_base::{Index as _, RegionId, listed};
 use pointsman_config::{ReloadGuard, Service};
-use pointsman_decide::{Conditions, Setup};
+use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_wire::Name;
 
 use super::names::{Effects, Group, still_answers, types_in, types_of};
@@ -142,7 +142,7 @@ fn owners(setup: &Setup) -> BTreeMap<Owner<'_>, Vec<&Service>> {
 }
 
 /// Services whose clients have a usable region under the old configuration and none under the new one.
-fn stranded(old: &Setup, new: &Setup, conditions: &Conditions) -> Option<Hazard> {
+fn stranded(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Option<Hazard> {
     let dials = Dials::new(&old.config, conditions);
     let [before, after] = [old, new].map(|setup| Situation::new(setup, &dials, None));
     let served = old.config.services.iter().filter(|(id, _)| !before.is_stranded(*id));

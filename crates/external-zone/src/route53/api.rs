@@ -159,8 +159,8 @@ impl<'a> Api<'a> {
     }
 
     fn refused(&self, action: &str, status: u16, body: &str, changes: bool) -> Refused {
-        let (code, said) = sets::refusal(body).unwrap_or_default();
-        let said: String = said.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect();
+        let (code, message) = sets::refusal(body).unwrap_or_default();
+        let message: String = message.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect();
         let id = &self.zone.id;
         let (hint, retry) = match code.as_str() {
             "AccessDenied" | "AccessDeniedException" => {
@@ -192,7 +192,7 @@ impl<'a> Api<'a> {
             _ if status < 500 => (String::new(), Retry::Never),
             _ => (String::new(), Retry::Backoff),
         };
-        let parts = [&code, &said, &hint].into_iter().filter(|part| !part.is_empty());
+        let parts = [&code, &message, &hint].into_iter().filter(|part| !part.is_empty());
         let parts: String = parts.map(|part| format!(": {part}")).collect();
         let description = format!("{} answers {status} to {action}{parts}", self.place());
         let may_have_happened = changes && status >= 500 && status != 503;

@@ -228,15 +228,15 @@ mod tests {
     /// Two interim responses, the final one and part of its body, which arrive in two pieces.
     #[tokio::test]
     async fn reads_on_to_the_answer_however_the_pieces_fall() {
-        let said = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\nHTTP/1.1 204 Gone\r\na: b\r\n\r\nbo";
+        let message = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\nHTTP/1.1 204 Gone\r\na: b\r\n\r\nbo";
         let to = HostPort { host: "shop.example".to_owned(), port: 80 };
-        for cut in 0..said.len() {
+        for cut in 0..message.len() {
             let (ours, mut theirs) = tokio::io::duplex(4096);
             let speak = async {
-                theirs.write_all(&said[..cut]).await.unwrap();
+                theirs.write_all(&message[..cut]).await.unwrap();
                 tokio::task::yield_now().await;
                 // If the first piece held the whole head, the client has already closed the connection.
-                let _ = theirs.write_all(&said[cut..]).await;
+                let _ = theirs.write_all(&message[cut..]).await;
                 theirs
             };
             let mut contact = Contact::new(std::time::Duration::from_secs(2));

@@ -316,9 +316,9 @@ async fn issue(
         let stderr = ended.stderr.chars().take(300).collect::<String>();
         return Err(wrong(format!("`{command}` has failed: {stderr}")));
     }
-    let said: Credential = serde_json::from_str(&ended.stdout)
+    let message: Credential = serde_json::from_str(&ended.stdout)
         .map_err(|_| wrong(format!("`{command}` did not print an ExecCredential with a status")))?;
-    Ok(said.status)
+    Ok(message.status)
 }
 
 #[cfg(test)]

@@ -40,12 +40,12 @@ pub enum ApiError {
     #[error("{0}")]
     Unreachable(#[from] Failure),
     /// The API server refused the request.
-    #[error("{words}")]
+    #[error("{description}")]
     Refused {
         /// The status code of the answer.
         status: u16,
         /// The reason, for people.
-        words: String,
+        description: String,
     },
 }
 
@@ -158,19 +158,19 @@ impl Api {
         let answer = exchange(contact, net, request).await?;
         let host = url.host_str().unwrap_or_default();
         if answer.cut {
-            let words = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
-            return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), words });
+            let description = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
+            return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), description });
         }
         if answer.status.is_success() {
             return Ok(answer.body);
         }
-        let said: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let reported: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
         let status = answer.status.as_u16();
-        let words = match said.message.as_str() {
+        let description = match reported.message.as_str() {
             "" => format!("{host} answers {status}"),
             message => message.to_owned(),
         };
-        Err(ApiError::Refused { status, words })
+        Err(ApiError::Refused { status, description })
     }
 }
 

@@ -156,7 +156,9 @@ fn pass_on(
     let event: Event<'_> = serde_json::from_slice(line).ok()?;
     let head: Head = serde_json::from_str(event.object.get()).ok()?;
     match event.r#type {
-        EventKind::Error => return Some(Err(ApiError::Refused { status: head.code, words: head.message })),
+        EventKind::Error => {
+            return Some(Err(ApiError::Refused { status: head.code, description: head.message }));
+        }
         EventKind::Bookmark => {}
         kind => each(event.object.get(), kind == EventKind::Deleted),
     }

@@ -166,8 +166,8 @@ impl Session {
         let mut flags = LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH;
         if let Some(trust) = &trusted {
             if greeting.flags & SSL == 0 {
-                let words = format!("{} does not offer TLS", login.address);
-                return Err(Failure::rubbish(words).into());
+                let description = format!("{} does not offer TLS", login.address);
+                return Err(Failure::rubbish(description).into());
             }
             flags |= SSL;
             let mut request = login_head(flags);
@@ -232,11 +232,11 @@ impl Session {
                         name if name == NATIVE.as_bytes() => NATIVE,
                         other => {
                             let other = String::from_utf8_lossy(other).into_owned();
-                            let words = format!(
+                            let description = format!(
                                 "{} requires {} to log in with {other}, which is not supported",
                                 self.address, login.user
                             );
-                            return Err(Failure::denied(words).into());
+                            return Err(Failure::denied(description).into());
                         }
                     };
                     let given = parts.next().unwrap_or_default();
@@ -252,11 +252,11 @@ impl Session {
                     self.send(&mut clear).await?;
                 }
                 Some((0x01, [4])) if plugin == SHA2 => {
-                    let words = format!(
+                    let description = format!(
                         "{} requires the clear-text password of {}, which is only sent over TLS: configure `tls`",
                         self.address, login.user
                     );
-                    return Err(Failure::denied(words).into());
+                    return Err(Failure::denied(description).into());
                 }
                 _ => return Err(self.invalid_response()),
             }
@@ -292,8 +292,8 @@ impl Session {
         sql: &str,
     ) -> Result<(Vec<String>, Vec<Row>), MysqlFailure> {
         if std::mem::replace(&mut self.unanswered, true) {
-            let words = format!("{} has not answered an earlier query", self.address);
-            return Err(Failure::silent(words).into());
+            let description = format!("{} has not answered an earlier query", self.address);
+            return Err(Failure::silent(description).into());
         }
         match contact.deadline().bound(self.ask(sql)).await {
             Ok(answered) => {
@@ -336,8 +336,8 @@ impl Session {
                 _ if is_end(&packet) => return Ok((names, rows)),
                 Some(0xff) => return Err(self.server_error(&packet, classify_query)),
                 _ if rows.len() == ROWS_MAX => {
-                    let words = format!("{} answers with more than {ROWS_MAX} rows", self.address);
-                    return Err(Failure::rubbish(words).into());
+                    let description = format!("{} answers with more than {ROWS_MAX} rows", self.address);
+                    return Err(Failure::rubbish(description).into());
                 }
                 _ => rows.push(row(&packet, columns).ok_or_else(|| self.invalid_response())?),
             }
@@ -391,31 +391,31 @@ impl Session {
             Some(b'#') => rest.get(6..).unwrap_or_default(),
             _ => rest,
         };
-        let said: String =
+        let message: String =
             String::from_utf8_lossy(rest).chars().filter(|c| !c.is_control()).take(200).collect();
-        let words = format!("{} says: {said} (error {code})", self.address);
-        MysqlFailure { failure: classify(code, words), code: Some(code) }
+        let description = format!("{} says: {message} (error {code})", self.address);
+        MysqlFailure { failure: classify(code, description), code: Some(code) }
     }
 }
 
 /// Classifies an error during login (MySQL, "Server Error Message Reference").
-fn classify_login(code: u16, words: String) -> Failure {
+fn classify_login(code: u16, description: String) -> Failure {
     match code {
         // The server is shutting down.
-        1053 | 1077 | 1079 => Failure::refused(words),
+        1053 | 1077 | 1079 => Failure::refused(description),
         // The server rejects the user, blocks this host, or has too many connections.
-        _ => Failure::denied(words),
+        _ => Failure::denied(description),
     }
 }
 
-fn classify_query(code: u16, words: String) -> Failure {
+fn classify_query(code: u16, description: String) -> Failure {
     match code {
-        1053 | 1077 | 1079 => Failure::refused(words),
+        1053 | 1077 | 1079 => Failure::refused(description),
         // Missing privileges, or a resource limit of the user or the server.
-        1044 | 1045 | 1142 | 1143 | 1203 | 1226 | 1227 => Failure::denied(words),
+        1044 | 1045 | 1142 | 1143 | 1203 | 1226 | 1227 => Failure::denied(description),
         // Interrupted, killed, or stopped by a timeout of the server.
-        1205 | 1317 | 1927 | 3024 => Failure::silent(words),
-        _ => Failure::rubbish(words),
+        1205 | 1317 | 1927 | 3024 => Failure::silent(description),
+        _ => Failure::rubbish(description),
     }
 }
 

@@ -132,10 +132,10 @@ impl Api<'_> {
     /// nothing about health, and neither does a missing page.
     pub fn complaint(&self, answer: &Answer, explanation: &str) -> Failure {
         let status = answer.status.as_u16();
-        let words = format!("{} answers {status}: {explanation}", self.place());
+        let description = format!("{} answers {status}: {explanation}", self.place());
         match status {
-            401 | 403 | 407 | 429 => Failure::denied(words),
-            _ => Failure::rubbish(words),
+            401 | 403 | 407 | 429 => Failure::denied(description),
+            _ => Failure::rubbish(description),
         }
     }
 }

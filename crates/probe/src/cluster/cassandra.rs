@@ -63,7 +63,7 @@ pub(super) async fn status(
     }
     facts(options, answers)
         .map(|facts| Facts::Replica(Box::new(facts)))
-        .map_err(|(class, words)| Failure { class, description: format!("{address} {words}") })
+        .map_err(|(class, detail)| Failure { class, description: format!("{address} {detail}") })
 }
 
 async fn ask(
@@ -267,12 +267,12 @@ async fn read(
 /// Only missing replicas mean that there is no quorum. An overloaded node, a missing table or a missing
 /// permission do not.
 fn refusal(address: &HostPort, level: Level, complaint: &ServerError) -> LinearizableResult {
-    let words = format!("{address} fails a read at {}: {}", level.as_str(), complaint.line());
+    let description = format!("{address} fails a read at {}: {}", level.as_str(), complaint.line());
     match complaint.code {
         ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => {
-            LinearizableResult::NoQuorum(words)
+            LinearizableResult::NoQuorum(description)
         }
-        _ => LinearizableResult::Unmeasured(words),
+        _ => LinearizableResult::Unmeasured(description),
     }
 }
 
@@ -304,8 +304,8 @@ mod tests {
     const ONE: HostId = 0x2b51_4c0b_5a8f_498d_a267_a5db_0582_1baa;
     const TWO: HostId = 0xe312_129c_b492_4943_b0a4_7f80_2de6_816c;
 
-    fn complaint(code: u32, words: &str) -> ServerError {
-        ServerError { code, description: words.to_owned(), replicas: None }
+    fn complaint(code: u32, detail: &str) -> ServerError {
+        ServerError { code, description: detail.to_owned(), replicas: None }
     }
 
     /// Captured from two nodes of 5.0.4.

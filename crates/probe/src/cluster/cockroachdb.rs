@@ -54,12 +54,12 @@ pub(super) async fn status(
     let contact = &mut Contact::new(timeout);
     let answer = api.get(contact, "/_status/vars").await?;
     if answer.status.as_u16() != 200 {
-        let words = String::from_utf8_lossy(&answer.body).chars().take(80).collect::<String>();
-        return Err(api.complaint(&answer, &words));
+        let description = String::from_utf8_lossy(&answer.body).chars().take(80).collect::<String>();
+        return Err(api.complaint(&answer, &description));
     }
     if answer.cut {
-        let words = format!("{} answers with more than {BODY_BYTES_MAX} bytes", api.place());
-        return Err(Failure::rubbish(words));
+        let description = format!("{} answers with more than {BODY_BYTES_MAX} bytes", api.place());
+        return Err(Failure::rubbish(description));
     }
     let facts = facts(&api.place(), &String::from_utf8_lossy(&answer.body));
     facts.map(Facts::Peer).ok_or_else(|| api.invalid_response(&answer))

@@ -90,12 +90,12 @@ pub(super) async fn view(net: &Net, kind: &ClusterKind, member: &Member, timeout
     };
     match asked {
         Ok(facts) => NodeView::Answered(facts),
-        Err(Failure { class, description: words }) => match class {
-            Class::Refused => NodeView::Refused(words),
-            Class::Silent => NodeView::Silent(words),
-            Class::Denied => NodeView::Denied(words),
-            Class::Rubbish => NodeView::Rubbish(words),
-            Class::Unmeasured => NodeView::Unmeasured(words),
+        Err(Failure { class, description: detail }) => match class {
+            Class::Refused => NodeView::Refused(detail),
+            Class::Silent => NodeView::Silent(detail),
+            Class::Denied => NodeView::Denied(detail),
+            Class::Rubbish => NodeView::Rubbish(detail),
+            Class::Unmeasured => NodeView::Unmeasured(detail),
         },
     }
 }

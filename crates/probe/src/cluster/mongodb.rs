@@ -251,8 +251,8 @@ fn with_status(facts: &mut RaftFacts, status: &Document) {
         facts.term = term;
         facts.term_of_log = false;
     }
-    if let Some(words) = status.text("infoMessage").filter(|words| !words.is_empty()) {
-        facts.errors.push(words.to_owned());
+    if let Some(description) = status.text("infoMessage").filter(|description| !description.is_empty()) {
+        facts.errors.push(description.to_owned());
     }
 }
 

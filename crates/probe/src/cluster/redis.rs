@@ -38,8 +38,8 @@ pub(super) async fn status(
     if *sentinel {
         let commands: [&[&str]; 2] = [&["SENTINEL", "CKQUORUM", name], &["SENTINEL", "MASTER", name]];
         let replies = ask(&mut contact, net, &login, &commands).await?;
-        return sentinel_facts(&replies).map(Facts::Sentinel).map_err(|said| {
-            Failure::rubbish(format!("{address} is not a Sentinel of `{name}`: it says {said}"))
+        return sentinel_facts(&replies).map(Facts::Sentinel).map_err(|message| {
+            Failure::rubbish(format!("{address} is not a Sentinel of `{name}`: it says {message}"))
         });
     }
     let replies = ask(&mut contact, net, &login, &[&["INFO"]]).await?;
@@ -54,11 +54,11 @@ pub(super) async fn status(
 
 fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
     let [check, Reply::Array(fields)] = replies else {
-        let words = replies.iter().find_map(|reply| match reply {
-            Reply::Error(words) => Some(words.clone()),
+        let detail = replies.iter().find_map(|reply| match reply {
+            Reply::Error(detail) => Some(detail.clone()),
             _ => None,
         });
-        return Err(words.unwrap_or_else(|| "something else".to_owned()));
+        return Err(detail.unwrap_or_else(|| "something else".to_owned()));
     };
     let texts: Vec<&str> = fields
         .iter()
@@ -69,16 +69,16 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
         .collect();
     let fields: BTreeMap<&str, &str> = texts.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
     let field = |name: &str| fields.get(name).copied().ok_or_else(|| format!("nothing of `{name}`"));
-    let (reaches, words) = match check {
-        Reply::Text(words) => (words.starts_with("OK"), words.clone()),
-        Reply::Error(words) if words.starts_with("NOQUORUM") => (false, words.clone()),
+    let (reaches, detail) = match check {
+        Reply::Text(detail) => (detail.starts_with("OK"), detail.clone()),
+        Reply::Error(detail) if detail.starts_with("NOQUORUM") => (false, detail.clone()),
         // The Sentinel knows no usable master of that name (`NOGOODSLAVE` and the like).
-        Reply::Error(words) => (false, words.clone()),
+        Reply::Error(detail) => (false, detail.clone()),
         _ => return Err("something else".to_owned()),
     };
     Ok(SentinelFacts {
         reaches,
-        description: words,
+        description: detail,
         master: format!("{}:{}", field("ip")?, field("port")?),
         run_id: field("runid")?.to_owned(),
         epoch: field("config-epoch")?

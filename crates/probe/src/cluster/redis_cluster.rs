@@ -36,7 +36,7 @@ pub(super) async fn status(
         [Reply::Text(info), Reply::Text(nodes)] => {
             facts(info, nodes).map(Facts::Peer).ok_or_else(invalid_response)
         }
-        [Reply::Error(words), _] => Err(Failure::rubbish(format!("{address} says: {words}"))),
+        [Reply::Error(description), _] => Err(Failure::rubbish(format!("{address} says: {description}"))),
         _ => Err(invalid_response()),
     }
 }

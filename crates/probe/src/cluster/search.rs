@@ -161,7 +161,7 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
     let Ok(ErrorBody { error }) = api.parse::<ErrorBody>(answer) else {
         return LinearizableResult::Unmeasured(api.invalid_response(answer).description);
     };
-    let words = match &error.reason {
+    let description = match &error.reason {
         Some(reason) => format!("{}: {reason}", error.kind),
         None => error.kind.clone(),
     };
@@ -171,11 +171,11 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         | "not_master_exception"
         | "not_cluster_manager_exception"
         | "failed_to_commit_cluster_state_exception" => {
-            LinearizableResult::NoQuorum(format!("{} says {words}", api.place()))
+            LinearizableResult::NoQuorum(format!("{} says {description}", api.place()))
         }
         // The leader's followers do not answer, or it is overloaded.
         "process_cluster_event_timeout_exception" => LinearizableResult::Hung,
-        _ => LinearizableResult::Unmeasured(api.complaint(answer, &words).description),
+        _ => LinearizableResult::Unmeasured(api.complaint(answer, &description).description),
     }
 }
 

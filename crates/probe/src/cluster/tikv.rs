@@ -57,8 +57,8 @@ pub(super) async fn status(
 /// Reads the state of the stores from the leader.
 async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) -> Result<Shards, Failure> {
     let answer = match api.get(contact, "/pd/api/v1/stores").await {
-        Err(Failure { class: Class::Silent, description: words }) => {
-            errors.push(words);
+        Err(Failure { class: Class::Silent, description: detail }) => {
+            errors.push(detail);
             return Ok(Shards::unknown("it is unknown whether PD has a leader"));
         }
         answer => answer?,

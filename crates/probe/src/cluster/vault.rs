@@ -118,7 +118,7 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
     let Ok(ErrorBody { errors }) = api.parse::<ErrorBody>(answer) else {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     };
-    let words = errors.join("; ");
+    let description = errors.join("; ");
     // The last two come from a node that has lost its Raft majority and still reports itself as active.
     let nobody = [
         "active cluster node not found",
@@ -126,9 +126,9 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         "node is not the leader",
         "leadership lost",
     ];
-    match nobody.iter().any(|text| words.contains(text)) {
-        true => LinearizableResult::NoQuorum(format!("{} says: {words}", api.place())),
-        false => LinearizableResult::Unmeasured(api.complaint(answer, &words).description),
+    match nobody.iter().any(|text| description.contains(text)) {
+        true => LinearizableResult::NoQuorum(format!("{} says: {description}", api.place())),
+        false => LinearizableResult::Unmeasured(api.complaint(answer, &description).description),
     }
 }
 

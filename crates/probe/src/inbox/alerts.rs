@@ -169,8 +169,8 @@ impl Alerts {
     }
 
     /// Records that a notification could not be processed; Alertmanager will not send it again.
-    pub(super) fn miss(&mut self, words: String, now: Mono) {
-        self.missed = Some((now, words));
+    pub(super) fn miss(&mut self, description: String, now: Mono) {
+        self.missed = Some((now, description));
     }
 
     /// Forgets alerts that no check uses any more.
@@ -237,9 +237,9 @@ impl Alerts {
                 shown(&cut.labels)
             ));
         }
-        if let Some((_, words)) = self.missed.as_ref().filter(|(at, _)| is_recent(*at)) {
+        if let Some((_, description)) = self.missed.as_ref().filter(|(at, _)| is_recent(*at)) {
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` sent a notification that could not be processed: {words}"
+                "Alertmanager `{name}` sent a notification that could not be processed: {description}"
             ));
         }
         let listened = now.since(since.max(heard.steady));
@@ -475,7 +475,7 @@ mod tests {
 
     #[test]
     fn other_messages_are_none() {
-        for (text, words) in [
+        for (text, description) in [
             ("{}", "not a notification"),
             ("[1]", "not a notification"),
             (
@@ -488,7 +488,7 @@ mod tests {
             ),
         ] {
             let why = Notification::read(text.as_bytes()).unwrap_err();
-            assert!(why.contains(words), "{text}: {why}");
+            assert!(why.contains(description), "{text}: {why}");
         }
     }
 }

@@ -135,16 +135,23 @@ impl Inbox {
     ///
     /// # Errors
     /// The report is not accepted.
-    pub fn report(&self, name: &str, token: &SecretRef, said: PushReport, now: Mono) -> Result<(), Refusal> {
+    pub fn report(
+        &self,
+        name: &str,
+        token: &SecretRef,
+        message: PushReport,
+        now: Mono,
+    ) -> Result<(), Refusal> {
         let mut state = self.state();
         let reports = state.sender()?;
         let reporter = state.reporters.get_mut(name).filter(|reporter| reporter.rule.token == *token);
         let reporter = reporter.ok_or(Refusal::Unexpected)?;
-        reporter.may_report(&said, now)?;
+        reporter.may_report(&message, now)?;
         let place = reserve(&reports)?;
         let shown = reporter.shown.clone();
-        counter!("pointsman_push_reports_total", "check" => shown, "says" => said.says.as_str()).increment(1);
-        let (check, region, finding) = (reporter.check, reporter.region, reporter.take(&said, now));
+        counter!("pointsman_push_reports_total", "check" => shown, "says" => message.says.as_str())
+            .increment(1);
+        let (check, region, finding) = (reporter.check, reporter.region, reporter.take(&message, now));
         state.arrived.insert(region, now);
         place.send(Report::Sample(sample(check, finding, true, Duration::ZERO)));
         Ok(())
@@ -152,9 +159,9 @@ impl Inbox {
 
     /// Records that a report under this name was refused, so that the check's status can show why reports are
     /// missing.
-    pub fn refused(&self, name: &str, words: &str, now: Mono) {
+    pub fn refused(&self, name: &str, description: &str, now: Mono) {
         if let Some(reporter) = self.state().reporters.get_mut(name) {
-            reporter.known.refused.note(words, now);
+            reporter.known.refused.note(description, now);
         }
     }
 
@@ -219,11 +226,11 @@ impl Inbox {
     }
 
     /// Records that a notification was refused. `missed`: it presented the right token, so alerts may have been lost.
-    pub fn not_notified(&self, name: &str, words: &str, missed: bool, now: Mono) {
+    pub fn not_notified(&self, name: &str, description: &str, missed: bool, now: Mono) {
         if let Some(feed) = self.state().alertmanagers.get_mut(name) {
             match missed {
-                true => feed.known.miss(words.to_owned(), now),
-                false => feed.known.refused.note(words, now),
+                true => feed.known.miss(description.to_owned(), now),
+                false => feed.known.refused.note(description, now),
             }
         }
     }
@@ -242,13 +249,15 @@ impl Inbox {
             }
         };
         let reporter = state.reporters.get(name)?;
-        let Validity::Silent { words, fails } = reporter.validity(state.awake, now) else { return None };
+        let Validity::Silent { description, fails } = reporter.validity(state.awake, now) else {
+            return None;
+        };
         let finding = match (fails, state.hears_others(reporter, now)) {
-            (false, _) => Finding::Unknown(words),
+            (false, _) => Finding::Unknown(description),
             (true, Some(false)) => Finding::Unknown(format!(
-                "{words}; no reports from other regions arrive either, so our own listener may be cut off"
+                "{description}; no reports from other regions arrive either, so our own listener may be cut off"
             )),
-            (true, _) => Finding::Fail(words),
+            (true, _) => Finding::Fail(description),
         };
         // The target was silent for its ttl, so other targets must have answered for that long to prove that
         // our site is not cut off.

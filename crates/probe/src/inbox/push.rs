@@ -59,16 +59,16 @@ impl PushReport {
     /// # Errors
     /// The body is not a valid report; the message says why.
     pub fn read(body: &[u8]) -> Result<Self, String> {
-        let said: Self = serde_json::from_slice(body).map_err(|why| {
+        let message: Self = serde_json::from_slice(body).map_err(|why| {
             format!("not a report: {why}; a report looks like {{\"status\": \"pass\", \"reason\": \"…\", \"facts\": {{\"lag_seconds\": 0.4}}}}")
         })?;
-        if said.facts.len() > FACTS_MAX {
-            return Err(format!("{} facts: at most {FACTS_MAX} are allowed", said.facts.len()));
+        if message.facts.len() > FACTS_MAX {
+            return Err(format!("{} facts: at most {FACTS_MAX} are allowed", message.facts.len()));
         }
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let is_name = |name: &str| !name.is_empty() && name.len() <= FACT_NAME_MAX && name.bytes().all(fine);
-        match said.facts.keys().find(|name| !is_name(name)) {
-            None => Ok(said),
+        match message.facts.keys().find(|name| !is_name(name)) {
+            None => Ok(message),
             Some(_) => Err(format!(
                 "a fact's name has up to {FACT_NAME_MAX} letters, digits and `_`, such as lag_seconds"
             )),
@@ -78,18 +78,18 @@ impl PushReport {
     /// The finding that the report means for its check.
     pub(super) fn finding(&self) -> Finding {
         let word = self.says.as_str();
-        let mut words = match single_line(&self.reason) {
+        let mut description = match single_line(&self.reason) {
             reason if reason.is_empty() => format!("says {word}"),
             reason => format!("says {word}: {reason}"),
         };
         if !self.facts.is_empty() {
             let facts: Vec<_> = self.facts.iter().map(|(name, value)| format!("{name} {value}")).collect();
-            words.push_str(&format!(" ({})", facts.join(", ")));
+            description.push_str(&format!(" ({})", facts.join(", ")));
         }
         match self.says {
-            PushStatus::Pass => Finding::Pass(words),
-            PushStatus::Fail => Finding::Fail(words),
-            PushStatus::Unknown => Finding::Unknown(words),
+            PushStatus::Pass => Finding::Pass(description),
+            PushStatus::Fail => Finding::Fail(description),
+            PushStatus::Unknown => Finding::Unknown(description),
         }
     }
 }
@@ -109,8 +109,8 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<String, String> {
-        PushReport::read(text.as_bytes()).map(|said| {
-            let finding = said.finding();
+        PushReport::read(text.as_bytes()).map(|message| {
+            let finding = message.finding();
             format!("{}: {}", finding.as_str(), finding.describe())
         })
     }
@@ -131,7 +131,7 @@ mod tests {
     fn an_invalid_report_is_refused_with_a_hint() {
         let many: Vec<_> = (0..17).map(|n| format!("\"f{n}\":1")).collect();
         let many = format!(r#"{{"status":"pass","facts":{{{}}}}}"#, many.join(","));
-        for (text, words) in [
+        for (text, description) in [
             ("", "not a report"),
             ("pass", "a report looks like {\"status\": \"pass\""),
             (r#"{"status":"ok"}"#, "unknown variant `ok`"),
@@ -142,7 +142,7 @@ mod tests {
             (&many, "17 facts"),
         ] {
             let why = read(text).unwrap_err();
-            assert!(why.contains(words), "{text}: {why}");
+            assert!(why.contains(description), "{text}: {why}");
         }
     }
 }

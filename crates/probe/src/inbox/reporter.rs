@@ -50,7 +50,7 @@ impl Memory {
 #[derive(Clone, Debug)]
 struct Newest {
     at: Mono,
-    words: String,
+    description: String,
 }
 
 /// A run of reports that were refused as outdated since the last accepted one, each with a greater sequence number
@@ -72,7 +72,7 @@ pub(super) enum Validity {
     Valid,
     /// It has no valid report.
     Silent {
-        words: String,
+        description: String,
         /// The silence counts as a failure of the target.
         fails: bool,
     },
@@ -85,11 +85,11 @@ impl Reporter {
     }
 
     /// Checks whether a report may be accepted.
-    pub(super) fn may_report(&mut self, said: &PushReport, now: Mono) -> Result<(), Refusal> {
+    pub(super) fn may_report(&mut self, message: &PushReport, now: Mono) -> Result<(), Refusal> {
         // Once a reporter has sent sequence numbers, a report without one may be an old one.
         if let Some(newest) = self.known.sequence
-            && said.sequence.is_none_or(|sequence| sequence <= newest)
-            && !self.has_restarted_sequence(said.sequence, now)
+            && message.sequence.is_none_or(|sequence| sequence <= newest)
+            && !self.has_restarted_sequence(message.sequence, now)
         {
             return Err(Refusal::Replayed { newest, ttl: self.rule.ttl });
         }
@@ -109,10 +109,10 @@ impl Reporter {
     }
 
     /// Accepts a report and returns its finding.
-    pub(super) fn take(&mut self, said: &PushReport, now: Mono) -> Finding {
-        let finding = said.finding();
-        self.known.newest = Some(Newest { at: now, words: finding.describe().to_owned() });
-        self.known.sequence = said.sequence.or(self.known.sequence);
+    pub(super) fn take(&mut self, message: &PushReport, now: Mono) -> Finding {
+        let finding = message.finding();
+        self.known.newest = Some(Newest { at: now, description: finding.describe().to_owned() });
+        self.known.sequence = message.sequence.or(self.known.sequence);
         self.known.outdated_run = None;
         self.known.refused.forget();
         finding
@@ -129,16 +129,22 @@ impl Reporter {
             return Validity::Valid;
         }
         let (silent, ttl) = (show_age(silent), show_span(self.rule.ttl));
-        let mut words = match &self.known.newest {
+        let mut description = match &self.known.newest {
             Some(newest) => {
-                format!("no report for {silent} (a report is valid for {ttl}); the last one {}", newest.words)
+                format!(
+                    "no report for {silent} (a report is valid for {ttl}); the last one {}",
+                    newest.description
+                )
             }
             None => format!("no report yet, {silent} after the start (a report is valid for {ttl})"),
         };
-        words.push_str(&self.known.refused.describe(now));
+        description.push_str(&self.known.refused.describe(now));
         // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
         let is_reporting = self.known.outdated_run.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
-        Validity::Silent { words, fails: is_over && !is_reporting && self.rule.silence == Silence::Fail }
+        Validity::Silent {
+            description,
+            fails: is_over && !is_reporting && self.rule.silence == Silence::Fail,
+        }
     }
 }
 

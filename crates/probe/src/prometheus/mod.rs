@@ -196,11 +196,15 @@ fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Foun
         let age = show_span(Duration::from_secs(age as u64));
         return Err(format!("the answer is {age} old, wanted {} at most", show_span(bound)));
     }
-    let note = body.warnings.first().map_or(String::new(), |words| format!("; warning: {}", excerpt(words)));
+    let note = body
+        .warnings
+        .first()
+        .map_or(String::new(), |description| format!("; warning: {}", excerpt(description)));
     // Warnings about the query itself have this prefix. The others come from a store that has failed.
-    let of_store = body.warnings.iter().find(|words| !words.starts_with("PromQL "));
-    let partial =
-        of_store.map(|words| excerpt(words)).or(body.is_partial.then(|| "a store is missing".to_owned()));
+    let of_store = body.warnings.iter().find(|description| !description.starts_with("PromQL "));
+    let partial = of_store
+        .map(|description| excerpt(description))
+        .or(body.is_partial.then(|| "a store is missing".to_owned()));
     Ok(Found { series, note, partial })
 }
 
@@ -215,9 +219,9 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
             values.push((value, one));
         }
     }
-    let finding = |failed: bool, words: String| match failed {
-        true => Finding::Fail(words + &note),
-        false => Finding::Pass(words + &note),
+    let finding = |failed: bool, description: String| match failed {
+        true => Finding::Fail(description + &note),
+        false => Finding::Pass(description + &note),
     };
     let order = |a: f64, b: f64| match check.beyond {
         Beyond::Above(_) => a > b,
@@ -225,11 +229,11 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
     };
     let worst = values.iter().copied().reduce(|a, b| if order(b.0, a.0) { b } else { a });
     let Some((worst, at)) = worst else {
-        let words = "the query has no result".to_owned();
+        let description = "the query has no result".to_owned();
         return match check.no_data {
-            NoData::Unknown => Err(words + &note),
-            NoData::Pass => Ok(finding(false, words)),
-            NoData::Fail => Ok(finding(true, words)),
+            NoData::Unknown => Err(description + &note),
+            NoData::Pass => Ok(finding(false, description)),
+            NoData::Fail => Ok(finding(true, description)),
         };
     };
     let (bound, beyond_word, within_word) = match check.beyond {
@@ -284,7 +288,7 @@ mod tests {
         }
     }
 
-    fn said(beyond: Beyond, series: SeriesRule, no_data: NoData, status: u16, body: &str) -> String {
+    fn messages(beyond: Beyond, series: SeriesRule, no_data: NoData, status: u16, body: &str) -> String {
         let check = check(beyond, series, no_data);
         let found = read(&answer(status, body), check.stale_after, 1000.0);
         let finding = found.and_then(|found| judge(&check, found)).unwrap_or_else(Finding::Unknown);
@@ -303,7 +307,7 @@ mod tests {
 
     #[test]
     fn one_series_or_all_of_them() {
-        let any = |values: &[&str]| said(ABOVE, SeriesRule::Any, NoData::Unknown, 200, &vector(values));
+        let any = |values: &[&str]| messages(ABOVE, SeriesRule::Any, NoData::Unknown, 200, &vector(values));
         assert_eq!(any(&["0.25"]), "pass: 0.25 is not above 0.5");
         assert_eq!(any(&["0.5"]), "pass: 0.5 is not above 0.5");
         assert_eq!(any(&["0.75"]), "fail: 0.75 is above 0.5");
@@ -312,7 +316,7 @@ mod tests {
             any(&["0.1", "0.9", "0.6"]),
             "fail: 0.9 is above 0.5 (2 of 3 series are above; the worst: {i=1})"
         );
-        let all = |values: &[&str]| said(ABOVE, SeriesRule::All, NoData::Unknown, 200, &vector(values));
+        let all = |values: &[&str]| messages(ABOVE, SeriesRule::All, NoData::Unknown, 200, &vector(values));
         assert!(
             all(&["0.1", "0.9"]).starts_with("pass: 0.9 is above 0.5 (1 of 2 series"),
             "{}",
@@ -320,24 +324,24 @@ mod tests {
         );
         assert!(all(&["0.6", "0.9"]).starts_with("fail: "));
         let below =
-            |value| said(Beyond::Below(3.0), SeriesRule::Any, NoData::Unknown, 200, &vector(&[value]));
+            |value| messages(Beyond::Below(3.0), SeriesRule::Any, NoData::Unknown, 200, &vector(&[value]));
         assert_eq!((below("2"), below("3")), ("fail: 2 is below 3".into(), "pass: 3 is not below 3".into()));
     }
 
     #[test]
     fn no_data_means_what_the_operator_says() {
-        let none = |no_data| said(ABOVE, SeriesRule::Any, no_data, 200, &vector(&[]));
+        let none = |no_data| messages(ABOVE, SeriesRule::Any, no_data, 200, &vector(&[]));
         assert_eq!(none(NoData::Unknown), "unknown: the query has no result");
         assert_eq!(none(NoData::Pass), "pass: the query has no result");
         assert_eq!(none(NoData::Fail), "fail: the query has no result");
-        let nan = said(ABOVE, SeriesRule::Any, NoData::Unknown, 200, &vector(&["NaN"]));
+        let nan = messages(ABOVE, SeriesRule::Any, NoData::Unknown, 200, &vector(&["NaN"]));
         assert_eq!(nan, "unknown: the query has no result");
     }
 
     #[test]
     fn whatever_is_wrong_with_prometheus_is_no_failure_of_the_target() {
-        let ask = |status, body: &str| said(ABOVE, SeriesRule::Any, NoData::Fail, status, body);
-        for (status, body, words) in [
+        let ask = |status, body: &str| messages(ABOVE, SeriesRule::Any, NoData::Fail, status, body);
+        for (status, body, description) in [
             (401, "Unauthorized", "refuses the credential"),
             (502, "<html>", "status 502"),
             (200, "<html>", "not Prometheus's"),
@@ -356,9 +360,12 @@ mod tests {
                 "100s old|1m40s old",
             ),
         ] {
-            let said = ask(status, body);
-            assert!(said.starts_with("unknown: "), "{body}: {said}");
-            assert!(words.split('|').any(|words| said.contains(words)), "{body}: {said}");
+            let messages = ask(status, body);
+            assert!(messages.starts_with("unknown: "), "{body}: {messages}");
+            assert!(
+                description.split('|').any(|description| messages.contains(description)),
+                "{body}: {messages}"
+            );
         }
         let warned = r#"{"status":"success","warnings":["a store is gone"],"data":{"resultType":"scalar","result":[1000,"9"]}}"#;
         assert_eq!(ask(200, warned), "fail: 9 is above 0.5; warning: a store is gone");
@@ -368,7 +375,7 @@ mod tests {
     fn series_that_have_ended_do_not_count() {
         let any = check(ABOVE, SeriesRule::Any, NoData::Fail);
         let read = |body: &str| read(&answer(200, body), any.stale_after, 1000.0);
-        let said = |values: &[&str], old: Result<Found, String>| {
+        let messages = |values: &[&str], old: Result<Found, String>| {
             let found = read(&vector(values)).unwrap().without(old, Duration::from_secs(10));
             let finding = found.and_then(|found| judge(&any, found)).unwrap_or_else(Finding::Unknown);
             format!("{}: {}", finding.as_str(), finding.describe())
@@ -379,19 +386,19 @@ mod tests {
         let second = r#"{"metric":{"i":"1"},"value":[1000,"1"]}"#;
         let all = r#"{"metric":{},"value":[1000,"1"]}"#;
         assert_eq!(
-            said(&["0.1", "0.9"], old("")),
+            messages(&["0.1", "0.9"], old("")),
             "fail: 0.9 is above 0.5 (1 of 2 series are above; the worst: {i=1})"
         );
         assert_eq!(
-            said(&["0.1", "0.9"], old(second)),
+            messages(&["0.1", "0.9"], old(second)),
             "pass: 0.1 is not above 0.5; 1 of 2 series have no sample newer than 10s"
         );
         let none = "unknown: no sample is newer than 10s (`stale_after`)";
-        assert!(said(&["0.1", "0.9"], old(all)).starts_with(none));
+        assert!(messages(&["0.1", "0.9"], old(all)).starts_with(none));
         // Without labels the series cannot be told apart: the one that the query leaves out may have ended.
-        assert!(said(&[], old(all)).starts_with(none));
-        assert_eq!(said(&[], old("")), "fail: the query has no result");
-        let refused = said(&["0.9"], Err("no such function".to_owned()));
+        assert!(messages(&[], old(all)).starts_with(none));
+        assert_eq!(messages(&[], old("")), "fail: the query has no result");
+        let refused = messages(&["0.9"], Err("no such function".to_owned()));
         assert_eq!(refused, "fail: 0.9 is above 0.5; cannot query the age of its samples: no such function");
     }
 

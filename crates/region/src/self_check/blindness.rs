@@ -15,7 +15,7 @@ impl SelfCheckState {
             None => {
                 let dark = self.darkness();
                 self.blind =
-                    dark.map(|(words, all)| Blindness { since: now, description: words, back: None, all });
+                    dark.map(|(detail, all)| Blindness { since: now, description: detail, back: None, all });
                 self.blind.is_some()
             }
             Some(mut blind) => {
@@ -52,8 +52,9 @@ impl SelfCheckState {
                 .collect();
             if !with.is_empty() {
                 let with: Vec<&str> = with.iter().map(|domain| self.domains[*domain].name.as_str()).collect();
-                let words = format!("{} failed together with the anchors of `self_check`", with.join(", "));
-                return Some((words, true));
+                let description =
+                    format!("{} failed together with the anchors of `self_check`", with.join(", "));
+                return Some((description, true));
             }
         }
         let all = dark.len() == self.domains.len();

@@ -187,8 +187,8 @@ impl SelfCheckState {
 /// Turns a failure that could not be confirmed into an unknown result.
 fn unconfirmed(sample: Sample) -> Sample {
     let why = if sample.heard { NO_ANCHORS } else { NO_OTHERS };
-    let words = format!("{}; {why}", sample.finding.describe());
-    Sample { finding: Finding::Unknown(words), ..sample }
+    let description = format!("{}; {why}", sample.finding.describe());
+    Sample { finding: Finding::Unknown(description), ..sample }
 }
 
 /// The combined outcome of the voters in one region.

@@ -341,8 +341,9 @@ fn one_failure_among_others_that_pass_does_not_blind_a_site_without_its_anchors(
         }
     };
     assert_eq!(without_anchors(two, 200, failing(1)).0.blind(), None);
-    let words = without_anchors(two, 200, failing(2)).0.blind().expect("all of it fails").description.clone();
-    assert!(words.starts_with("a failed together with the anchors"), "{words}");
+    let description =
+        without_anchors(two, 200, failing(2)).0.blind().expect("all of it fails").description.clone();
+    assert!(description.starts_with("a failed together with the anchors"), "{description}");
 }
 
 #[test]

@@ -196,12 +196,12 @@ impl Entry {
     pub(super) fn of_event(at: Timestamp, event: Event) -> Option<Self> {
         let new = |topic, what| Self::new(at, topic, what);
         Some(match event {
-            Event::Overridden { region, word, owner, reason, expires } => {
-                let what = format!("{word} {region} until {}", moment(expires));
+            Event::Overridden { region, kind, owner, reason, expires } => {
+                let what = format!("{kind} {region} until {}", moment(expires));
                 new(Topic::Override, what).by(Some(owner), reason).in_region(region)
             }
-            Event::Released { region, word, owner, reason } => {
-                let what = word
+            Event::Released { region, kind, owner, reason } => {
+                let what = kind
                     .map_or_else(|| format!("release {region}"), |it| format!("end the {it} of {region}"));
                 new(Topic::Release, what).by(owner, reason).in_region(region)
             }
@@ -238,16 +238,18 @@ impl Entry {
                 let what = format!("{service} in {region}: {from} -> {to}");
                 new(Topic::ServiceFlip, what).by(None, why.to_string()).in_region(region).of_service(service)
             }
-            Event::Reloaded { words, owner, reason, refused_zones } => {
+            Event::Reloaded { description, owner, reason, refused_zones } => {
                 let refused = refused_zones.iter().map(|zone| format!("the file of {zone} is refused"));
-                let parts: Vec<_> = std::iter::once(words).chain(refused).collect();
+                let parts: Vec<_> = std::iter::once(description).chain(refused).collect();
                 new(Topic::Reload, parts.join("; ")).by(owner, reason)
             }
-            Event::Relocated { words } => new(Topic::GeoReload, format!("geo data loaded: {words}")),
+            Event::Relocated { description } => {
+                new(Topic::GeoReload, format!("geo data loaded: {description}"))
+            }
             Event::Started { version, .. } => new(Topic::Start, format!("version {version} starts")),
-            Event::Blind { blind, words } => {
+            Event::Blind { blind, description } => {
                 let state = if blind { "blind" } else { "no longer blind" };
-                new(Topic::Blind, format!("this site is {state}")).by(None, words)
+                new(Topic::Blind, format!("this site is {state}")).by(None, description)
             }
             Event::Leader { leads, site, reason, .. } => {
                 let state = if leads { "the leader site" } else { "no longer the leader site" };

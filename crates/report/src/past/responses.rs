@@ -59,8 +59,10 @@ impl Responder<'_> {
 /// The part of a pick that one client can get.
 fn for_client(pick: &Pick, client: &Prefix) -> Pick {
     let own = match pick {
-        Pick::Lot(parts) => {
-            return Pick::Lot(parts.iter().map(|(part, share)| (for_client(part, client), *share)).collect());
+        Pick::Weighted(parts) => {
+            return Pick::Weighted(
+                parts.iter().map(|(part, share)| (for_client(part, client), *share)).collect(),
+            );
         }
         Pick::Ranked(parts) => parts.iter().find(|(end, _)| rank_of(client) < end.ranks()).map(|it| &it.1),
         Pick::Sticky(sticky) => {

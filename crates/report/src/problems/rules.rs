@@ -209,7 +209,7 @@ fn workflows(status: &Status) -> Vec<Problem> {
             Warning | Notice => format!("{} waits to start", view.name),
         };
         let about = Subject::Workflow(view.name.clone());
-        found.push(Problem::new(Kind::Trigger, severity, about, summary).because(&view.words));
+        found.push(Problem::new(Kind::Trigger, severity, about, summary).because(&view.description));
     }
     found
 }
@@ -365,9 +365,9 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     if !owed.waits_for_operator {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }
-    let (of, word) = (workflow::Subject::Obligation(id), OrderVerb::Applied);
+    let (of, verb) = (workflow::Subject::Obligation(id), OrderVerb::Applied);
     let resolve =
-        suggested(&OrderKind::Steer { of, word, question: None, even_if: EvenIf::default() }, status.at);
+        suggested(&OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() }, status.at);
     Some(
         problem
             .because(format!("{}. Only after you have done it manually:", owed.why))

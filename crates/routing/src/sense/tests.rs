@@ -26,12 +26,12 @@ fn skipped_assessments_change_nothing() {
         let mut now = Now { mono: Mono::default(), wall: pointsman_base::Timestamp::UNIX_EPOCH };
         for _ in 0..100 {
             let check = CheckId(rng.u32(0..4));
-            let words = rng.u32(..).to_string();
+            let description = rng.u32(..).to_string();
             let finding = match rng.u32(0..20) {
-                0..=1 => Finding::Fail(words),
-                2 => Finding::Unknown(words),
-                3 => Finding::Hold(words),
-                _ => Finding::Pass(words),
+                0..=1 => Finding::Fail(description),
+                2 => Finding::Unknown(description),
+                3 => Finding::Hold(description),
+                _ => Finding::Pass(description),
             };
             now = now.after(Duration::from_millis(rng.u64(1..500)));
             let heard = rng.u32(0..10) > 0;
@@ -138,9 +138,9 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
     assert_eq!((see(denied()), see(denied()), see(LinearizableResult::Passed)), (None, None, None));
     let reports: Vec<_> = (0..16).map(|_| see(denied())).collect();
     assert!(reports[..4].iter().all(Option::is_none), "{reports:?}");
-    let (span, words) = reports[15].as_ref().expect("it has been denied for long");
+    let (span, description) = reports[15].as_ref().expect("it has been denied for long");
     assert!(
-        *span > Duration::from_secs(50) && words.ends_with("is inconclusive: authentication failed"),
+        *span > Duration::from_secs(50) && description.ends_with("is inconclusive: authentication failed"),
         "{reports:?}"
     );
     assert_eq!(see(LinearizableResult::Passed), None);

@@ -3,7 +3,6 @@
 //! They follow the services of the files, whose IDs therefore stay valid. They are in no source text, so the digest and
 //! the saved copies of a configuration do not have them.
 
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

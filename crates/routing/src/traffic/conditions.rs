@@ -20,7 +20,7 @@ fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
 /// Health, orders, waits, ramps, floors and spill. Only what is unusual is listed, so the default is a good day.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Conditions {
+pub struct TrafficConditions {
     /// By the region's name.
     pub regions: BTreeMap<String, RegionCondition>,
     /// By the service's name.
@@ -127,7 +127,7 @@ impl PlaceCondition {
     }
 }
 
-impl Conditions {
+impl TrafficConditions {
     /// Why a daemon would refuse a configuration because it would move a service that a workflow switches.
     pub fn displaced(&self, old: &Config, new: &Setup) -> Option<String> {
         let dialled = self.services.iter().filter(|(_, service)| !service.dial.is_empty());
@@ -191,8 +191,8 @@ impl Conditions {
 
 impl Traffic {
     /// The conditions as of the last step.
-    pub fn conditions(&self, config: &Config) -> Conditions {
-        let mut conditions = Conditions::default();
+    pub fn conditions(&self, config: &Config) -> TrafficConditions {
+        let mut conditions = TrafficConditions::default();
         let Some(now) = self.stepped else { return conditions };
         for (id, region) in self.eligibility.iter() {
             let name = || config.regions.name(id).to_string();
@@ -253,7 +253,7 @@ impl Traffic {
     }
 
     /// Replaces the waits, ramps and floors by those of another daemon.
-    pub fn assume(&mut self, config: &Config, conditions: &Conditions, now: Mono) {
+    pub fn assume(&mut self, config: &Config, conditions: &TrafficConditions, now: Mono) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].switched_by == SwitchedBy::Health {
                 *state = ServiceState { dial: state.dial.take(), ..conditions.state_of(config, id, now) };

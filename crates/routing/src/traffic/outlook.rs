@@ -8,7 +8,7 @@ use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{Allowance, Choice, Dial, Eligibility, Fault, Home, Tree, has_records};
 
 use super::service::Inputs;
-use super::{Conditions, HomeCondition, RegionCondition};
+use super::{HomeCondition, RegionCondition, TrafficConditions};
 
 /// The present on a clock that is older than any wait.
 const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
@@ -17,14 +17,14 @@ const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
 #[derive(Debug)]
 pub struct Outlook<'a> {
     config: &'a Config,
-    conditions: &'a Conditions,
+    conditions: &'a TrafficConditions,
     eligibility: Named<RegionId, Eligibility>,
     allowances: Vec<Allowance>,
 }
 
 impl<'a> Outlook<'a> {
     /// `lost`: the name of one more region that has just failed.
-    pub fn new(config: &'a Config, conditions: &'a Conditions, lost: Option<&str>) -> Self {
+    pub fn new(config: &'a Config, conditions: &'a TrafficConditions, lost: Option<&str>) -> Self {
         let eligibility = config.regions.map(|id, _| {
             let name = &**config.regions.name(id);
             let mut region = conditions.regions.get(name).copied().unwrap_or_default();

@@ -24,7 +24,7 @@ pub enum Shortcoming {
 pub type Shortcomings = BTreeMap<(ServiceId, RegionId), Shortcoming>;
 
 impl Shortcoming {
-/// For operators.
+    /// For operators.
     pub fn describe(self) -> String {
         match self {
             Self::Remembered(why) => format!("last seen ready, but {why}"),

@@ -115,8 +115,9 @@ impl Assertion {
                 let (name, service) = (config.services.name(*id), &config.services[*id]);
                 let is_in_view = |client| {
                     let mut names = service.names.iter().map(|(name, _)| name.to_string());
-                    let explain =
-                        |name: String| pointsman_report::explain(&played.daemon(), &name, Some(client), played.simulation.now);
+                    let explain = |name: String| {
+                        pointsman_report::explain(played.daemon(), &name, Some(client), played.simulation.now)
+                    };
                     names.any(|name| explain(name).is_some_and(|view| view.policy.is_empty()))
                 };
                 if client.as_ref().is_some_and(is_in_view) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{CheckId, GroupId, Mono, Named, Now, RegionId};
 use pointsman_cluster::{Facts, NodeView, Round};
 use pointsman_config::{Check, CheckKind, Config, Silence};
-use pointsman_decide::{MemberState, Present, Setup};
+use pointsman_decide::{LiveState, MemberState, Setup};
 use pointsman_health::{Finding, Sample, Verdict};
 use pointsman_workflow::{Act, Call, DatabaseOp, DatabaseRole, Op, Outcome, Retry, Until, WaitOp};
 
@@ -23,7 +23,17 @@ pub(super) const STANDBY_WAITS: Duration = Duration::from_secs(60);
 pub(super) fn notices_after(check: &Check) -> Duration {
     match &check.kind {
         CheckKind::Push(push) => push.ttl,
-        _ => Duration::ZERO,
+        CheckKind::Tcp(_)
+        | CheckKind::Tls(_)
+        | CheckKind::Http(_)
+        | CheckKind::Grpc(_)
+        | CheckKind::Dns(_)
+        | CheckKind::Icmp(_)
+        | CheckKind::Exec(_)
+        | CheckKind::Prometheus(_)
+        | CheckKind::Kubernetes(_)
+        | CheckKind::Alertmanager(_)
+        | CheckKind::Cluster(_) => Duration::ZERO,
     }
 }
 
@@ -39,7 +49,7 @@ pub(super) struct Damaged {
 }
 
 impl Damaged {
-    pub fn new(setup: &Setup, present: Option<&Present>) -> Self {
+    pub fn new(setup: &Setup, present: Option<&LiveState>) -> Self {
         let mut world = World::default();
         for (check, (verdict, reason)) in present.iter().flat_map(|present| &present.checks) {
             let word = match verdict {
@@ -215,7 +225,14 @@ impl Surroundings for Damaged {
                     left => (left, applied("waited")),
                 }
             }
-            _ => return self.world.call(call),
+            Op::Capacity(_)
+            | Op::Wait(_)
+            | Op::Dial(_)
+            | Op::Exec(_)
+            | Op::Http(_)
+            | Op::Notify(_)
+            | Op::Remote(_)
+            | Op::Update(_) => return self.world.call(call),
         })
     }
 

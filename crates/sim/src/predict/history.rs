@@ -282,8 +282,8 @@ impl History {
                 self.add(EntryKind::Cluster, group, to.as_str(), reason)
             }
             Event::Duty { region, to, .. } => self.add(EntryKind::Region, region, to.as_str(), ""),
-            Event::Blind { blind, words } => {
-                self.add(EntryKind::Site, site, if *blind { "blind" } else { "not_blind" }, words);
+            Event::Blind { blind, description } => {
+                self.add(EntryKind::Site, site, if *blind { "blind" } else { "not_blind" }, description);
             }
             Event::Store { healthy, reason } => {
                 self.add(EntryKind::Site, site, if *healthy { "store_works" } else { "store_fails" }, reason);

@@ -2,7 +2,7 @@
 
 use pointsman_base::{Health, listed, show_span};
 use pointsman_config::{CheckKind, Config, SystemFamily, Voters};
-use pointsman_decide::{Daemon, Present, Setup};
+use pointsman_decide::{Daemon, LiveState, Setup};
 
 use super::damaged::{Damaged, STANDBY_WAITS};
 use super::loss::Loss;
@@ -88,7 +88,7 @@ pub(super) fn assumptions(
 }
 
 /// Where the simulated state before the loss is not the one that it should be.
-pub(super) fn unlike_start(daemon: &Daemon, present: Option<&Present>) -> Vec<String> {
+pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<String> {
     let config = &daemon.setup().config;
     let mut all = Vec::new();
     for (id, state) in daemon.senses().regions.iter() {
@@ -126,13 +126,20 @@ pub(super) fn unlike_start(daemon: &Daemon, present: Option<&Present>) -> Vec<St
 pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Vec<String> {
     let mut all = Vec::new();
     let indirect = config.checks.iter().filter(|(_, check)| {
-        let is_indirect = matches!(
-            check.kind,
+        let is_indirect = match check.kind {
             CheckKind::Exec(_)
-                | CheckKind::Prometheus(_)
-                | CheckKind::Alertmanager(_)
-                | CheckKind::Kubernetes(_)
-        );
+            | CheckKind::Prometheus(_)
+            | CheckKind::Alertmanager(_)
+            | CheckKind::Kubernetes(_) => true,
+            CheckKind::Tcp(_)
+            | CheckKind::Tls(_)
+            | CheckKind::Http(_)
+            | CheckKind::Grpc(_)
+            | CheckKind::Dns(_)
+            | CheckKind::Icmp(_)
+            | CheckKind::Push(_)
+            | CheckKind::Cluster(_) => false,
+        };
         is_indirect
             && !check.monitoring_only
             && check.region.is_some_and(|it| losses.contains(&Loss::Region(it)))

@@ -20,7 +20,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp, listed, show_span};
 use pointsman_config::{Config, Failback};
 use pointsman_decide::steering::LossForecast;
-use pointsman_decide::{Daemon, Present, Setup};
+use pointsman_decide::{Daemon, LiveState, Setup};
 
 use self::damaged::Damaged;
 pub use self::history::{Entry, EntryKind, WorkflowState};
@@ -46,7 +46,7 @@ pub enum Start<'a> {
     /// Everything is healthy at this time, and no order is in force.
     Healthy(Timestamp),
     /// The state of a running daemon that has the same setup.
-    Live(&'a Present),
+    Live(&'a LiveState),
 }
 
 /// Predicts what follows from these losses. `loads`: the load of regions before, by their names.
@@ -138,7 +138,8 @@ pub(crate) fn play(
     let lost = config.regions.ids().filter(|id| losses.contains(&Loss::Region(*id)));
     let lost: Vec<_> = lost.collect();
     let has_load = config.regions.values().any(|region| region.load.is_some()) || !loads.is_empty();
-    let forecast = has_load.then(|| daemon.situation().loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
+    let forecast =
+        has_load.then(|| daemon.situation().loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
     run.history = Some(History::new(&run.simulation, observer));
     run.world.lose(config, losses, zero);
     (0..names.len()).filter(|site| is_lost(names[*site])).for_each(|site| run.simulation.stop(site));
@@ -162,7 +163,7 @@ pub(crate) fn play(
 /// slower case.
 fn site_order<'a>(
     config: &'a Config,
-    present: Option<&Present>,
+    present: Option<&LiveState>,
     is_lost: &dyn Fn(&str) -> bool,
 ) -> Vec<&'a str> {
     let runs = |site: &&String| present.is_none_or(|present| !present.absent_sites.contains(site));

@@ -113,12 +113,12 @@ impl Peer {
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         udp.connect(address).unwrap();
         udp.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        let said = || std::fs::read_to_string(&log).unwrap_or_default();
+        let output = || std::fs::read_to_string(&log).unwrap_or_default();
         let mut waiting = zones.iter().peekable();
         let deadline = now() + START;
         while let Some(made) = waiting.peek() {
             crate::common::assert_servers_run();
-            assert!(now() < deadline, "{kind:?} does not serve {}:\n{}\n{}", made.apex, made.text, said());
+            assert!(now() < deadline, "{kind:?} does not serve {}:\n{}\n{}", made.apex, made.text, output());
             let soa = ask(1, &Name::parse(&made.apex).unwrap(), RecordType::SOA, None);
             let mut buffer = [0; 4096];
             let served = udp.send(&soa).and_then(|_| udp.recv(&mut buffer)).is_ok_and(|len| {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
+use pointsman_report::console::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
 use pointsman_report::problems::{
     Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
 };
-use pointsman_report::snapshot::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
 use pointsman_workflow::Moved;
 use serde::Deserialize;
 use serde_json::json;
@@ -104,8 +104,9 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
     let wanted = name.clone();
     let found = source.handle.query(move |daemon, running| {
-        let (service, commands) = pointsman_report::snapshot::service_with_commands(daemon, &wanted, running.now)?;
-        Some((pointsman_report::snapshot::service_offers(daemon, &service, running.now), service, commands))
+        let (service, commands) =
+            pointsman_report::console::service_with_commands(daemon, &wanted, running.now)?;
+        Some((pointsman_report::console::service_offers(daemon, &service, running.now), service, commands))
     });
     let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
     let counted =
@@ -160,7 +161,7 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
     let wanted = name.clone();
     let found = source.handle.query(move |daemon, running| {
         let execution = daemon.execution(&wanted, running.now)?;
-        Some((pointsman_report::snapshot::execution_offers(daemon, &execution), execution))
+        Some((pointsman_report::console::execution_offers(daemon, &execution), execution))
     });
     let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {

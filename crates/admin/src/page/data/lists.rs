@@ -1,9 +1,9 @@
 //! Filtered lists, and the search across all of them.
 
-use pointsman_report::problems::{Condition, Entry, Problem};
-use pointsman_report::snapshot::{
+use pointsman_report::console::{
     ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot,
 };
+use pointsman_report::problems::{Condition, Entry, Problem};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use pointsman_report::console::Snapshot;
 use pointsman_report::problems::Condition;
-use pointsman_report::snapshot::Snapshot;
 use serde_json::{Value, json};
 
 use super::paging::Page;

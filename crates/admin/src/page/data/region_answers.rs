@@ -1,6 +1,6 @@
 //! The answers that a region's page shows.
 
-use pointsman_report::snapshot::Snapshot;
+use pointsman_report::console::Snapshot;
 use serde_json::{Value, json};
 
 use crate::answers::Counted;

@@ -11,8 +11,8 @@ use axum::http::request::Parts;
 use pointsman_base::Mono;
 use pointsman_control::{DaemonStopped, Handle};
 use pointsman_io::Clock;
+use pointsman_report::console::Snapshot;
 use pointsman_report::problems::Severity;
-use pointsman_report::snapshot::Snapshot;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -77,8 +77,12 @@ impl Source {
         let handle = self.handle.clone();
         // The task keeps the lock and ends even if this request is abandoned, so that only one copy is made at a time.
         let taking = tokio::spawn(async move {
-            let capture =
-                handle.query(|daemon, running| pointsman_report::snapshot::capture(daemon, running.serving, running.now)).await.ok()?;
+            let capture = handle
+                .query(|daemon, running| {
+                    pointsman_report::console::capture(daemon, running.serving, running.now)
+                })
+                .await
+                .ok()?;
             let sorting = spawn_blocking(move || {
                 let snapshot = Arc::new(Snapshot::of(capture));
                 *newest = Some((Arc::clone(&snapshot), Clock.mono()));

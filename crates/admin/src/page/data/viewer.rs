@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::http::Extensions;
 use pointsman_config::Action;
+use pointsman_report::console::Offer;
 use pointsman_report::problems::Problem;
-use pointsman_report::snapshot::Offer;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -67,7 +67,7 @@ pub(super) fn obstacles<P>(
     let programs = programs.into_iter().map(|(key, path)| (key, path.to_string_lossy().into_owned()));
     let commands = [("stop", &host.stop), ("start", &host.start)];
     let commands = commands.into_iter().filter_map(|(key, command)| Some((key, command.first()?.clone())));
-    let missing = commands.chain(programs).filter(|(_, program)| !crate::ready::can_run(program));
+    let missing = commands.chain(programs).filter(|(_, program)| !crate::executable::can_run(program));
     let missing = missing
         .map(|(key, program)| format!("`{program}` is not a program: correct `{key}` in the agent's file"));
     directory.check().err().map(|why| why.to_string()).into_iter().chain(missing).collect()

@@ -138,7 +138,8 @@ pub(super) async fn accept_writes(node: &mut Node, task: Task<'_>, entry: &Entry
 /// Proves that the new primary acknowledges a write. Returns a description.
 pub(super) async fn prove(node: &mut Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
     // The proof's record marks the promotion as complete, so an attempt that ends before this is repeated.
-    let monitored = sentinels::resume(node, task).await.map(|said| format!("; {said}")).unwrap_or_default();
+    let monitored =
+        sentinels::resume(node, task).await.map(|message| format!("; {message}")).unwrap_or_default();
     let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
     let library = record::next(node, task, Stage::Writer, &entry).await?;
     match node.run(task, &[&record::load(&library)]).await {

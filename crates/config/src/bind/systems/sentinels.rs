@@ -184,8 +184,8 @@ clusters:
             ("5s", "0s", "at least 1ms"),
             ("# more", check, "monitor only while their region has the writer"),
         ] {
-            let said = load(&TEXT.replace(from, to)).map(drop).unwrap_err();
-            assert!(said.contains(complaint), "{complaint}: {said}");
+            let message = load(&TEXT.replace(from, to)).map(drop).unwrap_err();
+            assert!(message.contains(complaint), "{complaint}: {message}");
         }
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! Each site measures alone, from what is in force there, so it does not matter which site received an order.
 
-mod daemon;
+mod advance;
 mod drains;
 mod measurement;
 mod text;
 
-pub(crate) use daemon::DrainInputs;
+pub(crate) use advance::DrainInputs;
 pub(crate) use drains::Drains;
 pub use drains::stored_drain;
 pub use measurement::{Drain, DrainCause, DrainEnd, Ended, Progress};

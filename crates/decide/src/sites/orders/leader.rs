@@ -122,7 +122,7 @@ impl Sites {
     }
 
     /// The answer to an order that is written; `None` while sites that are connected have not applied it.
-    fn confirm(&mut self, words: &str, epoch: u64, ticket: Ticket, now: Mono) -> Option<String> {
+    fn confirm(&mut self, description: &str, epoch: u64, ticket: Ticket, now: Mono) -> Option<String> {
         if !self.outbox.has_written(ticket.round) {
             return None;
         }
@@ -154,12 +154,12 @@ impl Sites {
         }
         let away: Vec<&str> = self.peers.away.keys().map(String::as_str).collect();
         if self.peers.reports.len() + away.len() < 2 {
-            return Some(words.to_owned());
+            return Some(description.to_owned());
         }
         for (sites, why) in [(late, "has not applied it yet"), (away, "is disconnected")] {
             remarks.extend(sites.into_iter().map(|site| format!("{site} {why}")));
         }
-        remarks.insert(0, format!("{words}\nin force at {}", have.join(", ")));
+        remarks.insert(0, format!("{description}\nin force at {}", have.join(", ")));
         Some(remarks.join("; "))
     }
 

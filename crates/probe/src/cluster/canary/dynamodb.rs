@@ -139,7 +139,7 @@ fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, 
     let error: ApiError = serde_json::from_slice(&answer.body).unwrap_or_default();
     let kind = error.kind.rsplit('#').next().unwrap_or_default();
     let status = answer.status.as_u16();
-    let words = format!("{place} refuses {what} with {status} {kind}: {}", error.message);
+    let description = format!("{place} refuses {what} with {status} {kind}: {}", error.message);
     match kind {
         // DynamoDB limits our requests, or another site wrote at the same moment.
         "ProvisionedThroughputExceededException"
@@ -147,7 +147,7 @@ fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, 
         | "RequestLimitExceeded"
         | "LimitExceededException"
         | "ReplicatedWriteConflictException"
-        | "TransactionConflictException" => Err(Failure::denied(words)),
+        | "TransactionConflictException" => Err(Failure::denied(description)),
         "AccessDeniedException"
         | "UnrecognizedClientException"
         | "IncompleteSignatureException"
@@ -155,10 +155,10 @@ fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, 
         | "ExpiredTokenException"
         | "MissingAuthenticationTokenException"
         | "MissingAuthenticationToken"
-        | "KMSAccessDeniedException" => Err(Failure::denied(words)),
-        _ if matches!(status, 401 | 403 | 429) => Err(Failure::denied(words)),
-        _ if answer.status.is_server_error() => Ok(CanaryFacts::Failed(words)),
-        _ => Err(Failure::rubbish(words)),
+        | "KMSAccessDeniedException" => Err(Failure::denied(description)),
+        _ if matches!(status, 401 | 403 | 429) => Err(Failure::denied(description)),
+        _ if answer.status.is_server_error() => Ok(CanaryFacts::Failed(description)),
+        _ => Err(Failure::rubbish(description)),
     }
 }
 
@@ -201,8 +201,8 @@ mod tests {
     #[test]
     fn only_the_servers_own_trouble_is_a_failure() {
         for (status, kind) in [(500, "InternalServerError"), (503, "ServiceUnavailable")] {
-            let words = format!("ddb refuses the write with {status} {kind}: m");
-            assert_eq!(refused(status, kind), Ok(CanaryFacts::Failed(words)));
+            let description = format!("ddb refuses the write with {status} {kind}: m");
+            assert_eq!(refused(status, kind), Ok(CanaryFacts::Failed(description)));
         }
         for kind in [
             "ProvisionedThroughputExceededException",

@@ -62,22 +62,22 @@ async fn write_and_read(
 /// Judges an error of the server (MySQL, "Server Error Message Reference"; TiDB, "Error Codes and
 /// Troubleshooting").
 fn judge_error(failed: MysqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
-    let words = format!("{what} fails: {}", failed.failure.description);
+    let description = format!("{what} fails: {}", failed.failure.description);
     match failed.code {
         // Read-only by setting of the server, of the transaction, or of InnoDB.
-        Some(1290 | 1792 | 1836) => Ok(CanaryFacts::ReadOnly(words)),
+        Some(1290 | 1792 | 1836) => Ok(CanaryFacts::ReadOnly(description)),
         // Group Replication could not bring the write to a majority (3100); the Galera node is not part of one
         // (1047); the disk is full or fails.
         Some(3100 | 1047 | 1021 | 1026 | 1030 | 1114 | 1180)
         // Because PD is not available, TiDB gets no timestamp, or its schema is outdated.
         | Some(9001 | 8120 | 8027)
         // The row's region does not answer, or has no leader.
-        | Some(9002 | 9005 | 9010 | 9011) => Ok(CanaryFacts::Failed(words)),
+        | Some(9002 | 9005 | 9010 | 9011) => Ok(CanaryFacts::Failed(description)),
         // A conflict with another transaction or a schema change, which says nothing about the health of the system.
         Some(1213 | 3101)
         | Some(8002 | 8005 | 8022 | 8028 | 9004 | 9007)
         // TiKV is overloaded.
-        | Some(9003 | 9008) => Err(Failure::denied(words)),
+        | Some(9003 | 9008) => Err(Failure::denied(description)),
         _ => Err(failed.failure),
     }
 }
@@ -94,12 +94,12 @@ mod tests {
             let failed = MysqlFailure { failure: Failure::rubbish("db says: m"), code: Some(code) };
             judge_error(failed, "the write").map_err(|failure| failure.class)
         };
-        let words = || "the write fails: db says: m".to_owned();
+        let description = || "the write fails: db says: m".to_owned();
         for code in [1290, 1792, 1836] {
-            assert_eq!(refused(code), Ok(CanaryFacts::ReadOnly(words())), "{code}");
+            assert_eq!(refused(code), Ok(CanaryFacts::ReadOnly(description())), "{code}");
         }
         for code in [3100, 1047, 1021, 1114, 9001, 9002, 9005, 8027] {
-            assert_eq!(refused(code), Ok(CanaryFacts::Failed(words())), "{code}");
+            assert_eq!(refused(code), Ok(CanaryFacts::Failed(description())), "{code}");
         }
         for code in [1213, 9003, 9004, 9007, 8028] {
             assert_eq!(refused(code), Err(Class::Denied), "{code}");

@@ -75,17 +75,17 @@ fn text(plain: &str) -> String {
 
 /// Judges an error of the server (PostgreSQL, appendix A).
 fn judge_error(failed: SqlFailure, what: &str) -> Result<CanaryFacts, Failure> {
-    let words = format!("{what} fails: {}", failed.failure.description);
+    let description = format!("{what} fails: {}", failed.failure.description);
     match failed.state.as_ref().map(|state| state.code()) {
         // A standby, or a server whose transactions are read-only by default.
-        Some("25006") => Ok(CanaryFacts::ReadOnly(words)),
+        Some("25006") => Ok(CanaryFacts::ReadOnly(description)),
         // The disk is full, or the operating system or the server itself fails. (CockroachDB also uses 58000
         // and 58C00 for ranges that lack a majority.)
         Some(code) if code == "53100" || code.starts_with("58") || code.starts_with("XX") => {
-            Ok(CanaryFacts::Failed(words))
+            Ok(CanaryFacts::Failed(description))
         }
         // A conflict with another transaction, which says nothing about the health of the system.
-        Some(code) if code.starts_with("40") => Err(Failure::denied(words)),
+        Some(code) if code.starts_with("40") => Err(Failure::denied(description)),
         _ => Err(failed.failure),
     }
 }
@@ -104,10 +104,10 @@ mod tests {
             let failed = SqlFailure { failure, state: Some(SqlState::from_code(code)), routine: None };
             judge_error(failed, "the write").map_err(|failure| failure.class)
         };
-        let words = || "the write fails: db says: m".to_owned();
-        assert_eq!(refused("25006"), Ok(CanaryFacts::ReadOnly(words())));
+        let description = || "the write fails: db says: m".to_owned();
+        assert_eq!(refused("25006"), Ok(CanaryFacts::ReadOnly(description())));
         for code in ["53100", "58030", "58C00", "XX000", "XXUUU"] {
-            assert_eq!(refused(code), Ok(CanaryFacts::Failed(words())), "{code}");
+            assert_eq!(refused(code), Ok(CanaryFacts::Failed(description())), "{code}");
         }
         for code in ["40001", "40P01"] {
             assert_eq!(refused(code), Err(Class::Denied), "{code}");

@@ -80,8 +80,8 @@ async fn write_and_read(
 
 /// The node of a Redis Cluster that a reply refers to, and whether it is `ASK` rather than `MOVED`.
 fn redirection(reply: &Reply, from: &HostPort) -> Option<(HostPort, bool)> {
-    let Reply::Error(words) = reply else { return None };
-    let [kind @ ("MOVED" | "ASK"), _slot, node] = words.split(' ').collect::<Vec<_>>()[..] else {
+    let Reply::Error(description) = reply else { return None };
+    let [kind @ ("MOVED" | "ASK"), _slot, node] = description.split(' ').collect::<Vec<_>>()[..] else {
         return None;
     };
     // An IPv6 address has no brackets here, and an empty host is the same host.
@@ -98,9 +98,9 @@ fn judge(
     tolerance: Duration,
 ) -> Result<CanaryFacts, Failure> {
     for reply in replies {
-        if let Reply::Error(words) = reply {
-            let message = format!("{place} says: {words}");
-            let kind = words.split(' ').next().unwrap_or_default();
+        if let Reply::Error(description) = reply {
+            let message = format!("{place} says: {description}");
+            let kind = description.split(' ').next().unwrap_or_default();
             return match kind {
                 "READONLY" => Ok(CanaryFacts::ReadOnly(message)),
                 kind if FAILURES.contains(&kind) => Ok(CanaryFacts::Failed(message)),
@@ -118,9 +118,9 @@ fn judge(
     if wanted > 0 {
         let Some(Reply::Number(have)) = replies.get(1) else { return Err(invalid_response()) };
         if *have < i64::from(wanted) {
-            let words =
+            let description =
                 format!("{place} accepts a write, but only {have} of {wanted} replicas have it in time");
-            return Ok(CanaryFacts::Failed(words));
+            return Ok(CanaryFacts::Failed(description));
         }
     }
     let read = match get {
@@ -158,14 +158,16 @@ mod tests {
 
     #[test]
     fn errors_tell_read_only_from_lost_from_unknown() {
-        let judged = |words: &str| {
-            let replies = [Reply::Error(words.to_owned()), Reply::Number(0), Reply::Nil];
+        let judged = |description: &str| {
+            let replies = [Reply::Error(description.to_owned()), Reply::Number(0), Reply::Nil];
             judge("r", 1, 5_000, &replies, Duration::from_secs(1)).map_err(|failure| failure.class)
         };
-        let words = "READONLY You can't write against a read only replica.";
-        assert_eq!(judged(words), Ok(CanaryFacts::ReadOnly(format!("r says: {words}"))));
-        for words in ["NOREPLICAS Not enough good replicas to write.", "CLUSTERDOWN The cluster is down"] {
-            assert_eq!(judged(words), Ok(CanaryFacts::Failed(format!("r says: {words}"))));
+        let description = "READONLY You can't write against a read only replica.";
+        assert_eq!(judged(description), Ok(CanaryFacts::ReadOnly(format!("r says: {description}"))));
+        for description in
+            ["NOREPLICAS Not enough good replicas to write.", "CLUSTERDOWN The cluster is down"]
+        {
+            assert_eq!(judged(description), Ok(CanaryFacts::Failed(format!("r says: {description}"))));
         }
         assert_eq!(judged("MOVED 3999 127.0.0.1:6381"), Err(Class::Rubbish));
         assert_eq!(judged("ERR unknown command"), Err(Class::Rubbish));

@@ -282,19 +282,19 @@ impl ApiError {
 
     fn judge(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
         let Self { http, status, message } = self;
-        let words = format!("{place} refuses {what} with {http} {status}: {message}");
+        let description = format!("{place} refuses {what} with {http} {status}: {message}");
         match status.as_str() {
             // Our credentials are refused, our requests are limited, or another transaction conflicted.
             "UNAUTHENTICATED" | "PERMISSION_DENIED" | "RESOURCE_EXHAUSTED" | "ABORTED" => {
-                Err(Failure::denied(words))
+                Err(Failure::denied(description))
             }
             // Spanner could not carry out the request (google/rpc/code.proto).
             "UNAVAILABLE" | "DEADLINE_EXCEEDED" | "INTERNAL" | "UNKNOWN" | "DATA_LOSS" => {
-                Ok(CanaryFacts::Failed(words))
+                Ok(CanaryFacts::Failed(description))
             }
-            _ if matches!(http, 401 | 403 | 429) => Err(Failure::denied(words)),
-            _ if http >= 500 => Ok(CanaryFacts::Failed(words)),
-            _ => Err(Failure::rubbish(words)),
+            _ if matches!(http, 401 | 403 | 429) => Err(Failure::denied(description)),
+            _ if http >= 500 => Ok(CanaryFacts::Failed(description)),
+            _ => Err(Failure::rubbish(description)),
         }
     }
 }
@@ -321,8 +321,8 @@ mod tests {
             refused(http, format!(r#"{{"error":{{"code":{http},"message":"m","status":"{status}"}}}}"#))
         };
         for (http, status) in [(503, "UNAVAILABLE"), (504, "DEADLINE_EXCEEDED"), (500, "INTERNAL")] {
-            let words = format!("s refuses the commit with {http} {status}: m");
-            assert_eq!(told(http, status), Ok(CanaryFacts::Failed(words)));
+            let description = format!("s refuses the commit with {http} {status}: m");
+            assert_eq!(told(http, status), Ok(CanaryFacts::Failed(description)));
         }
         for (http, status) in [
             (401, "UNAUTHENTICATED"),

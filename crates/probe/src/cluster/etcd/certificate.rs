@@ -23,10 +23,10 @@ pub(super) async fn status(api: &Api<'_>, contact: &mut Contact) -> Result<Statu
             Failure::rubbish(format!("{} does not answer like etcd: its status cannot be read", api.place()))
         }),
         Err(error) => {
-            let words = format!("{} says: {}", api.place(), error.message);
+            let description = format!("{} says: {}", api.place(), error.message);
             Err(match error.about_credentials() {
-                true => Failure::denied(words),
-                false => Failure::rubbish(words),
+                true => Failure::denied(description),
+                false => Failure::rubbish(description),
             })
         }
     }
@@ -39,10 +39,10 @@ pub(super) async fn linearizable(api: &Api<'_>, contact: &mut Contact) -> Linear
     match call(api, contact, "/etcdserverpb.KV/Range", &message).await {
         Ok(Ok(_)) => LinearizableResult::Passed,
         Ok(Err(error)) => {
-            let words = format!("{} says: {}", api.place(), error.message);
+            let description = format!("{} says: {}", api.place(), error.message);
             match error.is_no_quorum() {
-                true => LinearizableResult::NoQuorum(words),
-                false => LinearizableResult::Unmeasured(words),
+                true => LinearizableResult::NoQuorum(description),
+                false => LinearizableResult::Unmeasured(description),
             }
         }
         Err(failure) => unanswered(failure, contact),
@@ -85,7 +85,9 @@ fn read_status(message: &[u8]) -> Option<Status> {
             (5, Value::Number(index)) => status.raft_index = index,
             (6, Value::Number(term)) => status.raft_term = term,
             (7, Value::Number(index)) => status.raft_applied_index = index,
-            (8, Value::Octets(words)) => status.errors.push(String::from_utf8_lossy(words).into_owned()),
+            (8, Value::Octets(description)) => {
+                status.errors.push(String::from_utf8_lossy(description).into_owned())
+            }
             (10, Value::Number(truth)) => status.is_learner = truth != 0,
             _ => {}
         }

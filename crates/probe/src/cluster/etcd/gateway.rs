@@ -108,8 +108,8 @@ pub(in crate::cluster) struct Header {
 
 /// Whether the request lacked a user: the gateway does not pass on a common name, and complains if a
 /// certificate has one.
-pub(in crate::cluster) fn is_missing_user_name(words: &str) -> bool {
-    words.contains("user name is empty") || words.contains("CommonName of client")
+pub(in crate::cluster) fn is_missing_user_name(description: &str) -> bool {
+    description.contains("user name is empty") || description.contains("CommonName of client")
 }
 
 /// Reads a 64-bit number that is written as a string or as a number.

@@ -101,8 +101,8 @@ async fn log_in(
         Some(error) if error.is_no_quorum() => Ok(LoggedIn::NoQuorum(answer)),
         Some(error) if error.about_credentials() => {
             let (place, name) = (api.place(), &user.name);
-            let words = format!("{place} does not let `{name}` log in: {}", error.message);
-            Ok(LoggedIn::Denied(Failure::denied(words)))
+            let description = format!("{place} does not let `{name}` log in: {}", error.message);
+            Ok(LoggedIn::Denied(Failure::denied(description)))
         }
         _ => Err(complaint(api, &answer)),
     }

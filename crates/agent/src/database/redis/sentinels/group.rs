@@ -170,8 +170,8 @@ impl<'a> Group<'a> {
 
 /// The names and values in a reply that alternates between them.
 fn fields(reply: &Reply) -> BTreeMap<&str, &str> {
-    let Reply::Array(words) = reply else { return BTreeMap::new() };
-    let pairs = words.chunks_exact(2).filter_map(|pair| match pair {
+    let Reply::Array(description) = reply else { return BTreeMap::new() };
+    let pairs = description.chunks_exact(2).filter_map(|pair| match pair {
         [Reply::Text(name), Reply::Text(value)] => Some((name.as_str(), value.as_str())),
         _ => None,
     });

@@ -136,8 +136,8 @@ pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
             | Outcome::Unreachable { reason: text, .. }
             | Outcome::Unknown { reason: text, .. },
         ) => {
-            if let Some(said) = keep_monitored(task).await {
-                *text = format!("{}; {said}", text.trim_end_matches('.'));
+            if let Some(message) = keep_monitored(task).await {
+                *text = format!("{}; {message}", text.trim_end_matches('.'));
             }
         }
         (_, Outcome::Ask { .. }) => drop(keep_monitored(task).await),

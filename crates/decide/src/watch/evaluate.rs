@@ -15,7 +15,7 @@ use crate::notices::Notices;
 use crate::objection::{Objection, Obstacle};
 use crate::planner::Planner;
 use crate::sites::trigger_name;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::trigger::{TriggerState, objection};
 use crate::watch::Triggers;
 
@@ -110,19 +110,19 @@ impl Triggers {
             return;
         }
         let (watch, config) = (&self.watches[position], &situation.setup.config);
-        let (state, words) = situation.describe_watch(watch, now.mono);
+        let (state, description) = situation.describe_watch(watch, now.mono);
         let workflow = &situation.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(situation.setup).region);
         let about = watch.notified_as.clone().unwrap_or_else(|| {
             format!("{workflow}-{}-{}", watch.state.turn().unwrap_or_default(), region.replace('-', "_"))
         });
         let message = match is_over {
-            true if words.is_empty() => {
-                let words = situation.describe_health(watch.trigger(situation.setup).region);
-                format!("{workflow} is no longer blocked: {words}")
+            true if description.is_empty() => {
+                let description = situation.describe_health(watch.trigger(situation.setup).region);
+                format!("{workflow} is no longer blocked: {description}")
             }
-            true => format!("{workflow} is no longer blocked: {words}"),
-            false => format!("{workflow} cannot start automatically: {words}"),
+            true => format!("{workflow} is no longer blocked: {description}"),
+            false => format!("{workflow} cannot start automatically: {description}"),
         };
         notices.notify(&about, &state, &message, is_over);
         let watch = &mut self.watches[position];
@@ -178,12 +178,12 @@ impl Triggers {
         let setup = situation.setup;
         let watch = &self.watches[position];
         if watch.state != *before {
-            let (state, mut words) = situation.describe_watch(watch, now.mono);
-            if words.is_empty() && self.watches_of(watch.workflow).len() > 1 {
-                words = situation.describe_health(watch.trigger(setup).region);
+            let (state, mut description) = situation.describe_watch(watch, now.mono);
+            if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
+                description = situation.describe_health(watch.trigger(setup).region);
             }
             let workflow = setup.workflows[watch.workflow].name.clone();
-            events.push(Event::Trigger { workflow, state, words });
+            events.push(Event::Trigger { workflow, state, description });
         }
         self.notify_blocked(situation, notices, position, now);
     }

@@ -13,7 +13,7 @@ use super::round::{Inputs, Rebalanced};
 use crate::Event;
 use crate::planner::Planner;
 use crate::sites::Sites;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::steering::Balancer;
 
 impl Planner<'_> {

@@ -16,7 +16,7 @@ use super::{
 use crate::notices::Notices;
 use crate::oversight::Oversight;
 use crate::seen::Nodes;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 
 impl Notices {
@@ -93,9 +93,10 @@ impl Notices {
         let which = (execution.clone(), about.clone(), op.channel.clone());
         let Some(pending) = self.pending.get_mut(&which) else { return };
         let taken = matches!(outcome, Outcome::Applied { .. });
-        let said = (execution.clone(), about.clone());
-        let is_said = self.messages.contains_key(&said);
-        let given_up = (about == OVER || about == TRACE || is_said) && pending.attempts >= RETRY.max_attempts;
+        let message = (execution.clone(), about.clone());
+        let is_message = self.messages.contains_key(&message);
+        let given_up =
+            (about == OVER || about == TRACE || is_message) && pending.attempts >= RETRY.max_attempts;
         if !taken && !given_up {
             pending.under_way = false;
             pending.until = now.mono + RETRY.wait(pending.attempts, rng);
@@ -106,9 +107,9 @@ impl Notices {
         told.entry(about.clone()).or_default().insert(op.channel.clone());
         let channels = &setup.config.channels;
         let key = format!("{KEY}{execution}");
-        if is_said {
+        if is_message {
             if told.get(about).is_some_and(|told| channels.keys().all(|channel| told.contains(channel))) {
-                self.messages.remove(&said);
+                self.messages.remove(&message);
                 self.delivered.remove(execution);
                 if self.announced.remove(execution) {
                     storage.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
@@ -158,12 +159,12 @@ impl Notices {
             };
             wanted.extend(view.decisions.iter().map(ask));
         }
-        let said = &self.messages;
-        let own = said.iter().filter(|((of, _), _)| leads || !self.announced.contains(of));
+        let reported = &self.messages;
+        let own = reported.iter().filter(|((of, _), _)| leads || !self.announced.contains(of));
         wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
-        let is_said = |about: &String| said.keys().any(|(of, _)| of == about);
+        let is_message = |about: &String| reported.keys().any(|(of, _)| of == about);
         let told: Vec<String> =
-            self.delivered.keys().filter(|about| leads && !is_said(about)).cloned().collect();
+            self.delivered.keys().filter(|about| leads && !is_message(about)).cloned().collect();
         let disarmed = situation.arming.disarmed().filter(|_| leads);
         if let Some(why) = &disarmed {
             let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);

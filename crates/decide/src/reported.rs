@@ -1,6 +1,6 @@
 //! Results of other tasks, kept only for status requests. No decision depends on them.
 
-mod daemon;
+mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use pointsman_workflow::Readiness;
 use super::view::Unconfirmed;
 
 #[derive(Debug, Default)]
-pub struct Bulletin {
+pub struct ReportedFacts {
     signed_zones: Vec<ZoneView>,
     /// The result of each workflow's last test.
     readiness: BTreeMap<String, Readiness>,
@@ -25,7 +25,7 @@ pub struct Bulletin {
     refused_reloads: BTreeMap<Option<Name>, (Timestamp, String)>,
 }
 
-impl Bulletin {
+impl ReportedFacts {
     /// The result of a workflow's last test.
     pub(super) fn tested(&self, workflow: &str) -> Option<&Readiness> {
         self.readiness.get(workflow)

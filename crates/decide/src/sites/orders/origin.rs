@@ -225,7 +225,7 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
 
 /// A leader of an earlier release would count a person again who has already approved with a credential.
 fn check_approver(engine: &Engine, order: &Order) -> Result<(), Refused> {
-    let OrderKind::Steer { of, word: OrderVerb::Approve, .. } = &order.what else { return Ok(()) };
+    let OrderKind::Steer { of, verb: OrderVerb::Approve, .. } = &order.what else { return Ok(()) };
     let by = By { who: order.owner.clone(), why: order.reason.clone() };
     let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
     engine.check_order(None, approval).map(drop).map_err(Refused::from)

@@ -10,7 +10,7 @@ use pointsman_stored::StateKey;
 use pointsman_workflow::Workflow;
 
 use super::Writer;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::traffic_editor::TrafficEditor;
 use crate::writer::Writers;

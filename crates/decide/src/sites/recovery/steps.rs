@@ -193,24 +193,24 @@ impl Storage {
         let Some(sites) = &mut self.sites else { return };
         let Some(Recovery { fill, alarm, .. }) = sites.recovery.take() else { return };
         let writer = sites.leader.as_deref().unwrap_or("another site");
-        let words =
+        let description =
             format!("The shared state is restored from the copy of {writer}, and workflows can run again.");
         if let Some(choice) = alarm.as_ref().and_then(|alarm| alarm.report.choice.as_ref()) {
             let answer =
                 match choice.site == writer || sites.leader.is_none() {
-                    true => Ok(Accepted::stored(&words)),
+                    true => Ok(Accepted::stored(&description)),
                     false => Err(RefusedKind::Conflict
                         .because(format!("the copy of {writer} was written back instead"))),
                 };
             replies.end_leader_wait(ANSWER, Pending::Nothing(answer));
         }
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
-            notices.notify(INCIDENT, "restored", &words, true);
+            notices.notify(INCIDENT, "restored", &description, true);
             events.push(match fill.and_then(|fill| fill.choice) {
                 Some(Choice { owner, reason, .. }) => {
-                    Event::Adopted { epoch: self.epoch, owner, reason, words }
+                    Event::Adopted { epoch: self.epoch, owner, reason, description }
                 }
-                None => Event::Sites { what: SitesEvent::Restored, words },
+                None => Event::Sites { what: SitesEvent::Restored, description },
             });
         }
         self.ask_for_owed(now);
@@ -300,14 +300,14 @@ impl Storage {
         let Recovery { store, .. } = sites.recovery.as_ref()?;
         match sites.copy.version().zip(store.version()) {
             Some((own, store)) if !store.includes(&own) => {
-                let words = format!(
+                let description = format!(
                     "Site {} has discarded its copy of the shared state, because an operator chose another one. Repeat \
                      any order or update that is now missing. The copy had: {}",
                     sites.name,
                     summary(&sites.copy, now)
                 );
-                notices.notify(&format!("{INCIDENT}-{}", sites.name), "discarded", &words, false);
-                events.push(Event::Sites { what: SitesEvent::CopyDiscarded, words });
+                notices.notify(&format!("{INCIDENT}-{}", sites.name), "discarded", &description, false);
+                events.push(Event::Sites { what: SitesEvent::CopyDiscarded, description });
             }
             Some(_) => {}
             // What came from the embedded store is not on disk as a copy.

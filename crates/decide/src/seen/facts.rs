@@ -7,7 +7,7 @@ use pointsman_workflow::{ExecutionView, Moved, Seen, SeenNode, SeenRegion, SeenS
 
 use crate::oversight::Oversight;
 use crate::seen::Nodes;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 impl Oversight {
     /// Adds a headline with the current situation to each execution.

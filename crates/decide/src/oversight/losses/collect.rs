@@ -47,7 +47,7 @@ impl Oversight {
             for Notice { incident, message, harmless } in losses {
                 notices.announce(setup, storage, &incident, "loss", &message, harmless);
                 let (cluster, what) = (op.cluster.clone(), DatabaseEvent::Loss);
-                events.push(Event::Database { cluster, what, words: message });
+                events.push(Event::Database { cluster, what, description: message });
             }
         }
     }

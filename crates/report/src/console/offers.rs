@@ -65,11 +65,11 @@ fn offer(daemon: &Daemon, what: OrderKind, now: Now) -> Option<Offer> {
 pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
     let mut offers = Vec::new();
     for decision in view.decisions.iter().filter(|it| it.question.is_some() && !view.state.is_over()) {
-        for word in decision.choices.iter().filter(|word| word.answers_a_question()) {
+        for verb in decision.choices.iter().filter(|verb| verb.answers_a_question()) {
             // The ID of the question selects the stage.
             let what = OrderKind::Steer {
                 of: workflow::Subject::Execution(view.id.clone()),
-                word: *word,
+                verb: *verb,
                 question: decision.question.clone(),
                 even_if: EvenIf::default(),
             };

@@ -14,7 +14,7 @@ use crate::anycast::Anycast;
 use crate::objection::{Objection, Obstacle};
 use crate::remark::Remark;
 use crate::sites::Sites;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::text::moment;
 use crate::vet::expiry;
@@ -130,8 +130,8 @@ impl Anycast {
         for (site, expires, owner, reason) in news.into_iter().filter(|_| !is_first) {
             let what = if expires.is_some() { SitesEvent::Drained } else { SitesEvent::Released };
             let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
-            let words = format!("{}{by}: {reason}", describe_order(&site, expires));
-            events.push(Event::Sites { what, words });
+            let description = format!("{}{by}: {reason}", describe_order(&site, expires));
+            events.push(Event::Sites { what, description });
             if storage.storeless.is_none() {
                 storage.outbox.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
             }

@@ -6,18 +6,18 @@ use pointsman_base::{Health, Timestamp, Token};
 use pointsman_cluster::{Facts, NodeView};
 use pointsman_health::Verdict;
 use pointsman_region::Known;
-use pointsman_routing::{Conditions, ServiceMemory, place_name};
+use pointsman_routing::{ServiceMemory, TrafficConditions, place_name};
 use pointsman_stored::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::steering::Balancer;
 use crate::homes::Homes;
-use crate::state_view::Situation;
+use crate::situation::Situation;
 
 /// What a simulation needs in order to continue from a running daemon. It has no secrets.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Present {
+pub struct LiveState {
     /// See [`Setup::fingerprint`].
     pub fingerprint: String,
     /// When it was taken.
@@ -39,7 +39,7 @@ pub struct Present {
     pub replying: BTreeSet<String>,
     /// The progress of waits, ramps and floors; `None` from an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub conditions: Option<Conditions>,
+    pub conditions: Option<TrafficConditions>,
     /// The members of each group, as of its newest round.
     pub members: BTreeMap<String, Vec<MemberState>>,
     /// The health of each region.
@@ -95,9 +95,9 @@ impl MemberState {
 }
 
 impl Situation<'_> {
-    pub(crate) fn conditions(&self, homes: &Homes) -> Conditions {
+    pub(crate) fn conditions(&self, homes: &Homes) -> TrafficConditions {
         let homes = self.traffic.stepped().map(|now| homes.conditions(*self, now));
-        Conditions { homes: homes.unwrap_or_default(), ..self.traffic.conditions(&self.setup.config) }
+        TrafficConditions { homes: homes.unwrap_or_default(), ..self.traffic.conditions(&self.setup.config) }
     }
 
     /// The stored state from which a simulated daemon resumes.

@@ -62,11 +62,11 @@ impl NodeView {
     pub fn describe(&self) -> String {
         match self {
             Self::Answered(facts) => legible(&facts.describe()).into_owned(),
-            Self::Refused(words)
-            | Self::Silent(words)
-            | Self::Denied(words)
-            | Self::Rubbish(words)
-            | Self::Unmeasured(words) => legible(words).into_owned(),
+            Self::Refused(description)
+            | Self::Silent(description)
+            | Self::Denied(description)
+            | Self::Rubbish(description)
+            | Self::Unmeasured(description) => legible(description).into_owned(),
         }
     }
 }

@@ -34,11 +34,11 @@ pub fn execution_commands(execution: &ExecutionView, now: Timestamp) -> Vec<Stri
     if execution.state != State::Running || !execution.decisions.is_empty() {
         return Vec::new();
     }
-    let steer = |word| OrderKind::Steer {
+    let steer = |verb| OrderKind::Steer {
         of: Subject::Execution(execution.id.clone()),
-        word,
+        verb,
         question: None,
         even_if: EvenIf::default(),
     };
-    [OrderVerb::Pause, OrderVerb::Cancel].map(|word| suggested(&steer(word), now)).into()
+    [OrderVerb::Pause, OrderVerb::Cancel].map(|verb| suggested(&steer(verb), now)).into()
 }

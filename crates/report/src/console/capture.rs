@@ -65,7 +65,7 @@ pub(super) struct Exit {
 /// Copies the state that the status page shows.
 pub fn capture(daemon: &Daemon, serving: bool, now: Now) -> Capture {
     let config = &daemon.setup().config;
-    let status = crate::status::status_without_services(&daemon, serving, now);
+    let status = crate::status::status_without_services(daemon, serving, now);
     let name = |region: RegionId| config.regions.name(region).to_string();
     let overrides =
         config.regions.ids().filter_map(|id| Some((name(id), daemon.traffic().override_of(id)?.clone())));
@@ -180,5 +180,5 @@ pub fn service_with_commands(daemon: &Daemon, name: &str, now: Now) -> Option<(S
     let stranded = service.regions.iter().filter(|region| is_stranded(daemon, id, **region));
     let exits = stranded.filter_map(|region| exit(daemon, id, *region, now));
     let commands = exits.chain(dial_release(daemon, id)).map(|order| suggested(&order, now.wall)).collect();
-    Some((crate::status::explain_service(&daemon, id, None, now), commands))
+    Some((crate::status::explain_service(daemon, id, None, now), commands))
 }

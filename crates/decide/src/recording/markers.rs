@@ -1,4 +1,4 @@
-//! The daemon's access to its recorder. Only a caller that serves DNS uses it, so the simulators record nothing.
+//! Marks when the daemon was serving. Only a caller that serves DNS does so, so the simulators record nothing.
 
 use pointsman_base::Now;
 use pointsman_stored::frame::{Frame, FrameKind};

@@ -1,4 +1,4 @@
-//! The daemon's access to its bulletin.
+//! Records what the caller reports, for the status and the history.
 
 use pointsman_base::Now;
 use pointsman_routing::Setup;
@@ -6,13 +6,13 @@ use pointsman_sign::ZoneView;
 use pointsman_wire::Name;
 use pointsman_workflow::By;
 
-use crate::bulletin::Bulletin;
 use crate::remark::Remark;
+use crate::reported::ReportedFacts;
 use crate::storage::Storage;
 use crate::text::owner_and_reason;
 use crate::{Event, view};
 
-impl Bulletin {
+impl ReportedFacts {
     pub(crate) fn show_keys(&mut self, zones: Vec<ZoneView>) {
         self.signed_zones = zones;
     }
@@ -72,11 +72,11 @@ impl Bulletin {
 }
 
 impl Storage {
-    pub(crate) fn changed_at_start(&mut self, setup: &Setup, words: String, by: By, now: Now) {
+    pub(crate) fn changed_at_start(&mut self, setup: &Setup, description: String, by: By, now: Now) {
         if self.storeless.is_none() {
             let (owner, reason) = owner_and_reason(Some(by));
             let refused_zones = setup.refused.keys().map(ToString::to_string).collect();
-            self.outbox.fact(now.wall, Event::Reloaded { words, owner, reason, refused_zones });
+            self.outbox.fact(now.wall, Event::Reloaded { description, owner, reason, refused_zones });
         }
     }
 

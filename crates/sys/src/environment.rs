@@ -1,0 +1,34 @@
+//! What the process contributes to a configuration: its site and its directories.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use pointsman_config::Environment;
+
+/// This process's site, if the command line or the environment names it.
+static SITE: OnceLock<String> = OnceLock::new();
+
+/// Sets this process's site for every configuration that is read afterwards.
+pub fn name_site(site: String) {
+    // The command line is read once.
+    let _ = SITE.set(site);
+}
+
+pub(super) fn environment(path: &Path) -> Environment {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let first = |variable: &str| {
+        let value = std::env::var(variable).ok()?;
+        value.split(':').next().filter(|path| !path.is_empty()).map(PathBuf::from)
+    };
+    // The systemd unit's configuration implies the unit's directories, even for a command that is run from a
+    // shell.
+    let the_units =
+        |path: &str| (directory == Some(Path::new("/etc/pointsman"))).then(|| PathBuf::from(path));
+    Environment {
+        directory: directory.map_or_else(|| PathBuf::from("."), Path::to_path_buf),
+        state: first("STATE_DIRECTORY").or_else(|| the_units("/var/lib/pointsman")),
+        runtime: first("RUNTIME_DIRECTORY").or_else(|| the_units("/run/pointsman")),
+        processors: std::thread::available_parallelism().map_or(1, usize::from),
+        site: SITE.get().cloned(),
+    }
+}
