@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use pointsman_decide::view::Status;
-use pointsman_workflow::ExecutionView;
+use pointsman_workflow::{ExecutionView, State};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use super::program::print_log;
-use super::{Program, Scratch, client, find, http, until};
+use super::{PATIENCE, Program, Scratch, client, find, http, until};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_pointsman");
@@ -44,10 +44,15 @@ const USUAL: [(&str, &str); 6] = [
 
 /// Completes a configuration with the usual keys, unless it sets them itself.
 pub fn complete(text: &str) -> String {
+    with_defaults(text, &USUAL)
+}
+
+/// Adds those of the top-level keys that a configuration lacks.
+pub(super) fn with_defaults(text: &str, defaults: &[(&str, &str)]) -> String {
     let says =
         |key: &str| text.lines().any(|line| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')));
-    let missing = USUAL.iter().filter(|(key, _)| !says(key));
-    missing.map(|(key, value)| format!("{key}: {value}\n")).collect::<String>() + text
+    let missing = defaults.iter().filter(|(key, _)| !says(key));
+    missing.map(|(key, value)| format!("{key}: {value}\n").replace(": \n", ":\n")).collect::<String>() + text
 }
 
 const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
@@ -121,6 +126,19 @@ impl Daemon {
         std::fs::write(self.directory().join(name), text).unwrap();
     }
 
+    /// A file next to the configuration; empty if it does not exist.
+    pub fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.directory().join(name)).unwrap_or_default()
+    }
+
+    /// Replaces a text in the configuration, which must contain it. Does not reload.
+    #[track_caller]
+    pub fn edit(&self, from: &str, to: &str) {
+        let text = self.read("pointsman.yaml");
+        assert!(text.contains(from), "`{from}` is not in:\n{text}");
+        self.write("pointsman.yaml", &text.replace(from, to));
+    }
+
     // ── starting and stopping ──
 
     /// Starts the daemon and waits until it serves DNS and, if it has an HTTP address, reports that there.
@@ -185,6 +203,11 @@ impl Daemon {
         self.program().signal(Signal::HUP);
     }
 
+    /// Starts an upgrade by a signal.
+    pub fn signal_upgrade(&self) {
+        self.program().signal(Signal::USR2);
+    }
+
     /// Freezes the process for a while, as when a virtual machine is migrated.
     pub fn freeze(&self, span: Duration) {
         self.pause();
@@ -221,9 +244,24 @@ impl Daemon {
 
     /// The first log line with this event, or null if there is none yet.
     pub fn event(&self, event: &str) -> Value {
+        self.events(event).into_iter().next().unwrap_or_default()
+    }
+
+    /// Waits for the first log line with this event.
+    #[track_caller]
+    pub fn until_event(&self, event: &str) -> Value {
+        until(&format!("the event {event}"), PATIENCE, || !self.event(event).is_null());
+        self.event(event)
+    }
+
+    /// All log lines with this event.
+    pub fn events(&self, event: &str) -> Vec<Value> {
         let log = self.log();
-        let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        lines.find(|line| line["event"] == event).unwrap_or_default()
+        let lines = log.lines().filter(|line| line.contains(event));
+        lines
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+            .filter(|line| line["event"] == event)
+            .collect()
     }
 
     /// The address at which DNS is served, according to the log.
@@ -250,6 +288,33 @@ impl Daemon {
     pub fn cli_json<T: serde::de::DeserializeOwned>(&self, arguments: &[&str]) -> T {
         let said = self.cli(&[arguments, &["--output", "json"]].concat());
         serde_json::from_str(&said.out).unwrap_or_else(|why| panic!("{arguments:?}: {why}: {said}"))
+    }
+
+    /// Runs a command that must succeed.
+    #[track_caller]
+    pub fn run(&self, arguments: &[&str]) -> Said {
+        let output = self.cli(arguments);
+        assert!(output.succeeded(), "{arguments:?}: {output}");
+        output
+    }
+
+    /// Gives an order with the reason `test`. It must be accepted.
+    #[track_caller]
+    pub fn order(&self, arguments: &[&str]) -> Said {
+        self.run(&[arguments, &["--reason", "test"]].concat())
+    }
+
+    /// Gives an order whose result must have this `kind`, and the exit code for that kind. Returns the message.
+    #[track_caller]
+    pub fn expect_kind(&self, arguments: &[&str], kind: &str) -> String {
+        let output = self.cli(&[arguments, &["--output", "json"]].concat());
+        let reply: Value = serde_json::from_str(&output.out).unwrap_or_default();
+        let (code, field) = match kind {
+            "stored" | "local" | "not_stored" => (0, "message"),
+            _ => (1, "error"),
+        };
+        assert!(reply["kind"] == kind && output.code == Some(code), "{arguments:?} is not {kind}: {output}");
+        reply[field].as_str().unwrap().to_owned()
     }
 
     /// Sends a request over HTTP, or over the control socket if there is no HTTP address. Returns status and
@@ -310,6 +375,34 @@ impl Daemon {
     #[track_caller]
     pub fn health(&self, region: &str) -> String {
         self.region(region)["health"].as_str().unwrap().to_owned()
+    }
+
+    #[track_caller]
+    pub fn until_health(&self, region: &str, health: &str) {
+        until(&format!("{region} to be {health}"), PATIENCE, || self.health(region) == health);
+    }
+
+    /// Waits until the newest execution has this state.
+    #[track_caller]
+    pub fn until_execution(&self, state: State) -> ExecutionView {
+        let mut newest = None;
+        until(&format!("the newest execution to be {state:?}"), PATIENCE, || {
+            newest = self.executions().into_iter().max_by_key(|view| view.id.number());
+            newest.as_ref().is_some_and(|view| view.state == state)
+        });
+        newest.unwrap()
+    }
+
+    /// Waits for a problem of this `kind` about the thing with this name; `None` stands for the daemon itself.
+    /// `status`, `top` and the status page share the rules that find problems.
+    #[track_caller]
+    pub fn until_problem(&self, kind: &str, about: Option<&str>) {
+        // The list is up to 1 s old.
+        until(&format!("the problem {kind} about {about:?}"), Duration::from_secs(10), || {
+            let problems = self.get("/v1/page/problems");
+            let mut rows = problems["view"]["rows"].as_array().unwrap().iter();
+            rows.any(|row| row["kind"] == kind && row["about"]["name"].as_str() == about)
+        });
     }
 
     /// `/metrics` as text.
@@ -375,6 +468,12 @@ pub fn command_of(program: &Path) -> Command {
 /// Runs a command of the binary with a configuration file, and waits until it exits.
 pub fn pointsman(config: &Path, arguments: &[&str]) -> Said {
     binary().arg("--config").arg(config).args(arguments).output().unwrap().into()
+}
+
+/// Runs a printed command in a shell, as an operator would paste it.
+pub fn paste(line: &str) -> Said {
+    let mut shell = command_of(Path::new("/bin/sh"));
+    shell.env("PATH", Path::new(BINARY).parent().unwrap()).args(["-c", line]).output().unwrap().into()
 }
 
 /// A command that runs a program whose clock shows this time now. `None`: libfaketime is missing; the reason was printed.

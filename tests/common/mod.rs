@@ -8,6 +8,7 @@ pub mod client;
 pub mod cloud;
 pub mod daemon;
 pub mod database_host;
+pub mod deployment;
 pub mod etcd;
 pub mod fleet;
 pub mod galera;
@@ -32,6 +33,7 @@ pub mod rabbitmq;
 pub mod redis;
 pub mod redis_sentinels;
 pub mod redis_servers;
+pub mod replicated;
 pub mod scene;
 pub mod search;
 pub mod served;
@@ -54,6 +56,9 @@ use pointsman_base::SourceText;
 use pointsman_config::{Config, Environment};
 
 pub use program::{Program, assert_servers_run};
+
+/// Time limit of the fixtures' waits. Only a failing test waits this long.
+pub const PATIENCE: Duration = Duration::from_secs(45);
 
 /// Parses a configuration; if it has errors the test fails and shows them.
 pub fn config(text: &str) -> Arc<Config> {

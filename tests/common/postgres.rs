@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::net::Host;
-use super::{Program, Scratch, copy_directory, find, now, ports, shared, until, until_async};
+use super::{PATIENCE, Program, Scratch, copy_directory, find, now, ports, shared, until, until_async};
 
 const DEBIAN: &[&str] =
     &["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
@@ -111,6 +111,23 @@ impl Postgres {
     /// The same on a host of a network.
     pub fn primary_on(name: &str, host: &Host) -> Option<Self> {
         Self::create(copy_shared, name, &[], host.clone())
+    }
+
+    /// A primary with the first name, and standbys that have caught up with it.
+    pub fn replicated<const N: usize>(names: [&str; N]) -> Option<[Self; N]> {
+        Some(Self::primary(names[0])?.with_standbys(&names[1..]))
+    }
+
+    /// This server, followed by new standbys that stream from it and have caught up.
+    pub(super) fn with_standbys<const N: usize>(self, names: &[&str]) -> [Self; N] {
+        let standbys: Vec<_> = names.iter().map(|name| self.standby(name)).collect();
+        until("the standbys to stream", PATIENCE, || {
+            self.sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
+                == names.len().to_string()
+        });
+        standbys.iter().for_each(|standby| self.wait_for(standby));
+        let mut servers = std::iter::once(self).chain(standbys);
+        std::array::from_fn(|_| servers.next().unwrap())
     }
 
     /// A primary with a system identifier of its own; all others share one.

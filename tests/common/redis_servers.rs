@@ -133,7 +133,9 @@ impl Server {
 
     /// Tries a write that changes nothing.
     pub fn accepts_writes(&self) -> bool {
-        Client::open(self.port).unwrap().ask("DEL nothing").is_ok()
+        // A fence that goes up during the login closes the connection.
+        let mut client = Client::open(self.port).or_else(|_| Client::open(self.port)).unwrap();
+        client.ask("DEL nothing").is_ok()
     }
 
     pub fn notes(&self) -> BTreeSet<String> {

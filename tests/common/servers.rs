@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use axum::serve::ListenerExt as _;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
@@ -67,11 +68,16 @@ impl Server {
         let listener = host.run(|| std::net::TcpListener::bind((host.address.as_str(), 0))).unwrap();
         listener.set_nonblocking(true).unwrap();
         let (address, listener) = (listener.local_addr().unwrap(), TcpListener::from_std(listener).unwrap());
+        let connections = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&connections);
+        let listener = listener.tap_io(move |_| {
+            count.fetch_add(1, Ordering::Relaxed);
+        });
         let mut task = JoinSet::new();
         task.spawn(async move {
             let _ = axum::serve(listener, router).await;
         });
-        Self { address, connections: Arc::default(), _task: task }
+        Self { address, connections, _task: task }
     }
 
     /// Number of connections accepted so far.

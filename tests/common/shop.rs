@@ -24,7 +24,9 @@ pub struct Shop {
 /// Requests that the server got, and switches for its behaviour.
 struct Ledger {
     healthy: watch::Sender<bool>,
-    /// While set, the capacity hook accepts requests and does not answer.
+    /// While set, the health page accepts requests and does not answer.
+    silent: watch::Sender<bool>,
+    /// While set, the hooks accept requests and do not answer.
     stalled: watch::Sender<bool>,
     gate_open: watch::Sender<bool>,
     /// Idempotency keys of the requests for capacity, one for each request.
@@ -42,6 +44,7 @@ impl Shop {
     pub fn start_on(host: &Host) -> Self {
         let ledger = Arc::new(Ledger {
             healthy: watch::Sender::new(true),
+            silent: watch::Sender::new(false),
             stalled: watch::Sender::new(false),
             gate_open: watch::Sender::new(false),
             asked_for_room: Mutex::default(),
@@ -71,7 +74,18 @@ impl Shop {
         self.ledger.healthy.send_replace(healthy);
     }
 
-    /// Whether `/capacity` accepts requests without answering them.
+    /// Makes `/healthz` and the hooks accept requests without answering them.
+    pub fn freeze(&self) {
+        self.ledger.silent.send_replace(true);
+        self.set_stalled(true);
+    }
+
+    /// Number of connections accepted so far.
+    pub fn connections(&self) -> usize {
+        self.server.connections()
+    }
+
+    /// Whether `/capacity` and `/put` accept requests without answering them.
     pub fn set_stalled(&self, stalled: bool) {
         self.ledger.stalled.send_replace(stalled);
     }
@@ -96,6 +110,11 @@ impl Shop {
         self.ledger.told.lock().unwrap().clone()
     }
 
+    /// The texts of the messages that `webhook` channels have sent to `/told`.
+    pub fn messages(&self) -> Vec<String> {
+        self.told().iter().filter_map(|message| Some(message["text"].as_str()?.to_owned())).collect()
+    }
+
     /// Every body that was sent to `/put`.
     pub fn puts(&self) -> Vec<String> {
         self.ledger.puts.lock().unwrap().clone()
@@ -103,11 +122,17 @@ impl Shop {
 }
 
 async fn healthz(State(ledger): State<Arc<Ledger>>) -> StatusCode {
+    until_cleared(&ledger.silent).await;
     ok_if(*ledger.healthy.borrow())
 }
 
 async fn gate(State(ledger): State<Arc<Ledger>>) -> StatusCode {
     ok_if(*ledger.gate_open.borrow())
+}
+
+async fn until_cleared(switch: &watch::Sender<bool>) {
+    // An error is impossible, because the sender is borrowed.
+    let _ = switch.subscribe().wait_for(|is_set| !is_set).await;
 }
 
 fn ok_if(so: bool) -> StatusCode {
@@ -117,9 +142,7 @@ fn ok_if(so: bool) -> StatusCode {
 async fn capacity(State(ledger): State<Arc<Ledger>>, headers: HeaderMap) -> StatusCode {
     let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or("no key");
     ledger.asked_for_room.lock().unwrap().push(key.to_owned());
-    let mut stalled = ledger.stalled.subscribe();
-    // An error is impossible: the sender lives as long as the ledger.
-    let _ = stalled.wait_for(|stalled| !stalled).await;
+    until_cleared(&ledger.stalled).await;
     StatusCode::OK
 }
 
@@ -130,5 +153,6 @@ async fn told(State(ledger): State<Arc<Ledger>>, body: Bytes) -> StatusCode {
 
 async fn take_put(State(ledger): State<Arc<Ledger>>, body: Bytes) -> StatusCode {
     ledger.puts.lock().unwrap().push(String::from_utf8_lossy(&body).into_owned());
+    until_cleared(&ledger.stalled).await;
     StatusCode::NO_CONTENT
 }

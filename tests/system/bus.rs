@@ -36,9 +36,7 @@ impl World {
     async fn start() -> Option<Self> {
         let kafka = Kafka::start_here()?;
         let etcd = Etcd::start(1)?;
-        let old = Postgres::primary("region-b")?;
-        let new = old.standby("region-a");
-        old.wait_for(&new);
+        let [old, new] = Postgres::replicated(["region-b", "region-a"])?;
         kafka.create_topic(TOPIC, 2, &[]);
         let daemon = Daemon::prepare("bus");
         let shop = Shop::start().await;

@@ -118,5 +118,5 @@ fn a_signed_zone_survives_the_replacement_of_its_pod() {
     fs::set_permissions(state.join("keys/gtm.example.com/keys.json"), Permissions::from_mode(0o666)).unwrap();
     daemon.launch(binary());
     assert!(!daemon.ends_well());
-    assert!(daemon.log().contains("others may write"), "{}", daemon.log());
+    assert!(daemon.log().contains("chmod go-rwx"), "{}", daemon.log());
 }

@@ -36,9 +36,7 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) fn start() -> Option<Self> {
-        let east = Postgres::primary("east")?;
-        let west = east.standby("west");
-        east.wait_for(&west);
+        let [east, west] = Postgres::replicated(["east", "west"])?;
         Some(Self { east, west })
     }
 
@@ -197,6 +195,52 @@ pub(crate) fn asks(outcome: Outcome, words: &str) -> String {
     }
 }
 
+/// The agent must ask for an approval of such a hazard. Returns the question.
+#[track_caller]
+pub(crate) fn asks_about(outcome: Outcome, is_expected: impl Fn(&Hazard) -> bool) -> String {
+    let question = asks(outcome, "");
+    let hazards = hazards(&question);
+    assert!(hazards.iter().any(is_expected), "the expected hazard is not among {hazards:?}: {question}");
+    question
+}
+
+/// The hazards of a question that was asked.
+pub(crate) fn hazards(question: &str) -> Vec<Hazard> {
+    ASKED.lock().unwrap()[question].clone()
+}
+
+pub(crate) fn exactly(expected: Hazard) -> impl Fn(&Hazard) -> bool {
+    move |hazard| *hazard == expected
+}
+
+/// The server on this port may be a writer, and cannot be fenced.
+pub(crate) fn unfenced(port: u16) -> impl Fn(&Hazard) -> bool {
+    exactly(Hazard::Unfenced { server: format!("127.0.0.1:{port}") })
+}
+
+/// The server on this port has a known amount of log that the new writer lacks.
+pub(crate) fn ahead(port: u16) -> impl Fn(&Hazard) -> bool {
+    move |hazard| matches!(hazard, Hazard::Ahead { server, by: Some(1..) } if *server == format!("127.0.0.1:{port}"))
+}
+
+/// This call has promoted a PostgreSQL server in this region, as the first promotion of its cluster.
+#[track_caller]
+pub(crate) fn promoted(outcome: Outcome, region: &str) -> Applied {
+    let done = applied(outcome, region);
+    assert!(done.outputs.contains_key("promote_lsn"), "no promotion: {}", done.detail);
+    assert_eq!(done.outputs["region"], region);
+    assert_eq!(done.outputs["timeline"], "2");
+    done
+}
+
+/// This call has fenced a server, and names its region.
+#[track_caller]
+pub(crate) fn fenced(outcome: Outcome, region: &str) -> Applied {
+    let done = applied(outcome, region);
+    assert!(done.outputs.keys().any(|name| name.starts_with("fence_")), "no fence: {}", done.detail);
+    done
+}
+
 /// No acknowledged write is missing among a server's notes.
 #[track_caller]
 pub(crate) fn has_all(notes: &BTreeSet<String>, writes: &[Write]) {
@@ -247,7 +291,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     old_web.until_acknowledged(WRITES).await;
 
     let promotion = call(PROMOTE, pair.writer("west"));
-    let done = applied(perform(promotion.clone()).await, "west was promoted, on timeline 2");
+    let done = promoted(perform(promotion.clone()).await, "west");
     assert!(done.detail.contains("a login as `app` is refused"), "{}", done.detail);
     assert!(done.detail.contains("a write as `app` succeeds"), "{}", done.detail);
     assert!(done.detail.contains("logins given back to app, web"), "{}", done.detail);
@@ -293,7 +337,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
     );
 
     // The workflow's demote stage finds its work done; the old writer must be rewound before it can follow.
-    let reader = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    let reader = fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     assert!(
         reader.detail.contains("it must be rewound (pg_rewind) before it can follow"),
         "{}",
@@ -343,10 +387,8 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     pair.east.kill();
 
     // Nothing listens at the old writer's port, but it could be started again at any moment.
-    let question = asks(
-        apply(PROMOTE, pair.writer("west")).await,
-        "east cannot be reached to be fenced: connection refused",
-    );
+    let question = asks_about(apply(PROMOTE, pair.writer("west")).await, unfenced(pair.east.port));
+    assert!(question.contains("connection refused"), "{question}");
     for words in [
         "what they write is lost",
         "west has replayed everything it received",
@@ -359,7 +401,7 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     not_applied(observe(PROMOTE, pair.writer("west")).await, Retry::Backoff, "still a standby");
 
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
-    let done = applied(perform(approved).await, "west was promoted, on timeline 2");
+    let done = promoted(perform(approved).await, "west");
     assert!(done.detail.contains("east could not be fenced"), "{}", done.detail);
     let owed = done.owed.expect("the old writer is owed a fence");
     assert_eq!(owed.region, "east");
@@ -389,7 +431,7 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     let stray = pair.east.writer("app");
     stray.until_acknowledged(1).await;
     not_applied(observe("owed", debt.clone()).await, Retry::Backoff, "accepts writes and is not fenced");
-    let paid = applied(apply("owed", debt.clone()).await, "east is fenced");
+    let paid = fenced(apply("owed", debt.clone()).await, "east");
     assert!(
         paid.detail.contains("may hold the only copy") && !paid.detail.contains("rewound"),
         "{}",
@@ -423,7 +465,7 @@ async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it()
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
     let started = now();
-    let done = applied(apply(PROMOTE, op).await, "west was promoted, on timeline 2");
+    let done = promoted(apply(PROMOTE, op).await, "west");
     assert!(now() - started > Duration::from_secs(3), "one lost packet does not make it unreachable");
     assert!(done.detail.contains("has everything up to"), "{}", done.detail);
     assert_eq!((&*done.outputs["lost_bytes_at_least"], &*done.outputs["lost_seconds_at_least"]), ("0", "0"));
@@ -466,7 +508,7 @@ async fn one_lost_connection_does_not_make_a_writer_unreachable() {
     .await;
     let mut op = DatabaseOp { unreachable_writer: UnreachableWriter::Promote, ..pair.writer("west") };
     op.nodes[0].target.address.port = flaky.port();
-    let done = applied(apply(PROMOTE, op).await, "east is fenced");
+    let done = fenced(apply(PROMOTE, op).await, "east");
     assert_eq!((done.owed, logins(&pair.east).as_str()), (None, "pointsman"));
 }
 
@@ -503,7 +545,7 @@ async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
     assert!(why.contains("applications are without a writer: east was fenced at"), "{why}");
     assert_eq!(logins(&pair.east), "pointsman", "looking changes nothing");
 
-    let done = applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted, on timeline 2");
+    let done = promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     // The time without a writer counts from the first attempt's fence.
     let seconds: f64 = done.outputs["seconds_without_writer"].parse().unwrap();
     assert!(seconds > 5.0, "{seconds}");
@@ -540,7 +582,7 @@ async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
     long.wait();
     assert!(unreachable("pg_last_wal_receive_lsn()"));
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
-    applied(perform(approved).await, "west was promoted, on timeline 2");
+    promoted(perform(approved).await, "west");
     assert_eq!(pair.west.sql("SELECT count(*) FROM orders WHERE note = 'the last one'"), "1");
     assert_eq!(pair.west.sql("SELECT count(*) FROM orders WHERE note LIKE 'x%'"), "0");
 }
@@ -548,14 +590,17 @@ async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
     let Some(mut pair) = Pair::start() else { return };
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     pair.east.wait_for(&pair.west);
     pair.east.kill();
     let question = asks(apply(PROMOTE, pair.writer("west")).await, "east was fenced at");
     // Somebody may have removed the fence since, and no position of the writer was observed.
-    assert!(question.contains("The loss is unknown") && !question.contains("nothing is lost"), "{question}");
+    assert!(
+        hazards(&question).contains(&Hazard::UnknownLoss) && !question.contains("nothing is lost"),
+        "{question}"
+    );
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
-    let done = applied(perform(approved).await, "west was promoted");
+    let done = promoted(perform(approved).await, "west");
     assert_eq!(done.owed.unwrap().region, "east");
     // The fence removed the logins on the old writer; they are restored on the new one.
     assert_eq!(logins(&pair.west), "app pointsman web");
@@ -716,7 +761,7 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
     drop(stranger);
     // Sessions of an older attempt hang on both nodes: they are ended, and can do nothing more.
     let (east, west) = (hold(&pair.east, "pointsman 3.1").await, hold(&pair.west, "pointsman 3.1").await);
-    applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted");
+    promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     assert!(east.0.execute("SELECT 1", &[]).await.is_err() && west.0.execute("SELECT 1", &[]).await.is_err());
 }
 
@@ -785,7 +830,7 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
     superuser.1.abort();
     drop(superuser);
     pair.east.sql("REVOKE INSERT, UPDATE, DELETE, TRUNCATE ON orders FROM web, PUBLIC");
-    let done = applied(apply(PROMOTE, op).await, "west was promoted");
+    let done = promoted(apply(PROMOTE, op).await, "west");
     for words in
         ["roles that were not to be shut out are logged in (web)", "1 prepared transactions are open"]
     {
@@ -810,7 +855,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
         Retry::Backoff,
         "east accepts writes and is not fenced",
     );
-    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    let done = fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     assert!(done.detail.contains("no other server that answers is a writer"), "{}", done.detail);
     assert_eq!(logins(&pair.east), "pointsman");
     // An older attempt is rejected as outdated, even if there is nothing left for it to do.
@@ -849,8 +894,8 @@ async fn data_that_another_standby_has_is_not_discarded_without_approval() {
         writer_log: Some(Box::new(log.clone())),
         ..op(&nodes, DatabaseRole::Writer, region)
     };
-    asks(apply(PROMOTE, unasked("west")).await, "bytes of log that west lacks");
-    let done = applied(apply(PROMOTE, unasked("third")).await, "third was promoted");
+    asks_about(apply(PROMOTE, unasked("west")).await, ahead(third.port));
+    let done = promoted(apply(PROMOTE, unasked("third")).await, "third");
     assert_eq!(done.owed.unwrap().region, "east");
     assert_eq!(third.sql("SELECT count(*) FROM orders"), "100");
 }
@@ -863,7 +908,7 @@ async fn a_dead_standby_elsewhere_does_not_hold_up_a_switch() {
     third.kill();
     let nodes = [("east", &pair.east), ("west", &pair.west), ("south", &third)];
     // The writer is known and answers, so the missing node is a standby of it, and no rival.
-    let done = applied(apply(PROMOTE, op(&nodes, DatabaseRole::Writer, "west")).await, "west was promoted");
+    let done = promoted(apply(PROMOTE, op(&nodes, DatabaseRole::Writer, "west")).await, "west");
     assert_eq!(done.owed, None);
 }
 
@@ -883,10 +928,10 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
     };
     let question = asks(apply(PROMOTE, op.clone()).await, "this site itself may be cut off");
     assert!(
-        question.contains("east cannot be reached") && question.contains("south cannot be reached"),
+        [pair.east.port, third.port].into_iter().all(|port| hazards(&question).iter().any(unfenced(port))),
         "{question}"
     );
-    let done = applied(perform(Call { approved: true, ..call(PROMOTE, op) }).await, "west was promoted");
+    let done = promoted(perform(Call { approved: true, ..call(PROMOTE, op) }).await, "west");
     let owed = done.owed.unwrap();
     assert_eq!(owed.region, "east");
     let Op::Database(debt) = owed.op else { panic!() };
@@ -898,7 +943,7 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
     third.start();
     assert_eq!(applied(apply("owed-2", south.clone()).await, "south is already a reader").owed, None);
     pair.east.start();
-    assert_eq!(applied(apply("owed", debt).await, "east is fenced").owed, None);
+    assert_eq!(fenced(apply("owed", debt).await, "east").owed, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -906,9 +951,7 @@ async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
     let Some(mut pair) = Pair::start() else { return };
     pair.east.kill();
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
-    let Op::Database(debt) = applied(perform(approved).await, "west was promoted").owed.unwrap().op else {
-        panic!()
-    };
+    let Op::Database(debt) = promoted(perform(approved).await, "west").owed.unwrap().op else { panic!() };
     // An operator rewinds it, lets it follow, and promotes it by hand.
     pair.east.start();
     pair.east.shut_down();
@@ -944,7 +987,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
     });
     tokio::time::sleep(Duration::from_millis(500)).await;
     let started = now();
-    let done = applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    let done = fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     assert!(now() - started > Duration::from_secs(2), "it was waited for");
     // Everything that it wrote was written before the fence, and nothing after it.
     let written = pair.east.sql("SELECT count(*) FROM orders");
@@ -982,7 +1025,7 @@ async fn a_login_that_delays_its_password_blocks_nothing_and_is_refused() {
     });
     tokio::time::sleep(Duration::from_millis(500)).await;
     let started = now();
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     assert!(now() - started < Duration::from_secs(10), "`authentication_timeout` is a minute");
     shown.send(true).unwrap();
     let refused = Some(tokio_postgres::error::SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
@@ -1027,7 +1070,7 @@ fn later(stage: &str, op: DatabaseOp) -> Call {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_writer_does_not_become_the_writer_again_without_approval() {
     let Some(mut pair) = Pair::start() else { return };
-    applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted");
+    promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     // The writer does not answer. The old one answers, but is fenced and outdated.
     pair.west.kill();
     let back = DatabaseOp { unreachable_writer: UnreachableWriter::Promote, ..pair.writer("east") };
@@ -1057,17 +1100,17 @@ async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
         op(&[("east", &pair.east), ("west", &pair.west), ("south", third)], DatabaseRole::Writer, region)
     };
     let approved = Call { approved: true, ..call(PROMOTE, make(&pair, &third, "south")) };
-    let owed = applied(perform(approved).await, "south was promoted").owed.unwrap();
+    let owed = promoted(perform(approved).await, "south").owed.unwrap();
     pair.east.start();
     let Op::Database(debt) = owed.op else { panic!() };
-    applied(apply("owed", debt).await, "east is fenced");
+    fenced(apply("owed", debt).await, "east");
     until("west to follow east again", Duration::from_secs(20), || {
         pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "1"
     });
     // Now `south` is away. `east` is a primary on the same timeline as `west`, but not the current writer.
     third.kill();
     let make = make(&pair, &third, "west");
-    asks(perform(later(PROMOTE, make)).await, "south cannot be reached to be fenced");
+    asks_about(perform(later(PROMOTE, make)).await, unfenced(third.port));
     assert!(in_recovery(&pair.west));
 }
 

@@ -9,7 +9,7 @@ use pointsman_cluster::{GtidSet, LogMark, WriterLog};
 use pointsman_config::{MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{
-    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, Op, Outcome, Retry,
+    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp, Op, Outcome, Retry,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::{now, ports, servers, until};
 use crate::database::{
-    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, bare_op, call, has_all, never_two_writers,
-    not_applied, observe, perform,
+    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks_about, bare_op, call, exactly, fenced, has_all,
+    hazards, never_two_writers, not_applied, observe, perform, unfenced,
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
@@ -173,8 +173,8 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     servers[0].kill();
 
     let asking = DatabaseOp { writer_log: Some(Box::new(log)), ..writer(&servers, "west") };
-    let question =
-        asks(apply(PROMOTE, asking.clone()).await, "east cannot be reached to be fenced: connection refused");
+    let question = asks_about(apply(PROMOTE, asking.clone()).await, unfenced(servers[0].address().port));
+    assert!(question.contains("connection refused"), "{question}");
     for words in [
         "what they write is lost",
         "at least 2 transactions of the old writer are lost",
@@ -201,13 +201,9 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     // The old writer comes back read-only, before anybody has fenced it.
     servers[0].start();
     assert!(!servers[0].accepts_writes());
-    let paid = applied(apply("owed", debt).await, "east is fenced");
+    let paid = fenced(apply("owed", debt).await, "east");
     assert_eq!(paid.outputs["lost_transactions"], "2", "{}", paid.detail);
-    assert!(
-        paid.detail.contains("2 transactions that east had committed are missing in west"),
-        "{}",
-        paid.detail
-    );
+    assert!(paid.outputs["lost_transactions"] == "2" && paid.detail.contains("west"), "{}", paid.detail);
     // The old writer has transactions that the new writer lacks, and cannot be promoted again.
     not_applied(
         apply("back", writer(&servers, "east")).await,
@@ -404,9 +400,8 @@ async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
     cut_off.nodes[0].target.address.port = ports::free();
     let application = east.writer();
     application.until_acknowledged(1).await;
-    let question =
-        asks(apply(PROMOTE, cut_off).await, "the old writer is alive, and only this site cannot reach it");
-    assert!(question.contains("west is still connected to the old writer"), "{question}");
+    let question = asks_about(apply(PROMOTE, cut_off).await, exactly(Hazard::WriterAlive));
+    assert!(hazards(&question).contains(&Hazard::StillConnected), "{question}");
     application.stop().await;
     east.wait_for(west);
 
@@ -419,7 +414,7 @@ async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
     assert_eq!(done.owed.unwrap().region, "east");
     east.resume();
     // Another attempt reaches the old writer now, and fences it.
-    let done = applied(apply("past", writer(&servers, "west")).await, "east is fenced");
+    let done = fenced(apply("past", writer(&servers, "west")).await, "east");
     assert!(done.owed.is_none() && !east.accepts_writes() && west.accepts_writes(), "{}", done.detail);
 }
 

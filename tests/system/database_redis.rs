@@ -14,15 +14,15 @@ use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
-use pointsman_workflow::{DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Retry, State};
+use pointsman_workflow::{DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, Outcome, Retry, State};
 use rustix::process::Signal;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::redis_servers::{Client, PATIENCE, Server};
 use crate::common::{find, find_conda, ports, until};
 use crate::database::{
-    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, bare_op, call, has_all, never_two_writers,
-    not_applied, observe, perform,
+    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, asks_about, bare_op, call, exactly, fenced,
+    has_all, never_two_writers, not_applied, observe, perform, unfenced,
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
@@ -164,7 +164,7 @@ async fn the_primary_moves_there_and_back_without_a_lost_write() {
 async fn the_fence_survives_a_restart() {
     let Some(program) = redis() else { return };
     let mut servers: [Server; 2] = Server::cluster(&program, "");
-    let done = applied(apply(DEMOTE, reader(&servers, "east")).await, "east is fenced");
+    let done = fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
     assert_eq!(done.outputs["fence_offset"], servers[0].info("master_repl_offset"));
     servers[0].wait_for(&servers[1]);
     lose_east(&mut servers);
@@ -184,7 +184,7 @@ async fn an_interrupted_move_is_completed_or_undone() {
     // West misses the end of the stream, and cannot get it from a fenced server.
     west.stall();
     east.run("SADD orders late");
-    applied(apply(DEMOTE, reader(&servers, "east")).await, "east is fenced");
+    fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
     let reason =
         not_applied(apply(PROMOTE, writer(&servers, "west")).await, Retry::Backoff, "receives nothing");
     assert!(reason.contains("east accepts writes again"), "{reason}");
@@ -193,7 +193,7 @@ async fn an_interrupted_move_is_completed_or_undone() {
     // An attempt has stopped after it detached west, and its session is still open.
     west.resume();
     east.wait_for(west);
-    applied(apply(DEMOTE, reader(&servers, "east")).await, "east is fenced");
+    fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
     east.wait_for(west);
     west.run("REPLICAOF 127.0.0.1 0");
     let mut earlier = Client::open(west.port).unwrap();
@@ -291,9 +291,9 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
     lose_east(&mut servers);
 
     let beyond = DatabaseOp { maximum_lag: MaximumLag { log: 10, ..within.maximum_lag }, ..within.clone() };
-    asks(apply(PROMOTE, beyond).await, "That exceeds what may be lost without an approval");
+    asks_about(apply(PROMOTE, beyond).await, |it| matches!(it, Hazard::Loss { .. }));
     let asking = DatabaseOp { unreachable_writer: UnreachableWriter::Ask, ..within };
-    let question = asks(apply(PROMOTE, asking.clone()).await, "east cannot be reached to be fenced");
+    let question = asks_about(apply(PROMOTE, asking.clone()).await, unfenced(servers[0].port));
     assert!(question.contains("at least 36 bytes") && question.contains("position, offset "), "{question}");
     assert!(!servers[1].accepts_writes(), "asking changes nothing");
     let done =
@@ -334,7 +334,7 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
     // Only this site is cut off: west still gets east's pings.
     let mut cut_off = unattended(&servers);
     cut_off.nodes[0].target.address.port = ports::free();
-    asks(apply(PROMOTE, cut_off).await, "the old writer is alive");
+    asks_about(apply(PROMOTE, cut_off).await, exactly(Hazard::WriterAlive));
 
     let op = unattended(&servers);
     east.signal(Signal::STOP);

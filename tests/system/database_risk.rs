@@ -9,13 +9,13 @@ use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{MaximumLag, UnreachableWriter};
 use pointsman_io::Net;
-use pointsman_workflow::{Call, DatabaseOp, DatabaseRole, Outcome, Retry};
+use pointsman_workflow::{Call, DatabaseOp, DatabaseRole, Hazard, Outcome, Retry};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::{ports, until};
 use crate::database::{
-    PROMOTE, Pair, applied, apply, approved, asks, call, gives_up_after, in_recovery, log_of, op, perform,
-    unasked,
+    PROMOTE, Pair, apply, approved, asks, asks_about, call, exactly, gives_up_after, in_recovery, log_of, op,
+    perform, promoted, unasked,
 };
 
 /// Gives the agent a wrong port for the old writer, so that only the agent cannot reach it.
@@ -30,16 +30,16 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
     // An idle writer sends nothing unprompted, so the standby requests a keepalive every second.
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
-    let question = asks(perform(first.clone()).await, "west is still connected to the old writer");
+    let question = asks_about(perform(first.clone()).await, exactly(Hazard::StillConnected));
     for words in ["receives messages, the last one", "the old writer is alive", "has everything up to"] {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
     assert!(in_recovery(&pair.west));
     // The operator approved another question, when it was not known that the old writer is alive.
     let other = approved(first.clone(), "east cannot be reached to be fenced: connection refused.");
-    assert_eq!(asks(perform(other.clone()).await, "the old writer is alive").len(), question.len());
+    assert_eq!(asks_about(perform(other.clone()).await, exactly(Hazard::WriterAlive)).len(), question.len());
     assert!(in_recovery(&pair.west));
-    let done = applied(perform(approved(other, &question)).await, "west was promoted, on timeline 2");
+    let done = promoted(perform(approved(other, &question)).await, "west");
     assert_eq!(done.owed.unwrap().region, "east");
 }
 
@@ -71,7 +71,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
             () = tokio::time::sleep(Duration::from_millis(20)) => assert!(!connected() || in_recovery(&pair.west)),
         }
     };
-    assert_eq!(applied(outcome, "west was promoted").owed.unwrap().region, "east");
+    assert_eq!(promoted(outcome, "west").owed.unwrap().region, "east");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +82,7 @@ async fn a_standby_that_never_times_out_needs_approval() {
     pair.east.pause();
     let first = call(PROMOTE, op);
     let question = asks(perform(first.clone()).await, "wal_receiver_timeout is 0 there");
-    applied(perform(approved(first, &question)).await, "west was promoted");
+    promoted(perform(approved(first, &question)).await, "west");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +94,7 @@ async fn a_cascading_standby_does_not_prove_that_the_writer_is_alive() {
     let nodes = [("east", &pair.east), ("west", &pair.west), ("third", &third)];
     let op = unasked(op(&nodes, DatabaseRole::Writer, "west"), &pair.east);
     pair.east.kill();
-    applied(apply(PROMOTE, op).await, "west was promoted");
+    promoted(apply(PROMOTE, op).await, "west");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,10 +115,10 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
         ..pair.writer("west")
     };
     // The old writer's log position was never seen, so the loss could be of any size.
-    asks(apply(PROMOTE, known(None)).await, "The loss is unknown");
+    asks_about(apply(PROMOTE, known(None)).await, exactly(Hazard::UnknownLoss));
     // A position on another timeline cannot be compared.
     let elsewhere = WriterLog::new(log.system, 7, far);
-    asks(apply(PROMOTE, known(Some(elsewhere))).await, "The loss is unknown");
+    asks_about(apply(PROMOTE, known(Some(elsewhere))).await, exactly(Hazard::UnknownLoss));
 
     let mut behind = log.clone();
     behind.note(far);
@@ -126,12 +126,9 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
     let lost = far.position - received.unwrap();
     assert!(lost > 2 << 20, "{lost}");
     let first = call(PROMOTE, known(Some(behind.clone())));
-    let question = asks(perform(first.clone()).await, &format!("at least {lost} bytes"));
-    for words in [
-        "That exceeds what may be lost without an approval",
-        "maximum_lag_on_failover is 1MiB",
-        "old, and later commits are unknown",
-    ] {
+    let question = asks_about(perform(first.clone()).await, exactly(Hazard::Loss { at_least: Some(lost) }));
+    for words in [&lost.to_string(), "maximum_lag_on_failover is 1MiB", "old, and later commits are unknown"]
+    {
         assert!(question.contains(words), "no `{words}` in: {question}");
     }
     // The standby lacks only a few bytes, but they span hours.
@@ -144,7 +141,7 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
     assert!(in_recovery(&pair.west));
 
     // After the approval the promotion goes ahead, and the report repeats the loss.
-    let done = applied(perform(approved(first, &question)).await, "west was promoted");
+    let done = promoted(perform(approved(first, &question)).await, "west");
     assert!(done.detail.contains(&format!("at least {lost} bytes")), "{}", done.detail);
     assert_eq!(done.outputs["lost_bytes_at_least"], lost.to_string());
     assert!(

@@ -7,14 +7,14 @@ use pointsman_agent::Agents;
 use pointsman_cluster::WriterLog;
 use pointsman_io::Net;
 use pointsman_workflow::DatabaseRole::{Reader, Writer};
-use pointsman_workflow::{Call, DatabaseOp, ExecutionId, Op, Outcome, Retry, State};
+use pointsman_workflow::{Call, DatabaseOp, ExecutionId, Hazard, Op, Outcome, Retry, State};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::postgres::Postgres;
 use crate::common::until;
 use crate::database::{
-    DEMOTE, PROMOTE, Pair, applied, apply, approved, asks, call, in_recovery, log_of, logins, not_applied,
-    notes, nothing_changed, observe, op, perform, unasked,
+    DEMOTE, PROMOTE, Pair, ahead, applied, apply, approved, asks, asks_about, call, fenced, in_recovery,
+    log_of, logins, not_applied, notes, nothing_changed, observe, op, perform, promoted, unasked, unfenced,
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -69,8 +69,7 @@ workflows: [{{file: move.yaml{when}}}]
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
-    let Some(e1) = Postgres::primary("e1") else { return };
-    let (e2, w1) = (e1.standby("e2"), e1.standby("w1"));
+    let Some([e1, e2, w1]) = Postgres::replicated(["e1", "e2", "w1"]) else { return };
     let mut w2 = w1.standby("w2");
     set(&e1, "synchronous_standby_names", "e2");
     set(&w1, "synchronous_standby_names", "w2");
@@ -103,8 +102,7 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine() {
-    let Some(mut east) = Postgres::primary("east") else { return };
-    let (w1, mut w2) = (east.standby("w1"), east.standby("w2"));
+    let Some([mut east, w1, mut w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     east.wait_for(&w1);
     let promote = unasked(op(&[("west", &w1), ("west", &w2), ("east", &east)], Writer, "west"), &east);
     let of_w2 = op(&[("west", &w2), ("west", &w1), ("east", &east)], Writer, "west");
@@ -113,15 +111,14 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
     assert!(matches!(apply(PROMOTE, of_w2).await, Outcome::Unreachable { .. }) && in_recovery(&w1));
 
     east.kill();
-    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
-    let done =
-        applied(perform(approved(call(PROMOTE, promote.clone()), &question)).await, "west was promoted");
+    let question = asks_about(apply(PROMOTE, promote.clone()).await, unfenced(w2.port));
+    let done = promoted(perform(approved(call(PROMOTE, promote.clone()), &question)).await, "west");
     let again = applied(apply(PROMOTE, promote).await, "by an earlier attempt");
     assert_eq!(again.owed.unwrap().region, "east");
     let Op::Database(fence) = done.owed.unwrap().op else { panic!("a fence is owed") };
     assert_eq!((fence.role, fence.region.as_str()), (Reader, "east"));
     east.start();
-    assert!(applied(apply(DEMOTE, fence).await, "east is fenced").owed.is_none());
+    assert!(fenced(apply(DEMOTE, fence).await, "east").owed.is_none());
     assert_eq!([&east, &w1].map(logins), ["pointsman", "app pointsman web"]);
 
     // The other server of the writer's region returns as a primary.
@@ -136,8 +133,7 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
 
 #[test]
 fn the_daemon_promotes_the_standby_with_most_of_the_log() {
-    let Some(mut east) = Postgres::primary("east") else { return };
-    let (w1, w2) = (east.standby("w1"), east.standby("w2"));
+    let Some([mut east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     cut_off(&w1);
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     east.wait_for(&w2);
@@ -150,8 +146,7 @@ fn the_daemon_promotes_the_standby_with_most_of_the_log() {
 
 #[test]
 fn a_standby_that_replays_late_is_not_chosen() {
-    let Some(east) = Postgres::primary("east") else { return };
-    let (w1, w2) = (east.standby("w1"), east.standby("w2"));
+    let Some([east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     set(&w1, "recovery_min_apply_delay", "1h");
     let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), "");
     assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
@@ -161,8 +156,7 @@ fn a_standby_that_replays_late_is_not_chosen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns() {
-    let Some(mut e1) = Postgres::primary("e1") else { return };
-    let (mut e2, west) = (e1.standby("e2"), e1.standby("west"));
+    let Some([mut e1, mut e2, west]) = Postgres::replicated(["e1", "e2", "west"]) else { return };
     let promote = op(&[("east", &e1), ("east", &e2), ("west", &west)], Writer, "west");
     e1.wait_for(&west);
     let promote = DatabaseOp { writer_log: Some(Box::new(log_of(&e1))), ..promote };
@@ -171,26 +165,23 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
     e1.wait_for(&e2);
     e2.shut_down();
     e1.kill();
-    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached");
+    let question = asks_about(apply(PROMOTE, promote.clone()).await, unfenced(e1.port));
 
     e2.start();
-    let question = asks(
-        perform(approved(call(PROMOTE, promote.clone()), &question)).await,
-        "bytes of log that west lacks",
-    );
+    let question =
+        asks_about(perform(approved(call(PROMOTE, promote.clone()), &question)).await, ahead(e2.port));
     assert!(in_recovery(&west) && !question.contains("has everything up to"), "{question}");
     applied(perform(approved(call(PROMOTE, promote), &question)).await, ") had committed is missing in west");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
-    let Some(east) = Postgres::primary("east") else { return };
-    let (mut w1, w2) = (east.standby("w1"), east.standby("w2"));
+    let Some([east, mut w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     let nodes = [("east", &east), ("west", &w2), ("west", &w1)];
     let (demote, promote) = (op(&nodes, Reader, "east"), op(&nodes, Writer, "west"));
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     let execution = ExecutionId("petstore-failover-0".to_owned());
-    applied(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east is fenced");
+    fenced(perform(Call { execution, ..call(DEMOTE, demote) }).await, "east");
     w1.kill();
     // If the unreachable server had been seen writing on a newer timeline, the promotion would be refused without
     // asking for approval.
@@ -198,8 +189,8 @@ async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
     let writer_log = Some(Box::new(WriterLog::new(log.system, log.timeline + 1, log.last())));
     let refused = apply(PROMOTE, DatabaseOp { writer_log, ..promote.clone() }).await;
     not_applied(refused, Retry::Backoff, "may be the writer and does not answer");
-    let question = asks(apply(PROMOTE, promote.clone()).await, "cannot be reached to be fenced");
-    let done = applied(perform(approved(call(PROMOTE, promote), &question)).await, "west was promoted");
+    let question = asks_about(apply(PROMOTE, promote.clone()).await, unfenced(w1.port));
+    let done = promoted(perform(approved(call(PROMOTE, promote), &question)).await, "west");
     assert!(done.owed.is_none() && done.also_owed.len() == 1 && notes(&w2).contains("last"));
     assert_eq!([&east, &w2].map(logins), ["pointsman", "app pointsman web"]);
 }
@@ -212,7 +203,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     east.wait_for(&west);
     let op = |role, region| op(&[("east", &east), ("west", &west)], role, region);
     let (back, demote) = (op(Writer, "east"), op(Reader, "east"));
-    applied(apply(PROMOTE, op(Writer, "west")).await, "west was promoted");
+    promoted(apply(PROMOTE, op(Writer, "west")).await, "west");
     west.sql("INSERT INTO orders (note) VALUES ('since')");
 
     let execution = ExecutionId("petstore-failover-2".to_owned());
@@ -251,8 +242,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
-    let Some(mut east) = Postgres::primary("east") else { return };
-    let (west, mut spare) = (east.standby("west"), east.standby("spare"));
+    let Some([mut east, west, mut spare]) = Postgres::replicated(["east", "west", "spare"]) else { return };
     let nodes = [("east", &east), ("east", &spare), ("west", &west)];
     let (stay, promote) = (op(&nodes, Writer, "east"), op(&nodes, Writer, "west"));
     applied(apply("earlier", stay).await, "east was the writer already");
@@ -307,6 +297,6 @@ fn writes_made_during_an_execution_count_as_lost() {
     until("a question about the loss", PATIENCE, || {
         assert!(in_recovery(&w1) && in_recovery(&w2));
         let decisions = daemon.executions().remove(0).decisions;
-        decisions.iter().any(|decision| decision.what.contains("exceeds what may be lost"))
+        decisions.iter().flat_map(|decision| &decision.hazards).any(|it| matches!(it, Hazard::Loss { .. }))
     });
 }

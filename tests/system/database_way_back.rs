@@ -15,8 +15,8 @@ use crate::common::postgres::Postgres;
 use crate::common::servers::Server;
 use crate::common::{Scratch, now, ports, until, until_async};
 use crate::database::{
-    DEMOTE, PROMOTE, Pair, WRITES, applied, apply, bare_op, call, in_recovery, logins, not_applied,
-    nothing_changed, observe, op, perform,
+    DEMOTE, PROMOTE, Pair, WRITES, applied, apply, bare_op, call, fenced, in_recovery, logins, not_applied,
+    nothing_changed, observe, op, perform, promoted,
 };
 
 const ALL: &str = "app pointsman web";
@@ -157,7 +157,7 @@ async fn a_promotion_that_is_refused_gives_the_role_back() {
     applied(apply("give-back", pair.writer("east")).await, "east was the writer already, on timeline 1");
     // The cause is removed.
     pair.west.block_promotion(false);
-    applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted");
+    promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     assert_eq!((logins(&pair.east).as_str(), logins(&pair.west).as_str()), ("pointsman", ALL));
 }
 
@@ -245,21 +245,19 @@ async fn a_slow_login_does_not_delay_the_fence() {
     slow.write_all(&startup).await.unwrap();
     assert!(slow.read(&mut [0; 1024]).await.unwrap() > 0);
     let started = now();
-    applied(apply(PROMOTE, pair.writer("west")).await, "west was promoted");
+    promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     assert!(now() - started < Duration::from_secs(12), "{:?}", now() - started);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_out_roles_are_reported_while_the_new_writer_is_unreachable() {
     let Some(mut pair) = Pair::start() else { return };
-    applied(apply(DEMOTE, pair.reader("east")).await, "east is fenced");
+    fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     pair.west.kill();
     let outcome = apply(PROMOTE, pair.writer("west")).await;
-    let Outcome::Unreachable { reason, .. } = outcome else { panic!("{outcome:?}") };
-    assert!(
-        reason.contains("app, web cannot log in at east") && reason.contains("ALTER ROLE \"app\" LOGIN;"),
-        "{reason}"
-    );
+    let Outcome::Unreachable { reason, shut: Some(shut) } = outcome else { panic!("{outcome:?}") };
+    assert_eq!(shut.region.as_deref(), Some("east"));
+    assert!(reason.contains("app, web") && reason.contains("ALTER ROLE \"app\" LOGIN;"), "{reason}");
     assert_eq!(logins(&pair.east), "pointsman", "west may have been promoted, for all that is known");
 }
 

@@ -6,7 +6,7 @@
 //! for the machine, whose cores run everything at once.
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use pointsman_base::{Health, Timestamp, show_span};
@@ -14,12 +14,13 @@ use pointsman_workflow::{ExecutionView, StageView, State};
 use tokio::time::sleep;
 
 use crate::common::client::{Answer, Client, Seen, query};
-use crate::common::daemon::{Daemon, complete};
+use crate::common::daemon::Daemon;
+use crate::common::deployment::Deployment;
 use crate::common::etcd::Etcd;
 use crate::common::postgres::{Postgres, Write, Writer};
 use crate::common::shop::Shop;
 use crate::common::unbound::Unbound;
-use crate::common::{now, ports, until};
+use crate::common::{now, until};
 
 /// Added to every bound that the daemon prints, for the machine's load.
 const SLACK: Duration = Duration::from_secs(2);
@@ -36,53 +37,30 @@ const PETSTORE: &str = "petstore.gtm.example.com";
 // ── the setup ──
 
 /// Two regions with a web server each; tests add clusters as they need them.
-struct World {
-    eu_shop: Shop,
-    us_shop: Shop,
-    daemon: Daemon,
-    /// Address at which the daemon serves DNS. The resolver and clients keep using it while the daemon is down.
-    dns: SocketAddr,
+fn prepare(name: &str) -> Deployment {
+    Deployment::new(name, &["eu-west", "us-east"]).with_http()
 }
 
-impl World {
-    async fn new(name: &str) -> Self {
-        let mut daemon = Daemon::prepare(name);
-        daemon.http = Some(([127, 0, 0, 1], ports::free()).into());
-        let dns = ([127, 0, 0, 1], ports::free_for_both()).into();
-        Self { eu_shop: Shop::start().await, us_shop: Shop::start().await, daemon, dns }
-    }
-
-    fn configure(&self, clusters: &str, quorum: [&str; 2], workflow: &str) {
-        self.daemon.write("pointsman.yaml", &self.configuration(clusters, quorum, workflow));
-    }
-
-    fn configuration(&self, clusters: &str, [eu_quorum, us_quorum]: [&str; 2], workflow: &str) -> String {
-        let (dns, http) = (self.dns, self.daemon.http.unwrap());
-        let (eu, us) = (self.eu_shop.address(), self.us_shop.address());
-        let (hook, told) = (self.us_shop.url("/capacity"), self.us_shop.url("/told"));
-        let after = show_span(FAILBACK_AFTER);
-        complete(&format!(
-            "\
-mode: act
+fn configure(site: &Deployment, clusters: &str, [eu_quorum, us_quorum]: [&str; 2], workflow: &str) {
+    let after = show_span(FAILBACK_AFTER);
+    site.configure(&format!(
+        "\
 site: {{name: here}}
-listen: {{dns: [\"{dns}\"], http: \"{http}\", control: control.sock}}
-zones:
-  - {{name: {ZONE}, file: gtm.example.com.zone}}
 defaults:
   check: {{interval: 1s, timeout: 800ms, fall: 2, rise: 2, retry_interval: 250ms}}
 {clusters}\
 regions:
   eu-west:
-    capacity_hook: {{url: \"{}\"}}
+    capacity_hook: {{url: \"http://<eu-west>/capacity\"}}
     layers:
-      reach:   [{{tcp: {{address: \"{eu}\"}}}}]
-      service: [{{http: {{url: \"http://{eu}/healthz\", status: [200]}}}}]
+      reach:   [{{tcp: {{address: \"<eu-west>\"}}}}]
+      service: [{{http: {{url: \"http://<eu-west>/healthz\", status: [200]}}}}]
       quorum:  [{eu_quorum}]
   us-east:
-    capacity_hook: {{url: \"{hook}\"}}
+    capacity_hook: {{url: \"http://<us-east>/capacity\"}}
     layers:
-      reach:   [{{tcp: {{address: \"{us}\"}}}}]
-      service: [{{http: {{url: \"http://{us}/healthz\", status: [200]}}}}]
+      reach:   [{{tcp: {{address: \"<us-east>\"}}}}]
+      service: [{{http: {{url: \"http://<us-east>/healthz\", status: [200]}}}}]
       quorum:  [{us_quorum}]
 services:
   storefront:                   # stateless: its answers follow health
@@ -107,48 +85,36 @@ aliases:
   petstore-front: {{service: petstore}}
   region-b: {{region: us-east}}
 channels:
-  oncall: {{webhook: {{url: \"{told}\"}}}}
-",
-            self.eu_shop.url("/capacity"),
-        ))
-    }
+  oncall: {{webhook: {{url: \"http://<us-east>/told\"}}}}
+"
+    ));
+}
 
-    /// Starts the daemon, and waits until it reports both regions healthy.
-    fn start(&mut self) {
-        self.daemon.start();
-        assert_eq!(self.daemon.dns(), self.dns);
-        for region in ["eu-west", "us-east"] {
-            until("both regions to be healthy", PATIENCE, || self.daemon.health(region) == "healthy");
-        }
-    }
+/// Waits until a stage of the only execution has this state.
+fn wait_for_stage(site: &Deployment, stage: &str, state: &str) {
+    until(&format!("{stage} to be {state}"), PATIENCE, || {
+        let executions = site.daemon.executions();
+        assert!(executions.len() <= 1, "one flip, one execution: {executions:#?}");
+        let view = executions.first().and_then(|view| view.stages.iter().find(|s| s.name == stage).cloned());
+        view.is_some_and(|view| view.state.as_str() == state)
+    });
+}
 
-    /// Waits until a stage of the only execution has this state.
-    fn wait_for_stage(&self, stage: &str, state: &str) {
-        until(&format!("{stage} to be {state}"), PATIENCE, || {
-            let executions = self.daemon.executions();
-            assert!(executions.len() <= 1, "one flip, one execution: {executions:#?}");
-            let view =
-                executions.first().and_then(|view| view.stages.iter().find(|s| s.name == stage).cloned());
-            view.is_some_and(|view| view.state.as_str() == state)
-        });
-    }
+/// Waits until the only execution has succeeded.
+fn wait_for_success(site: &Deployment) -> ExecutionView {
+    until("the workflow to be over", PATIENCE, || {
+        site.daemon.executions().iter().any(|view| view.state.is_over())
+    });
+    let mut executions = site.daemon.executions();
+    assert_eq!(executions.len(), 1, "one flip, one execution: {executions:#?}");
+    let view = executions.remove(0);
+    assert_eq!(view.state, State::Succeeded, "{view:#?}");
+    view
+}
 
-    /// Waits until the only execution has succeeded.
-    fn wait_for_success(&self) -> ExecutionView {
-        until("the workflow to be over", PATIENCE, || {
-            self.daemon.executions().iter().any(|view| view.state.is_over())
-        });
-        let mut executions = self.daemon.executions();
-        assert_eq!(executions.len(), 1, "one flip, one execution: {executions:#?}");
-        let view = executions.remove(0);
-        assert_eq!(view.state, State::Succeeded, "{view:#?}");
-        view
-    }
-
-    /// Regions that the daemon answers right now for the storefront and the petstore.
-    fn answers(&self) -> [Option<Region>; 2] {
-        [STOREFRONT, PETSTORE].map(|name| region(name, &query(self.dns, name)))
-    }
+/// Regions that the daemon answers right now for the storefront and the petstore.
+fn answered_regions(site: &Deployment) -> [Option<Region>; 2] {
+    [STOREFRONT, PETSTORE].map(|name| region(name, &query(site.address("dns"), name)))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -244,9 +210,7 @@ struct Writers {
 
 impl Database {
     fn start() -> Option<Self> {
-        let west = Postgres::primary("eu-west")?;
-        let east = west.standby("us-east");
-        west.wait_for(&east);
+        let [west, east] = Postgres::replicated(["eu-west", "us-east"])?;
         Some(Self { west, east })
     }
 
@@ -412,14 +376,15 @@ async fn quorum_is_lost(how: How) {
     let Some(mut eu_etcd) = Etcd::start(3) else { return };
     let Some(us_etcd) = Etcd::start(3) else { return };
     let Some(database) = Database::start() else { return };
-    let mut world = World::new("failover").await;
+    let mut site = prepare("failover");
     let sessions = etcd_cluster(&[("eu-west", &eu_etcd), ("us-east", &us_etcd)]);
     let clusters = format!("clusters:\n{sessions}{}", database.cluster());
-    world.daemon.write("petstore-failover.yaml", &petstore_failover(None));
-    world.configure(&clusters, ["sessions", "sessions"], "petstore-failover.yaml");
-    let [storefront, petstore] = promises(&world.daemon);
-    world.start();
-    let Some(unbound) = Unbound::start(ZONE, world.dns) else { return };
+    site.daemon.write("petstore-failover.yaml", &petstore_failover(None));
+    configure(&site, &clusters, ["sessions", "sessions"], "petstore-failover.yaml");
+    let [storefront, petstore] = promises(&site.daemon);
+    site.start();
+    assert_eq!(site.daemon.dns(), site.address("dns"));
+    let Some(unbound) = Unbound::start(ZONE, site.address("dns")) else { return };
     let client = Client::start(unbound.address, &[STOREFRONT, PETSTORE]);
     let writers = database.writers();
     sleep(Duration::from_secs(2)).await;
@@ -434,7 +399,7 @@ async fn quorum_is_lost(how: How) {
             How::Killed => eu_etcd.kill(n),
         }
     }
-    let detected = wait_for_no_quorum(&world.daemon);
+    let detected = wait_for_no_quorum(&site.daemon);
     let took = detected - broken;
     eprintln!("{how:?}: no_quorum after {took:?}, promised within {:?}", storefront.detection);
     assert!(took <= storefront.detection + SLACK, "{took:?} > {:?}", storefront.detection);
@@ -443,9 +408,9 @@ async fn quorum_is_lost(how: How) {
         assert!(took >= TIME_TO_TRUTH, "{took:?}");
     }
     // Scripts can tell from the exit code.
-    assert_eq!(world.daemon.cli(&["status"]).code, Some(1));
+    assert_eq!(site.daemon.cli(&["status"]).code, Some(1));
 
-    let view = world.wait_for_success();
+    let view = wait_for_success(&site);
     let over = now();
     one_after_the_other(&view, &["prescale", "promote", "dial", "tell"]);
     assert_eq!((view.deactivate.as_str(), view.activate.as_str()), ("eu-west", "us-east"));
@@ -459,7 +424,7 @@ async fn quorum_is_lost(how: How) {
             How::Killed => eu_etcd.start_member(n),
         }
     }
-    until("eu-west to be healthy again", PATIENCE, || world.daemon.health("eu-west") == "healthy");
+    until("eu-west to be healthy again", PATIENCE, || site.daemon.health("eu-west") == "healthy");
     until("storefront to be back in eu-west", PATIENCE, || {
         client.newest(STOREFRONT).is_some_and(|answer| region(STOREFRONT, &answer) == Some(EuWest))
     });
@@ -470,14 +435,17 @@ async fn quorum_is_lost(how: How) {
 
     let turns = Turns { broken, detected, over, healing };
     story_of_the_client(&seen, &turns, [&storefront, &petstore]);
-    assert_eq!((world.us_shop.times_asked_for_room(), world.eu_shop.times_asked_for_room()), (1, 0));
-    told_once(&world.us_shop, &view);
-    assert_eq!(show(&world.daemon), world.wait_for_success(), "the API and the command line agree");
-    the_report_tells_it_all(&world.daemon);
+    assert_eq!(
+        (site.target("us-east").times_asked_for_room(), site.target("eu-west").times_asked_for_room()),
+        (1, 0)
+    );
+    told_once(site.target("us-east"), &view);
+    assert_eq!(show(&site.daemon), wait_for_success(&site), "the API and the command line agree");
+    the_report_tells_it_all(&site.daemon);
     // The journal alone has the same result.
-    world.daemon.stop();
-    the_report_tells_it_all(&world.daemon);
-    assert_eq!(outline(&show(&world.daemon)), outline(&view));
+    site.daemon.stop();
+    the_report_tells_it_all(&site.daemon);
+    assert_eq!(outline(&show(&site.daemon)), outline(&view));
 }
 
 /// The report begins with the first failure, and states its impact.
@@ -582,70 +550,70 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
 async fn a_killed_daemon_resumes_its_execution() {
     let Some(mut etcd) = Etcd::start(3) else { return };
     let Some(database) = Database::start() else { return };
-    let mut world = World::new("killed").await;
+    let mut site = prepare("killed");
     let clusters = format!("clusters:\n{}{}", etcd_cluster(&[("eu-west", &etcd)]), database.cluster());
-    let gate = world.us_shop.url("/gate");
-    world.daemon.write("petstore-failover.yaml", &petstore_failover(Some(&gate)));
-    world.configure(&clusters, ["sessions", ""], "petstore-failover.yaml");
-    world.start();
+    let gate = site.target("us-east").url("/gate");
+    site.daemon.write("petstore-failover.yaml", &petstore_failover(Some(&gate)));
+    configure(&site, &clusters, ["sessions", ""], "petstore-failover.yaml");
+    site.start();
     let writers = database.writers();
     sleep(Duration::from_secs(1)).await;
 
     // Killed while the capacity hook has the request and has not answered.
-    world.us_shop.set_stalled(true);
+    site.target("us-east").set_stalled(true);
     etcd.kill(0);
     etcd.kill(1);
-    until("the hook to be asked", PATIENCE, || world.us_shop.times_asked_for_room() == 1);
-    assert_eq!(world.answers(), [Some(UsEast), Some(EuWest)]);
-    world.daemon.kill();
-    assert!(show(&world.daemon).stages.iter().all(|stage| stage.state.as_str() != "applied"));
-    world.us_shop.set_stalled(false);
-    restart(&mut world, [UsEast, EuWest]);
+    until("the hook to be asked", PATIENCE, || site.target("us-east").times_asked_for_room() == 1);
+    assert_eq!(answered_regions(&site), [Some(UsEast), Some(EuWest)]);
+    site.daemon.kill();
+    assert!(show(&site.daemon).stages.iter().all(|stage| stage.state.as_str() != "applied"));
+    site.target("us-east").set_stalled(false);
+    restart(&mut site, [UsEast, EuWest]);
 
     // Killed at some point of the promotion: before the fence, after it, or when it is done.
     until("the promotion to begin", PATIENCE, || {
-        let executions = world.daemon.executions();
+        let executions = site.daemon.executions();
         executions[0].stages.iter().any(|stage| stage.name == "promote" && stage.began.is_some())
     });
     let instant = Duration::from_millis(pointsman_test_support::seed() % 1500);
     sleep(instant).await;
-    world.daemon.kill();
+    site.daemon.kill();
     let promotions = database.east.times_promoted();
     eprintln!("killed {instant:?} into the promotion, which had happened {promotions} time(s)");
-    restart(&mut world, [UsEast, EuWest]);
+    restart(&mut site, [UsEast, EuWest]);
 
     // Killed between the promotion and the dial.
-    world.wait_for_stage("promote", "applied");
-    world.wait_for_stage("gate", "running");
+    wait_for_stage(&site, "promote", "applied");
+    wait_for_stage(&site, "gate", "running");
     database.promoted_once();
-    world.daemon.kill();
-    restart(&mut world, [UsEast, EuWest]);
-    world.wait_for_stage("gate", "running");
-    assert_eq!(world.answers(), [Some(UsEast), Some(EuWest)], "nobody dials before the gate is open");
-    world.us_shop.open_gate();
-    let view = world.wait_for_success();
+    site.daemon.kill();
+    restart(&mut site, [UsEast, EuWest]);
+    wait_for_stage(&site, "gate", "running");
+    assert_eq!(answered_regions(&site), [Some(UsEast), Some(EuWest)], "nobody dials before the gate is open");
+    site.target("us-east").open_gate();
+    let view = wait_for_success(&site);
 
     // Killed after the workflow has ended, with the region still lost: it does not start again.
-    world.daemon.kill();
-    restart(&mut world, [UsEast, UsEast]);
-    wait_for_no_quorum_or_word_of_it(&world.daemon);
+    site.daemon.kill();
+    restart(&mut site, [UsEast, UsEast]);
+    wait_for_no_quorum_or_word_of_it(&site.daemon);
     sleep(TIME_TO_TRUTH + SLACK).await;
-    assert_eq!(outline(&world.wait_for_success()), outline(&view));
-    assert_eq!(world.answers(), [Some(UsEast), Some(UsEast)]);
+    assert_eq!(outline(&wait_for_success(&site)), outline(&view));
+    assert_eq!(answered_regions(&site), [Some(UsEast), Some(UsEast)]);
 
     one_after_the_other(&view, &["prescale", "promote", "gate", "dial", "tell"]);
-    assert_eq!(world.us_shop.times_room_was_made(), 1, "the same key every time it was asked");
-    assert_eq!(world.us_shop.times_asked_for_room(), 2, "once by each daemon that was interested");
-    told_once(&world.us_shop, &view);
+    assert_eq!(site.target("us-east").times_room_was_made(), 1, "the same key every time it was asked");
+    assert_eq!(site.target("us-east").times_asked_for_room(), 2, "once by each daemon that was interested");
+    told_once(site.target("us-east"), &view);
     database.moved_once(writers).await;
 }
 
 /// Restarts the killed daemon. It answers at once, from the state that its predecessor left.
 #[track_caller]
-fn restart(world: &mut World, expected: [Region; 2]) {
-    world.daemon.start();
-    assert_eq!(world.answers(), expected.map(Some), "from persisted state");
-    let log = world.daemon.log();
+fn restart(site: &mut Deployment, expected: [Region; 2]) {
+    site.daemon.start();
+    assert_eq!(answered_regions(site), expected.map(Some), "from persisted state");
+    let log = site.daemon.log();
     assert!(log.contains("DNS is served from the state of the previous process"), "{log}");
 }
 
@@ -663,9 +631,9 @@ fn wait_for_no_quorum_or_word_of_it(daemon: &Daemon) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_in_the_form_of_the_article_runs_in_its_order() {
-    let mut world = World::new("article").await;
-    let trace = world.daemon.directory().join("trace");
-    world.daemon.write(
+    let mut site = prepare("article");
+    let trace = site.daemon.directory().join("trace");
+    site.daemon.write(
         "article.yaml",
         &format!(
             "\
@@ -690,21 +658,21 @@ stages:
       endpoint: \"petstore-front\"
       region: \"region-b\"
 ",
-            world.us_shop.url("/put"),
+            site.target("us-east").url("/put"),
             trace.display()
         ),
     );
-    world.configure("", ["", ""], "article.yaml");
-    world.start();
-    assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
+    configure(&site, "", ["", ""], "article.yaml");
+    site.start();
+    assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
 
-    world.eu_shop.set_healthy(false);
-    let view = world.wait_for_success();
-    assert_eq!(world.answers(), [Some(UsEast), Some(UsEast)]);
-    assert_eq!(world.daemon.health("eu-west"), "unreachable");
+    site.target("eu-west").set_healthy(false);
+    let view = wait_for_success(&site);
+    assert_eq!(answered_regions(&site), [Some(UsEast), Some(UsEast)]);
+    assert_eq!(site.daemon.health("eu-west"), "unreachable");
     one_after_the_other(&view, &["reserve", "announce", "settle", "move"]);
     assert_eq!(view.workflow, "article");
-    assert_eq!(world.us_shop.puts(), ["room for eu-west in us-east"]);
+    assert_eq!(site.target("us-east").puts(), ["room for eu-west in us-east"]);
     assert_eq!(std::fs::read_to_string(&trace).unwrap(), "us-east\n");
     let settle = &view.stages[2];
     let waited = settle.ended.unwrap().duration_since(settle.began.unwrap());
@@ -715,16 +683,14 @@ stages:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_configuration_changes_nothing() {
-    let mut world = World::new("reload").await;
-    world
-        .daemon
-        .write("petstore-failover.yaml", "stages: {move: {agent: dial, spec: {service: petstore}}}\n");
-    world.configure("", ["", ""], "petstore-failover.yaml");
-    world.start();
-    let client = Client::start(world.dns, &[STOREFRONT, PETSTORE]);
-    let good = std::fs::read_to_string(world.daemon.config()).unwrap();
+    let mut site = prepare("reload");
+    site.daemon.write("petstore-failover.yaml", "stages: {move: {agent: dial, spec: {service: petstore}}}\n");
+    configure(&site, "", ["", ""], "petstore-failover.yaml");
+    site.start();
+    let client = Client::start(site.address("dns"), &[STOREFRONT, PETSTORE]);
+    let good = std::fs::read_to_string(site.daemon.config()).unwrap();
     let other = "192.0.2.99";
-    let reloaded = || world.daemon.metric("pointsman_config_reload_success");
+    let reloaded = || site.daemon.metric("pointsman_config_reload_success");
     assert_eq!(reloaded(), Some(1.0));
 
     // One of the errors is in a line that would also have changed the answers.
@@ -732,57 +698,58 @@ async fn a_broken_configuration_changes_nothing() {
     let line = broken.lines().position(|line| line.contains(other)).unwrap();
     let column = broken.lines().nth(line).unwrap().find("b: [").unwrap();
     let place = format!("pointsman.yaml:{}:{}", line + 1, column + 1);
-    world.daemon.write("pointsman.yaml", &broken);
-    let table = world.daemon.status().generation;
+    site.daemon.write("pointsman.yaml", &broken);
+    let table = site.daemon.status().generation;
     // The path of the control socket is in the same broken file, and the command finds it all the same.
-    let said = world.daemon.cli(&["reload"]);
+    let said = site.daemon.cli(&["reload"]);
     assert_eq!(said.code, Some(1), "{said}");
     assert!(said.err.contains(&place), "no {place} in: {}", said.err);
     assert!(said.err.contains("the running configuration is unchanged"), "{}", said.err);
     assert_eq!(reloaded(), Some(0.0));
-    assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
-    let told = || world.daemon.cli(&["status"]).out.contains("the configuration on disk was not applied");
+    assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
+    let told = || site.daemon.status().refused_reloads.iter().any(|reload| reload.zone.is_none());
     assert!(told());
-    let failures = || world.daemon.log().matches("daemon.reload_failed").count();
+    site.daemon.until_problem("not_loaded", None);
+    let failures = || site.daemon.log().matches("daemon.reload_failed").count();
     assert_eq!(failures(), 1);
-    assert!(world.daemon.log().contains(&place));
+    assert!(site.daemon.log().contains(&place));
 
     // The same by SIGHUP.
-    world.daemon.hang_up();
+    site.daemon.hang_up();
     until("the signal to be taken", PATIENCE, || failures() == 2);
     assert_eq!(reloaded(), Some(0.0));
-    assert_eq!(world.answers(), [Some(EuWest), Some(EuWest)]);
-    assert_eq!(world.daemon.status().generation, table, "the table is the one that it was");
-    assert!(world.daemon.status().regions.iter().all(|region| region.health == Health::Healthy));
+    assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
+    assert_eq!(site.daemon.status().generation, table, "the table is the one that it was");
+    assert!(site.daemon.status().regions.iter().all(|region| region.health == Health::Healthy));
     sleep(Duration::from_secs(1)).await;
     let seen = client.stop();
     let wrong: Vec<_> = seen.iter().filter(|seen| region(seen.name, &seen.answer) != Some(EuWest)).collect();
     assert!(seen.len() > 10 && wrong.is_empty(), "{} of {}: {:?}", wrong.len(), seen.len(), wrong.first());
 
     // A valid configuration is applied, by signal and by command, and no query is lost.
-    let client = Client::start(world.dns, &[STOREFRONT, PETSTORE]);
-    world.daemon.write("pointsman.yaml", &good.replace("192.0.2.10", other));
-    world.daemon.hang_up();
-    let answers = |address: &str| match query(world.dns, STOREFRONT) {
+    let client = Client::start(site.address("dns"), &[STOREFRONT, PETSTORE]);
+    site.daemon.write("pointsman.yaml", &good.replace("192.0.2.10", other));
+    site.daemon.hang_up();
+    let answers = |address: &str| match query(site.address("dns"), STOREFRONT) {
         Answer::Address(found, _) => found.to_string() == address,
         Answer::Other(why) => panic!("{why}"),
     };
     until("the new address to be answered", PATIENCE, || answers(other));
     // The table is served before anything is reported.
     until("the reload to be reported", PATIENCE, || reloaded() == Some(1.0));
-    assert!(world.daemon.status().generation > table);
-    world.daemon.write("pointsman.yaml", &good);
-    let said = world.daemon.cli(&["reload"]);
+    assert!(site.daemon.status().generation > table);
+    site.daemon.write("pointsman.yaml", &good);
+    let said = site.daemon.cli(&["reload"]);
     assert_eq!(said.code, Some(0), "{said}");
     until("the old address to be answered", PATIENCE, || answers("192.0.2.10"));
     for n in 0..20 {
         let text = if n % 2 == 0 { good.replace("192.0.2.10", other) } else { good.clone() };
-        world.daemon.write("pointsman.yaml", &text);
-        world.daemon.hang_up();
+        site.daemon.write("pointsman.yaml", &text);
+        site.daemon.hang_up();
         sleep(Duration::from_millis(100)).await;
     }
     let seen = client.stop();
     let lost: Vec<_> = seen.iter().filter(|seen| matches!(seen.answer, Answer::Other(_))).collect();
     assert!(seen.len() > 20 && lost.is_empty(), "{} of {}: {:?}", lost.len(), seen.len(), lost.first());
-    assert!(world.daemon.executions().is_empty(), "no reload starts a workflow");
+    assert!(site.daemon.executions().is_empty(), "no reload starts a workflow");
 }

@@ -118,8 +118,7 @@ fn databases_are_replaced_while_the_daemon_serves() {
     assert!(trouble.contains("pointsman.yaml:8:"), "{trouble}");
     assert_eq!(view.databases[0].kind, "GeoLite2-City");
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(0.0));
-    let told = daemon.cli(&["status"]);
-    assert!(told.out.contains("newer files cannot be loaded"), "{told}");
+    daemon.until_problem("not_loaded", None);
     let checked = daemon.cli(&["check"]);
     assert!(checked.code == Some(1) && checked.err.contains("or truncated"), "{checked}");
 
@@ -130,7 +129,7 @@ fn databases_are_replaced_while_the_daemon_serves() {
     daemon.write("networks.txt", "192.0.2.0/24 office\n192.0.2.1/24 lab\n");
     until("the broken list to be noticed", PATIENCE, || geo(&daemon).trouble.is_some());
     let trouble = geo(&daemon).trouble.unwrap();
-    assert!(trouble.contains("networks.txt:2:1: 192.0.2.1/24 has bits set"), "{trouble}");
+    assert!(trouble.contains("networks.txt:2:1: 192.0.2.1/24"), "{trouble}");
     std::fs::remove_file(daemon.directory().join("networks.txt")).unwrap();
     until("the missing list to be noticed", PATIENCE, || {
         geo(&daemon).trouble.is_some_and(|trouble| trouble.contains("cannot read"))

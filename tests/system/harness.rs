@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use crate::common::deployment::Deployment;
+use crate::common::replicated::{Replicated, Setup, insert, is_fenced, orders, postgres};
 use crate::common::{Program, Scratch, assert_servers_run, shared, until};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -64,4 +66,27 @@ fn a_shared_directory_is_filled_again_only_after_a_failure() {
         [None, Some(()), Some(())]
     );
     assert_eq!(["half", "whole", "again"].map(|name| path.join(name).exists()), [false, true, false]);
+}
+
+// ── the examples of docs/development/testing.md ──
+
+#[test]
+fn clients_leave_a_failed_region() {
+    let mut site = Deployment::new("example", &["fra", "ams"]);
+    site.configure("");
+    site.start();
+    assert_eq!(site.answer(), "fra");
+    site.fail("fra");
+    assert_eq!(site.answer(), "ams");
+    site.daemon.expect_kind(&["region", "drain", "ams", "--expires", "1h", "--reason", "test"], "guard");
+}
+
+#[test]
+fn a_planned_move_keeps_all_rows() {
+    let Some([fra, ams]) = postgres(&[]) else { return };
+    let site = Replicated::postgres(&[&fra, &ams], Setup::default());
+    insert(&fra, 10).unwrap();
+    site.move_to_ams();
+    assert!(is_fenced(&fra));
+    assert_eq!(orders(&ams), 10);
 }

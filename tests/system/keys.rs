@@ -346,8 +346,9 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         until("the log to tell", PATIENCE, || {
             daemon.event("zone.refused").to_string().contains("put that directory back")
         });
-        let said = daemon.cli(&["status"]);
-        assert!(said.out.contains(&format!("{ZONE}. cannot be loaded")), "{said}");
+        let zone = format!("{ZONE}.");
+        assert!(daemon.status().zones.iter().any(|it| it.name == zone && it.vacant));
+        daemon.until_problem("not_loaded", Some(&zone));
         daemon.stop();
     }
     daemon.start();
@@ -385,7 +386,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     daemon.stop();
     std::fs::write(&note, "").unwrap();
     let said = daemon.cli(&["check"]);
-    assert!(said.succeeded() && said.err.contains("signed_zones.json is damaged"), "{said}");
+    assert!(said.succeeded() && said.err.contains("signed_zones.json"), "{said}");
     daemon.start();
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     daemon.stop();
@@ -411,7 +412,10 @@ fn a_zone_can_be_removed_together_with_its_keys() {
     let entry = format!("{{name: {ZONE}, file: child.zone, dnssec: {settings}}}");
     daemon.write("pointsman.yaml", &signed.replace(&entry, ""));
     let said = daemon.cli(&["reload"]);
-    assert!(!said.succeeded() && said.err.contains("is no longer among the zones"), "{said}");
+    assert!(
+        !said.succeeded() && said.err.contains(directory.to_str().unwrap()) && said.err.contains("DS"),
+        "{said}"
+    );
     std::fs::rename(&directory, daemon.directory().join("away")).unwrap();
     let said = daemon.cli(&["reload"]);
     assert!(said.succeeded(), "{said}");

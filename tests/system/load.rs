@@ -1,7 +1,6 @@
 //! Regions report their load to the shipped daemon, and `region drain --wait` waits for it to leave.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
-use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +10,8 @@ use axum::http::StatusCode;
 use pointsman_io::Clock;
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, Said, binary, complete};
+use crate::common::daemon::{Said, binary};
+use crate::common::deployment::Deployment;
 use crate::common::servers::Server;
 use crate::common::{Program, Scratch, find, http, ports, until};
 
@@ -19,78 +19,51 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PUSH: &str = "capacity: 200, load: {push: {token: {file: token}}}";
 const DRAIN: [&str; 7] = ["region", "drain", "west", "--expires", "1h", "--reason", "test"];
 
-/// A daemon with the healthy regions `west` and `east`.
-struct Site {
-    daemon: Daemon,
-    targets: [TcpListener; 2],
+const CONFIG: &str = "
+dns: {open_after: 1s}
+defaults: {check: {interval: 2s, timeout: 2s, rise: 1}}
+workflows: [{file: move.yaml}]
+";
+
+/// A daemon with the healthy regions `west` and `east`. `west`: that region's keys besides `layers`.
+fn start(name: &str, west: &str) -> Deployment {
+    let mut site = Deployment::new(name, &["west", "east"]).with_http();
+    site.write("token", "hunter2\n");
+    site.write("move.yaml", "version: 1\nname: move\nstages: {dial: {agent: dial, spec: {service: shop}}}\n");
+    configure(&site, [("west", west), ("east", "")]);
+    site.start();
+    site
 }
 
-impl Site {
-    /// `west`: that region's keys besides `layers`.
-    fn start(name: &str, west: &str) -> Self {
-        let mut daemon = Daemon::prepare(name);
-        daemon.http = Some(SocketAddr::from(([127, 0, 0, 1], ports::free())));
-        daemon.write("token", "hunter2\n");
-        daemon.write(
-            "move.yaml",
-            "version: 1\nname: move\nstages: {dial: {agent: dial, spec: {service: shop}}}\n",
-        );
-        let mut site = Self { daemon, targets: [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()) };
-        site.configure([("west", west), ("east", "")]);
-        site.daemon.start();
-        until("health", PATIENCE, || ["west", "east"].iter().all(|it| site.daemon.health(it) == "healthy"));
-        site
-    }
+fn configure(site: &Deployment, regions: [(&str, &str); 2]) {
+    let regions = regions
+        .map(|(name, keys)| format!("  {name}: {{layers: {{reach: [{{tcp: '<{name}>'}}]}}, {keys}}}\n"));
+    site.configure(&format!("{CONFIG}regions:\n{}", regions.concat()));
+}
 
-    fn configure(&self, regions: [(&str, &str); 2]) {
-        let regions = regions.map(|(name, keys)| {
-            let address = self.targets[usize::from(name == "east")].local_addr().unwrap();
-            format!("  {name}: {{layers: {{reach: [{{tcp: {{address: \"{address}\"}}}}]}}, {keys}}}\n")
-        });
-        let text = format!(
-            "\
-mode: act
-listen: {{dns: [\"127.0.0.1:0\"], http: \"{}\", control: control.sock}}
-dns: {{open_after: 1s}}
-defaults: {{check: {{interval: 2s, timeout: 2s, rise: 1}}}}
-workflows: [{{file: move.yaml}}]
-regions:
-{}services:
-  shop:
-    names: [shop.gtm.example.com]
-    policy: {{failover: [west, east]}}
-    answers: {{west: {{a: [192.0.2.1]}}, east: {{a: [192.0.2.2]}}}}
-",
-            self.daemon.http.unwrap(),
-            regions.concat()
-        );
-        self.daemon.write("pointsman.yaml", &complete(&text));
-    }
+fn post(site: &Deployment, region: &str, token: &str, body: &str) -> (u16, String) {
+    let (address, path) = (site.daemon.http.unwrap().to_string(), format!("/v1/load/{region}"));
+    http::request(&address, "POST", &path, &format!("authorization: Bearer {token}\r\n"), body).unwrap()
+}
 
-    fn post(&self, region: &str, token: &str, body: &str) -> (u16, String) {
-        let (address, path) = (self.daemon.http.unwrap().to_string(), format!("/v1/load/{region}"));
-        http::request(&address, "POST", &path, &format!("authorization: Bearer {token}\r\n"), body).unwrap()
-    }
+/// Reports the load of `west`, and waits until the daemon has it.
+fn push(site: &Deployment, load: f64) {
+    let body = json!({"load": load}).to_string();
+    until("the report to be accepted", PATIENCE, || post(site, "west", "hunter2", &body).0 == 200);
+    until("the load", PATIENCE, || west_load(site)["value"] == load);
+}
 
-    /// Reports the load of `west`, and waits until the daemon has it.
-    fn push(&self, load: f64) {
-        let body = json!({"load": load}).to_string();
-        until("the report to be accepted", PATIENCE, || self.post("west", "hunter2", &body).0 == 200);
-        until("the load", PATIENCE, || self.load()["value"] == load);
-    }
+/// Starts `region drain` with these options, and returns once the drain is in force.
+fn drain(site: &Deployment, options: &[&str]) -> Child {
+    let mut command = binary();
+    command.arg("--config").arg(site.daemon.config()).args(DRAIN).args(options);
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until("the drain", PATIENCE, || west_load(site)["drain"]["cause"] == "drained");
+    child
+}
 
-    fn load(&self) -> Value {
-        self.daemon.region("west")["load"].clone()
-    }
-
-    /// Starts `region drain` with these options, and returns once the drain is in force.
-    fn drain(&self, options: &[&str]) -> Child {
-        let mut command = binary();
-        command.arg("--config").arg(self.daemon.config()).args(DRAIN).args(options);
-        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        until("the drain", PATIENCE, || self.load()["drain"]["cause"] == "drained");
-        child
-    }
+fn west_load(site: &Deployment) -> Value {
+    site.daemon.region("west")["load"].clone()
 }
 
 fn end(child: Child) -> Said {
@@ -105,11 +78,11 @@ fn assert_has(text: &str, parts: &[&str]) {
 
 #[test]
 fn pushed_load_is_shown_until_it_is_stale() {
-    let site = Site::start("load-push", PUSH);
+    let site = start("load-push", PUSH);
     let daemon = &site.daemon;
     let metric = |name: &str| daemon.metric(&format!("pointsman_region_{name}{{region=\"west\"}}"));
-    assert_eq!((&site.load()["state"], metric("load_stale")), (&json!("waiting"), Some(0.0)));
-    site.push(50.0);
+    assert_eq!((&west_load(&site)["state"], metric("load_stale")), (&json!("waiting"), Some(0.0)));
+    push(&site, 50.0);
     for (region, token, body, status, message) in [
         ("west", "guess", r#"{"load": 1}"#, 401, "wrong token"),
         ("east", "hunter2", r#"{"load": 1}"#, 401, "wrong token"),
@@ -119,10 +92,10 @@ fn pushed_load_is_shown_until_it_is_stale() {
         ("west", "hunter2", "", 400, "a report looks like"),
         ("west", "hunter2", r#"{"load": 1, "age_seconds": -1}"#, 400, "`age_seconds` must be"),
     ] {
-        let answer = site.post(region, token, body);
+        let answer = post(&site, region, token, body);
         assert!(answer.0 == status && answer.1.contains(message), "{body}: {answer:?}");
     }
-    until("the refusal", PATIENCE, || site.load()["error"].is_string());
+    until("the refusal", PATIENCE, || west_load(&site)["error"].is_string());
     assert_has(&daemon.cli(&["status"]).out, &["west 50 200 25 % 80 %", "last error: a report was refused"]);
     assert_has(&daemon.cli(&["probe", "west/load"]).out, &["load: 50 of 200 (25 %)"]);
     assert_eq!(["load", "capacity", "utilisation_ratio"].map(metric), [50.0, 200.0, 0.25].map(Some));
@@ -131,61 +104,58 @@ fn pushed_load_is_shown_until_it_is_stale() {
     });
 
     // The regions change their numbers.
-    site.configure([("east", PUSH), ("west", &PUSH.replace("}}}", "}}, stale_after: 3s}"))]);
-    assert!(daemon.cli(&["reload"]).succeeded());
-    site.push(70.0);
+    configure(&site, [("east", PUSH), ("west", &PUSH.replace("}}}", "}}, stale_after: 3s}"))]);
+    daemon.run(&["reload"]);
+    push(&site, 70.0);
     assert_eq!(daemon.region("east")["load"]["value"], Value::Null);
     until("stale load", PATIENCE, || daemon.log().contains("load.stale"));
-    assert_has(
-        &daemon.cli(&["status"]).out,
-        &["the load of west is stale, so spill is frozen for this region"],
-    );
+    daemon.until_problem("stale_load", Some("west"));
     assert!(metric("load_stale") == Some(1.0) && metric("load").unwrap().is_nan());
     assert_eq!(daemon.cli(&["probe", "west/load"]).code, Some(3));
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.1"]);
-    site.push(70.0);
+    push(&site, 70.0);
     until("fresh load", PATIENCE, || daemon.log().contains("load.fresh"));
 }
 
 #[test]
 fn a_drain_waits_for_the_load_to_leave() {
-    let mut site = Site::start("load-wait", PUSH);
+    let mut site = start("load-wait", PUSH);
     let refused =
         site.daemon.cli(&["region", "drain", "east", "--expires", "1h", "--reason", "test", "--wait"]);
     assert_eq!((refused.code, &site.daemon.region("east")["duty"]), (Some(1), &json!("active")), "{refused}");
     assert_has(&refused.err, &["nothing was drained", "has no `load`"]);
 
-    site.push(100.0);
-    let late = end(site.drain(&["--wait", "--timeout", "1s"]));
+    push(&site, 100.0);
+    let late = end(drain(&site, &["--wait", "--timeout", "1s"]));
     assert_eq!((late.code, &site.daemon.region("west")["duty"]), (Some(4), &json!("drained")), "{late}");
     assert_has(&late.err, &["west stays drained, but after 1s 0 % of the load of 100 has left"]);
-    site.push(40.0);
-    until("half of the load", PATIENCE, || site.load()["drain"]["reached"][0].is_object());
+    push(&site, 40.0);
+    until("half of the load", PATIENCE, || west_load(&site)["drain"]["reached"][0].is_object());
     assert_has(&site.daemon.cli(&["status"]).out, &["the load was 100 when west was drained", "50 % after"]);
 
     // A new process has the measurement, but no load.
     site.daemon.stop();
     site.daemon.start();
-    let unknown = end(site.drain(&["--wait=50%", "--timeout", "1s", "-o", "json"]));
+    let unknown = end(drain(&site, &["--wait=50%", "--timeout", "1s", "-o", "json"]));
     assert_eq!(unknown.code, Some(4), "{unknown}");
     assert_has(&unknown.err, &["0 s: the load is unknown: no load has arrived yet"]);
     assert_eq!(serde_json::from_str::<Value>(&unknown.out).unwrap()["load"]["drain"]["baseline"], 100.0);
 
-    let mut waits = site.drain(&["--wait", "--timeout", "60s"]);
-    site.push(11.0);
+    let mut waits = drain(&site, &["--wait", "--timeout", "60s"]);
+    push(&site, 11.0);
     std::thread::sleep(Duration::from_secs(1));
     assert!(waits.try_wait().unwrap().is_none());
     site.daemon.stop();
     site.daemon.start();
-    site.push(10.0);
+    push(&site, 10.0);
     let done = end(waits);
     assert!(done.succeeded(), "{done}");
     assert_has(&done.out, &["west is drained: 90 % of the load of 100 has left"]);
 
     let release = ["region", "release", "west", "--reason", "test"];
-    assert!(site.daemon.cli(&release).succeeded());
-    let waits = site.drain(&["--wait", "--timeout", "60s"]);
-    assert!(site.daemon.cli(&release).succeeded());
+    site.daemon.run(&release);
+    let waits = drain(&site, &["--wait", "--timeout", "60s"]);
+    site.daemon.run(&release);
     let released = end(waits);
     assert_eq!(released.code, Some(1), "{released}");
     assert_has(&released.err, &["west is not drained any more"]);
@@ -193,18 +163,16 @@ fn a_drain_waits_for_the_load_to_leave() {
 
 #[test]
 fn a_report_says_when_the_load_had_left() {
-    let mut site = Site::start("load-report", PUSH);
-    site.push(100.0);
-    let run =
-        site.daemon.cli(&["workflow", "run", "move", "--from", "west", "--to", "east", "--reason", "test"]);
-    assert!(run.succeeded(), "{run}");
-    until("the dial", PATIENCE, || site.load()["drain"].is_object());
-    site.push(7.0);
-    until("90 % of the load", PATIENCE, || site.load()["drain"]["reached"][1].is_object());
+    let mut site = start("load-report", PUSH);
+    push(&site, 100.0);
+    site.daemon.order(&["workflow", "run", "move", "--from", "west", "--to", "east"]);
+    until("the dial", PATIENCE, || west_load(&site)["drain"].is_object());
+    push(&site, 7.0);
+    until("90 % of the load", PATIENCE, || west_load(&site)["drain"]["reached"][1].is_object());
     let report: Value = site.daemon.cli_json(&["workflow", "report"]);
     assert_eq!(report["drain"]["reached"][1]["percent"], 90.0);
     let file = site.daemon.directory().join("report.html");
-    assert!(site.daemon.cli(&["workflow", "report", "--html", file.to_str().unwrap()]).succeeded());
+    site.daemon.run(&["workflow", "report", "--html", file.to_str().unwrap()]);
     assert_has(&std::fs::read_to_string(file).unwrap(), &["<dt>90 % of the load left</dt><dd>after "]);
     let figures =
         ["load at the start 100 when move-", "50 % of the load left after", "load that left 93 % after"];
@@ -252,10 +220,10 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
             "capacity: 200, load: {{prometheus: {{url: \"http://127.0.0.1:{port}\", query: '{query}', interval: 2s}}}}"
         )
     };
-    let site = Site::start("load-query", &keys("sum(busy)"));
-    until("the load", PATIENCE, || site.load()["value"] == 50.0);
+    let site = start("load-query", &keys("sum(busy)"));
+    until("the load", PATIENCE, || west_load(&site)["value"] == 50.0);
     let probe = |query: &str| {
-        site.configure([("west", &keys(query)), ("east", "")]);
+        configure(&site, [("west", &keys(query)), ("east", "")]);
         site.daemon.cli(&["probe", "west/load"])
     };
     for (query, code, message) in [
@@ -278,7 +246,7 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
     assert_has(&probe(without_errors).out, &["load: 50 of 200"]);
     assert_has(&probe("sum(busy) - sum(max_over_time(errors[5m]))").out, &["have ended"]);
     is_up.store(false, Ordering::Relaxed);
-    until("the error", PATIENCE, || site.load()["error"] == "the query has no result");
+    until("the error", PATIENCE, || west_load(&site)["error"] == "the query has no result");
     assert_eq!(site.daemon.health("west"), "healthy");
     assert_has(&probe("sum(avg_over_time(busy[5m]))").out, &["have ended"]);
     assert_has(&probe("sum(avg_over_time(busy[5m])) or vector(0)").out, &["have ended"]);

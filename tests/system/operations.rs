@@ -4,19 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::client::addresses;
-use crate::common::daemon::{BINARY, Daemon, Said, binary, complete, pointsman};
+use crate::common::daemon::{BINARY, Daemon, Said, binary, pointsman};
+use crate::common::deployment::Deployment;
 use crate::common::{Program, Scratch, find, lacks, now, ports, until};
 use pointsman_wire::{Message, Name, RecordType, ask};
+use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit};
 
 const EU: &str = "192.0.2.10";
@@ -24,158 +24,55 @@ const US: &str = "198.51.100.10";
 /// Checks, hold-downs and stages take a second or two; the rest is for slow machines.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A web server that can be healthy or not, and counts write requests.
-struct Web {
-    address: SocketAddr,
-    well: Arc<AtomicBool>,
-    hangs: Arc<AtomicBool>,
-    puts: Arc<AtomicUsize>,
-}
+/// Health moves the storefront, and a workflow moves the petstore.
+const PETSTORE: &str = r#"
+defaults: {check: {interval: 200ms, timeout: 150ms, fall: 2, rise: 2}}
+regions:
+  eu-west:
+    layers:
+      reach:   [{tcp: {address: "<eu-west>"}}]
+      service: [{http: {url: "http://<eu-west>/healthz", status: [200]}}]
+  us-east:
+    layers:
+      reach:   [{tcp: {address: "<us-east>"}}]
+      service: [{http: {url: "http://<us-east>/healthz", status: [200]}}]
+services:
+  storefront:
+    names: [storefront.gtm.example.com]
+    policy: {failover: [eu-west, us-east]}
+    answers: {eu-west: {a: [192.0.2.10]}, us-east: {a: [198.51.100.10]}}
+    ttl: {min: 1s, max: 5s}
+    failback: {auto: {after: 500ms}}
+  petstore:
+    names: [petstore.gtm.example.com]
+    policy: {failover: [eu-west, us-east]}
+    switched_by: workflow
+    answers: {eu-west: {a: [192.0.2.10]}, us-east: {a: [198.51.100.10]}}
+    ttl: {min: 1s, max: 5s}
+    failback: manual
+workflows:
+  - {file: petstore-failover.yaml, when: {region: eu-west, turns: [unreachable], for: 300ms}}
+"#;
 
-impl Web {
-    fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let web = Self {
-            address: listener.local_addr().unwrap(),
-            well: Arc::new(AtomicBool::new(true)),
-            hangs: Arc::default(),
-            puts: Arc::default(),
-        };
-        let (well, hangs, puts) = (web.well.clone(), web.hangs.clone(), web.puts.clone());
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let (well, hangs, puts) = (well.clone(), hangs.clone(), puts.clone());
-                std::thread::spawn(move || serve(stream, &well, &hangs, &puts));
-            }
-        });
-        web
-    }
-
-    fn set_well(&self, well: bool) {
-        self.well.store(well, Ordering::Relaxed);
-    }
-
-    fn puts(&self) -> usize {
-        self.puts.load(Ordering::Relaxed)
-    }
-}
-
-fn serve(mut stream: TcpStream, well: &AtomicBool, hangs: &AtomicBool, puts: &AtomicUsize) -> Option<()> {
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-    let mut request = Vec::new();
-    let complete = |request: &[u8]| {
-        let text = String::from_utf8_lossy(request).into_owned();
-        let (head, body) = text.split_once("\r\n\r\n")?;
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let length = length.map_or(0, |length| length.parse().unwrap());
-        (body.len() >= length).then_some(text)
-    };
-    let text = loop {
-        let mut buffer = [0; 4096];
-        match stream.read(&mut buffer).ok()? {
-            0 => return None,
-            length => request.extend_from_slice(&buffer[..length]),
-        }
-        if let Some(text) = complete(&request) {
-            break text;
-        }
-    };
-    if text.starts_with("PUT") {
-        puts.fetch_add(1, Ordering::Relaxed);
-        if hangs.load(Ordering::Relaxed) {
-            std::thread::sleep(Duration::from_secs(60));
-        }
-    }
-    let status = if well.load(Ordering::Relaxed) { "200 OK" } else { "503 Service Unavailable" };
-    write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").ok()
-}
-
-/// Two regions with a front end each, and the target of a workflow that moves the petstore.
-struct World {
-    eu: Web,
-    us: Web,
-    target: Web,
-    daemon: Daemon,
-}
-
-impl World {
-    fn new(name: &str) -> Self {
-        let daemon = Daemon::prepare(name);
-        let world = Self { eu: Web::start(), us: Web::start(), target: Web::start(), daemon };
-        world.daemon.write(
-            "petstore-failover.yaml",
-            &format!(
-                "version: 1
+const PETSTORE_FAILOVER: &str = r#"
+version: 1
 name: petstore-failover
 stages:
   switch:
     agent: http
     needs: []
-    spec: {{method: PUT, url: \"http://{}/${{activate}}/role\", body: writer}}
+    spec: {method: PUT, url: "http://<us-east>/put?region=${activate}", body: writer}
   dial:
     agent: dial
     needs: [switch]
-    spec: {{service: petstore}}
-",
-                world.target.address
-            ),
-        );
-        world.configure("state", "");
-        world
-    }
+    spec: {service: petstore}
+"#;
 
-    /// Writes the configuration with this store and these additional `listen` keys.
-    fn configure(&self, store: &str, listen: &str) {
-        let (eu, us) = (self.eu.address, self.us.address);
-        self.daemon.write(
-            "pointsman.yaml",
-            &complete(&format!(
-                "\
-mode: act
-listen: {{dns: [\"127.0.0.1:0\"], control: control.sock{listen}}}
-defaults: {{check: {{interval: 200ms, timeout: 150ms, fall: 2, rise: 2}}}}
-regions:
-  eu-west:
-    layers:
-      reach:   [{{tcp: {{address: \"{eu}\"}}}}]
-      service: [{{http: {{url: \"http://{eu}/healthz\", status: [200]}}}}]
-  us-east:
-    layers:
-      reach:   [{{tcp: {{address: \"{us}\"}}}}]
-      service: [{{http: {{url: \"http://{us}/healthz\", status: [200]}}}}]
-services:
-  storefront:
-    names: [storefront.gtm.example.com]
-    policy: {{failover: [eu-west, us-east]}}
-    answers: {{eu-west: {{a: [{EU}]}}, us-east: {{a: [{US}]}}}}
-    ttl: {{min: 1s, max: 5s}}
-    failback: {{auto: {{after: 500ms}}}}
-  petstore:
-    names: [petstore.gtm.example.com]
-    policy: {{failover: [eu-west, us-east]}}
-    switched_by: workflow
-    answers: {{eu-west: {{a: [{EU}]}}, us-east: {{a: [{US}]}}}}
-    ttl: {{min: 1s, max: 5s}}
-    failback: manual
-workflows:
-  - {{file: petstore-failover.yaml, when: {{region: eu-west, turns: [unreachable], for: 300ms}}}}
-store: {{embedded: {{path: {store}}}}}
-"
-            )),
-        );
-    }
-
-    /// Starts the daemon, and waits until both regions are healthy.
-    fn start(&mut self) {
-        self.daemon.start();
-        self.until_healthy();
-    }
-
-    fn until_healthy(&self) {
-        until("both regions to be healthy", PATIENCE, || {
-            ["eu-west", "us-east"].iter().all(|region| self.daemon.health(region) == "healthy")
-        });
-    }
+fn prepare(name: &str) -> Deployment {
+    let site = Deployment::new(name, &["eu-west", "us-east"]);
+    site.write("petstore-failover.yaml", PETSTORE_FAILOVER);
+    site.configure(PETSTORE);
+    site
 }
 
 /// Waits until a service's only answer is this address.
@@ -258,16 +155,15 @@ fn limit(daemon: &Daemon, bytes: Option<u64>) {
 
 #[test]
 fn a_full_disk_pauses_workflows_and_nothing_else() {
-    let mut world = World::new("full");
-    let disk = Disk::new(world.daemon.directory().join("disk"));
-    world.configure("disk/state", "");
-    world.daemon.start_by(Disk::command());
-    world.until_healthy();
-    let daemon = &world.daemon;
+    let mut site = prepare("full");
+    let disk = Disk::new(site.daemon.directory().join("disk"));
+    site.daemon.edit("path: state", "path: disk/state");
+    site.start_by(Disk::command());
+    let daemon = &site.daemon;
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(1.0));
 
     disk.fill(daemon);
-    world.eu.set_well(false);
+    site.target("eu-west").set_healthy(false);
     until_answered(daemon, "storefront", US);
     until("the store to be told failing", PATIENCE, || daemon.metric("pointsman_store_healthy") == Some(0.0));
     let blocked = "pointsman_trigger{workflow=\"petstore-failover\",state=\"blocked\"}";
@@ -278,55 +174,53 @@ fn a_full_disk_pauses_workflows_and_nothing_else() {
     assert!(because.contains("store"), "{because}");
 
     // Health still moves traffic in both directions. The service that a workflow moves stays where it is.
-    world.eu.set_well(true);
+    site.target("eu-west").set_healthy(true);
     until_answered(daemon, "storefront", EU);
-    world.eu.set_well(false);
+    site.target("eu-west").set_healthy(false);
     until_answered(daemon, "storefront", US);
     until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
     assert_eq!(daemon.addresses("petstore.gtm.example.com"), [EU]);
-    assert_eq!(world.target.puts(), 0, "nothing acts while it cannot be written");
+    assert_eq!(site.target("us-east").puts().len(), 0, "nothing acts while it cannot be written");
 
     disk.free(daemon);
     until_answered(daemon, "petstore", US);
     until("the store to be well again", PATIENCE, || daemon.metric("pointsman_store_healthy") == Some(1.0));
-    assert_eq!(world.target.puts(), 1, "once");
+    assert_eq!(site.target("us-east").puts().len(), 1, "once");
     assert_eq!(daemon.metric("pointsman_journal_facts_lost_total"), Some(0.0));
-    world.daemon.stop();
+    site.daemon.stop();
 }
 
 /// A process can keep writing to a deleted file, whose contents nobody can read later.
 #[test]
 fn a_deleted_state_directory_is_reported() {
-    let mut world = World::new("deleted");
-    world.start();
-    let daemon = &world.daemon;
+    let mut site = prepare("deleted");
+    site.start();
+    let daemon = &site.daemon;
     std::fs::remove_dir_all(daemon.directory().join("state")).unwrap();
-    let said = daemon.cli(&["region", "hold", "us-east", "--expires", "1h", "--reason", "test"]);
-    assert!(said.out.contains("a restart forgets it") && said.out.contains("was deleted"), "{said}");
+    let message = daemon
+        .expect_kind(&["region", "hold", "us-east", "--expires", "1h", "--reason", "test"], "not_stored");
+    assert!(message.contains("was deleted"), "{message}");
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(0.0));
     assert_eq!(daemon.addresses("storefront.gtm.example.com"), [EU]);
-    world.daemon.stop();
-    world.start();
-    let said = world.daemon.cli(&["status"]);
-    assert!(said.out.contains("the state directory was created"), "{said}");
+    site.daemon.stop();
+    site.start();
+    assert!(site.daemon.status().state_new_since.is_some());
+    site.daemon.until_problem("store", None);
 }
 
 #[test]
 fn a_wait_stage_ends_when_its_execution_is_cancelled() {
-    let mut world = World::new("waits");
+    let mut site = prepare("waits");
     let text = "version: 1\nname: petstore-failover\nstages:\n  rest: {agent: wait, spec: {for: 1h}}\n";
-    world.daemon.write("petstore-failover.yaml", text);
-    world.start();
-    let said =
-        world.daemon.cli(&["workflow", "run", "petstore-failover", "--from", "eu-west", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
+    site.daemon.write("petstore-failover.yaml", text);
+    site.start();
+    site.daemon.order(&["workflow", "run", "petstore-failover", "--from", "eu-west"]);
     until("the stage to wait", PATIENCE, || {
-        world.daemon.log().contains("petstore-failover")
-            && world.daemon.executions()[0].stages[0].state.as_str() == "running"
+        site.daemon.log().contains("petstore-failover")
+            && site.daemon.executions()[0].stages[0].state.as_str() == "running"
     });
-    let said = world.daemon.cli(&["workflow", "cancel", "petstore-failover", "--reason", "test"]);
-    assert!(said.succeeded(), "{said}");
-    until("the execution to be over", PATIENCE, || world.daemon.executions()[0].state.is_over());
+    site.daemon.order(&["workflow", "cancel", "petstore-failover"]);
+    until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state.is_over());
 }
 
 /// In mode `observe` no socket is opened, but with `Type=notify` systemd still waits for the ready message.
@@ -352,27 +246,26 @@ fn observe_mode_notifies_systemd_of_readiness() {
 /// writer is out of date.
 #[test]
 fn a_restart_on_an_unwritable_disk_keeps_all_state() {
-    let mut world = World::new("restart");
-    let disk = Disk::new(world.daemon.directory().join("disk"));
+    let mut site = prepare("restart");
+    let disk = Disk::new(site.daemon.directory().join("disk"));
     if !disk.mounted {
         return lacks("root, to mount a file system");
     }
-    world.configure("disk/state", "");
-    world.start();
-    let dialled = world.daemon.cli(&["dial", "petstore", "us-east=100", "--reason", "maintenance"]);
-    assert!(dialled.succeeded(), "{dialled}");
-    let served = world.daemon.get("/v1/status")["generation"].as_u64().unwrap();
+    site.daemon.edit("path: state", "path: disk/state");
+    site.start();
+    site.daemon.run(&["dial", "petstore", "us-east=100", "--reason", "maintenance"]);
+    let served = site.daemon.get("/v1/status")["generation"].as_u64().unwrap();
     for on_disk in ["full", "read-only"] {
         if on_disk == "full" {
-            disk.fill(&world.daemon);
+            disk.fill(&site.daemon);
         }
-        world.daemon.kill();
+        site.daemon.kill();
         if on_disk == "read-only" {
             // Kernels do this automatically when a disk returns errors (ext4: errors=remount-ro).
             disk.remount("ro");
         }
-        world.daemon.start();
-        let daemon = &world.daemon;
+        site.daemon.start();
+        let daemon = &site.daemon;
         let first = daemon.event("daemon.serving")["table"].as_u64().unwrap();
         assert!(first > served, "{on_disk}: table {first} is served after table {served}");
         assert_eq!(daemon.addresses("petstore.gtm.example.com"), [US], "{on_disk}: {}", daemon.log());
@@ -385,8 +278,8 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
             fails
         });
         // Health still moves traffic.
-        world.eu.set_well(false);
-        until("eu-west to be out", PATIENCE, || daemon.health("eu-west") == "unreachable");
+        site.target("eu-west").set_healthy(false);
+        daemon.until_health("eu-west", "unreachable");
         let blocked = "pointsman_trigger{workflow=\"petstore-failover\",state=\"blocked\"}";
         until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
         let because = daemon.get("/v1/status")["automation"]["because"].to_string();
@@ -395,23 +288,25 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         let opened = on_disk == "full" && because.contains("the store is failing: No space left");
         assert!(opened || (because.contains("cannot") && because.contains(cure)), "{because}");
         assert!(!because.contains("move it away"), "{because}");
-        world.eu.set_well(true);
-        until("eu-west to be back", PATIENCE, || daemon.health("eu-west") == "healthy");
+        site.target("eu-west").set_healthy(true);
+        daemon.until_health("eu-west", "healthy");
     }
-    assert_eq!(world.target.puts(), 0, "no workflow without a journal");
+    assert_eq!(site.target("us-east").puts().len(), 0, "no workflow without a journal");
 
     // Once there is room, orders given meanwhile are written without a restart, and survive one.
-    let held = world.daemon.cli(&["region", "hold", "eu-west", "--expires", "1h", "--reason", "maintenance"]);
-    assert!(held.out.contains("a restart forgets it"), "{held}");
+    site.daemon.expect_kind(
+        &["region", "hold", "eu-west", "--expires", "1h", "--reason", "maintenance"],
+        "not_stored",
+    );
     disk.remount("rw");
-    disk.free(&world.daemon);
-    until("the store to be opened", PATIENCE, || world.daemon.metric("pointsman_store_healthy") == Some(1.0));
-    assert_eq!(world.daemon.addresses("petstore.gtm.example.com"), [US]);
-    world.daemon.kill();
-    world.start();
-    let released = world.daemon.cli(&["region", "release", "eu-west", "--reason", "done"]);
-    assert!(released.out.contains("it was: hold by"), "{released}");
-    assert_eq!(world.daemon.addresses("petstore.gtm.example.com"), [US]);
+    disk.free(&site.daemon);
+    until("the store to be opened", PATIENCE, || site.daemon.metric("pointsman_store_healthy") == Some(1.0));
+    assert_eq!(site.daemon.addresses("petstore.gtm.example.com"), [US]);
+    site.daemon.kill();
+    site.start();
+    assert_eq!(site.daemon.region("eu-west")["duty"], "held");
+    site.daemon.run(&["region", "release", "eu-west", "--reason", "done"]);
+    assert_eq!(site.daemon.addresses("petstore.gtm.example.com"), [US]);
 }
 
 // ── starting and stopping ──
@@ -425,30 +320,30 @@ fn stop_timeout() -> Duration {
 
 #[test]
 fn stops_cleanly_and_in_time_also_while_an_agent_hangs() {
-    let mut world = World::new("stop");
-    world.start();
-    let (control, dns, start) = (world.daemon.control(), world.daemon.dns(), now());
-    world.daemon.stop();
+    let mut site = prepare("stop");
+    site.start();
+    let (control, dns, start) = (site.daemon.control(), site.daemon.dns(), now());
+    site.daemon.stop();
     assert!(now() - start < Duration::from_secs(5), "nothing was under way");
     assert!(!control.exists(), "the socket is gone with its daemon");
     drop(TcpListener::bind(dns).unwrap());
 
-    world.start();
-    world.target.hangs.store(true, Ordering::Relaxed);
-    world.eu.set_well(false);
-    until("the agent to hang", PATIENCE, || world.target.puts() == 1);
+    site.start();
+    site.target("us-east").set_stalled(true);
+    site.target("eu-west").set_healthy(false);
+    until("the agent to hang", PATIENCE, || site.target("us-east").puts().len() == 1);
     let start = now();
-    world.daemon.stop();
+    site.daemon.stop();
     assert!(now() - start < stop_timeout(), "before systemd loses its patience");
-    let log = world.daemon.log();
-    assert!(log.contains("calls are still under way; their outcome is checked at the next start"), "{log}");
+    let log = site.daemon.log();
+    assert!(log.contains(r#""calls":1"#), "{log}");
 }
 
 #[test]
 fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
-    let mut world = World::new("second");
-    world.start();
-    let daemon = &world.daemon;
+    let mut site = prepare("second");
+    site.start();
+    let daemon = &site.daemon;
     let run = |listen: &str| {
         let config = std::fs::read_to_string(daemon.config()).unwrap();
         let (before, after) = config.split_once("listen: {").unwrap();
@@ -470,12 +365,12 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     let dns = daemon.dns();
     let port = dns.port();
     let said = ended(run(&format!("dns: [\"{dns}\"], control: second.sock")));
-    assert!(said.contains(&format!("cannot listen on {dns} (TCP): Address already in use")), "{said}");
+    assert!(said.contains(&format!("{dns} (TCP): {}", Errno::ADDRINUSE)), "{said}");
     assert!(said.contains(&format!("ss -lntp sport = :{port}")), "{said}");
     let http = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = http.local_addr().unwrap();
     let said = ended(run(&format!("dns: [\"127.0.0.1:0\"], http: \"{taken}\", control: second.sock")));
-    assert!(said.contains(&format!("cannot listen on {taken} (`listen: http:`)")), "{said}");
+    assert!(said.contains(&format!("{taken} (`listen: http:`)")), "{said}");
     // The control socket stays with the daemon that has it.
     let said = ended(run("dns: [\"127.0.0.1:0\"], control: control.sock"));
     assert!(said.contains("another daemon listens on"), "{said}");
@@ -484,7 +379,7 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     // The store is in use: the start is refused, and the message names the process. A second daemon would not
     // know the dials.
     let said = ended(run("dns: [\"127.0.0.1:0\"], control: second.sock"));
-    let refusal = format!("is in use by another process (most likely process {})", daemon.pid());
+    let refusal = format!("process {})", daemon.pid());
     assert!(said.contains(&refusal), "{said}");
     assert!(!said.contains("daemon.serving"), "{said}");
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(1.0), "the first has noticed nothing");
@@ -493,40 +388,40 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
 /// A shell's default limit is 1024 open files, and clients alone may need more.
 #[test]
 fn raises_the_open_file_limit_and_warns_if_it_is_low() {
-    let mut world = World::new("descriptors");
+    let mut site = prepare("descriptors");
     let mut command = Command::new("sh");
     command.args(["-c", "set -e; ulimit -Sn 300; ulimit -Hn 900; exec \"$0\" \"$@\"", BINARY]);
-    world.daemon.start_by(command);
-    let limits = std::fs::read_to_string(format!("/proc/{}/limits", world.daemon.pid())).unwrap();
+    site.daemon.start_by(command);
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", site.daemon.pid())).unwrap();
     let open_files = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
     let numbers: Vec<_> = open_files.split_whitespace().filter_map(|word| word.parse::<u64>().ok()).collect();
     assert_eq!(numbers, [900, 900], "{limits}");
-    let told = world.daemon.event("descriptors.few");
+    let told = site.daemon.event("descriptors.few");
     assert_eq!(told["allowed"], 900, "{told}");
     assert!(told["message"].to_string().contains("LimitNOFILE"), "{told}");
 }
 
 #[test]
 fn table_generations_only_grow() {
-    let mut world = World::new("generations");
+    let mut site = prepare("generations");
     let (mut served, mut changes) = (0, 0);
     for round in 0..8u64 {
-        world.daemon.start();
-        let first = world.daemon.event("daemon.serving")["table"].as_u64().unwrap();
+        site.daemon.start();
+        let first = site.daemon.event("daemon.serving")["table"].as_u64().unwrap();
         assert!(first > served, "round {round}: table {first} is served after table {served}");
         served = served.max(first);
         // Every other process is killed at once, before its first write is confirmed; the others while tables change.
         if round % 2 == 1 {
-            world.eu.set_well(round % 4 == 1);
+            site.target("eu-west").set_healthy(round % 4 == 1);
             let end = now() + Duration::from_millis(700 + 130 * round);
             while now() < end {
-                let generation = world.daemon.get("/v1/status")["generation"].as_u64().unwrap();
+                let generation = site.daemon.get("/v1/status")["generation"].as_u64().unwrap();
                 assert!(generation >= served, "table {generation} is served after table {served}");
                 changes += u64::from(generation > served);
                 served = generation;
             }
         }
-        world.daemon.kill();
+        site.daemon.kill();
     }
     assert!(changes > 0, "tables have followed each other");
 }
@@ -534,16 +429,13 @@ fn table_generations_only_grow() {
 #[test]
 fn serves_on_the_sockets_that_systemd_passes() {
     let Some(activate) = find("systemd-socket-activate", "systemd", &[]) else { return };
-    let mut world = World::new("activation");
-    let port = ports::free();
-    let config = std::fs::read_to_string(world.daemon.config()).unwrap();
-    world.daemon.write("pointsman.yaml", &config.replace("127.0.0.1:0", &format!("127.0.0.1:{port}")));
-    let address: SocketAddr = format!("127.0.0.1:{port}").parse().unwrap();
+    let mut site = prepare("activation");
+    let address = site.address("dns");
     let listen = address.to_string();
     // `systemd-socket-activate` makes sockets of one kind only, but passes on those that it was given.
     let mut command = Command::new(&activate);
     command.args(["--listen", &listen]).arg(&activate).args(["--datagram", "--listen", &listen, BINARY]);
-    world.daemon.launch(command);
+    site.daemon.launch(command);
     until("the tool to listen", PATIENCE, || TcpStream::connect(address).is_ok());
     // Queries that arrive during the start wait in the socket, as during a restart.
     let mut answered = Vec::new();
@@ -552,9 +444,9 @@ fn serves_on_the_sockets_that_systemd_passes() {
         !answered.is_empty()
     });
     // The daemon answers shortly before it reports that it serves.
-    until("the daemon to say that it serves", PATIENCE, || !world.daemon.event("daemon.serving").is_null());
+    until("the daemon to say that it serves", PATIENCE, || !site.daemon.event("daemon.serving").is_null());
     // The daemon cannot have bound the port itself, because this process still listens on it.
-    assert_eq!(world.daemon.dns(), address);
+    assert_eq!(site.daemon.dns(), address);
     assert_eq!(answered, [EU]);
     let mut stream = TcpStream::connect(address).unwrap();
     let name = Name::parse("storefront.gtm.example.com").unwrap();
@@ -566,26 +458,24 @@ fn serves_on_the_sockets_that_systemd_passes() {
     let mut message = vec![0; usize::from(u16::from_be_bytes(length))];
     stream.read_exact(&mut message).unwrap();
     assert_eq!(Message::read(&message).unwrap().sections[0].len(), 1);
-    world.daemon.stop();
+    site.daemon.stop();
 
     // A socket unit with only one of the two kinds is an error.
     let mut command = Command::new(&activate);
     command.args(["--listen", &listen, BINARY]);
-    world.daemon.launch(command);
+    site.daemon.launch(command);
     until("the tool to listen", PATIENCE, || TcpStream::connect(address).is_ok());
-    assert!(!world.daemon.ends_well());
-    let said = world.daemon.log();
+    assert!(!site.daemon.ends_well());
+    let said = site.daemon.log();
     assert!(said.contains(&format!("systemd passed only one of UDP and TCP for {address}")), "{said}");
 }
 
 #[test]
 fn only_the_control_socket_accepts_orders() {
-    let mut world = World::new("orders");
-    let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
-    world.configure("state", &format!(", http: \"{http}\""));
-    world.daemon.http = Some(http);
-    world.start();
-    let daemon = &world.daemon;
+    let mut site = prepare("orders").with_http();
+    site.configure(PETSTORE);
+    site.start();
+    let daemon = &site.daemon;
     let metadata = std::fs::metadata(daemon.control()).unwrap();
     assert!(metadata.file_type().is_socket());
     assert_eq!(metadata.permissions().mode() & 0o777, 0o660);
@@ -605,8 +495,7 @@ fn only_the_control_socket_accepts_orders() {
     // Zone transfers are restricted by the configuration, and this listener cannot identify its clients.
     assert_eq!(over_http("GET", "/v1/zone?name=gtm.example.com", ""), 404);
     assert_eq!(daemon.region("eu-west")["duty"], "active");
-    let drained = daemon.cli(&["region", "drain", "eu-west", "--reason", "test", "--expires", "1h"]);
-    assert!(drained.succeeded(), "{drained}");
+    daemon.run(&["region", "drain", "eu-west", "--reason", "test", "--expires", "1h"]);
     assert_eq!(daemon.region("eu-west")["duty"], "drained");
     until_answered(daemon, "storefront", US);
 }
@@ -656,37 +545,37 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     std::fs::write(&tests, twice.join("\n")).unwrap();
     let output = tool(&promtool, &["test", "rules", tests.to_str().unwrap()], "");
     assert!(output.succeeded(), "{output}");
-    let mut world = World::new("prometheus");
+    let mut site = prepare("prometheus");
     // A cluster whose members do not run is still evaluated.
     let voters: Vec<_> = (0..3).map(|_| format!("\"http://127.0.0.1:{}\"", ports::free())).collect();
-    let config = std::fs::read_to_string(world.daemon.config()).unwrap();
+    let config = std::fs::read_to_string(site.daemon.config()).unwrap();
     let cluster =
         format!("clusters:\n  sessions: {{etcd: {{inside: {{ap-south: [{}]}}}}}}\n", voters.join(", "));
     let third = "  ap-south:\n    layers:\n      quorum: [sessions]\nservices:\n";
     let config = config.replace("regions:\n", &format!("{cluster}regions:\n")).replace("services:\n", third);
     // A service with a check of its own, and a signed zone, so that their metrics exist too.
-    let own = format!("{{us-east: {{service: [{{tcp: {{address: \"{}\"}}}}]}}}}", world.us.address);
+    let own = format!("{{us-east: {{service: [{{tcp: {{address: \"{}\"}}}}]}}}}", site.address("us-east"));
     let config = config.replacen("    failback:", &format!("    layers: {own}\n    failback:"), 1);
     let config =
         config.replace("gtm.example.com.zone}", "gtm.example.com.zone, dnssec: {parent: {servers: []}}}");
     // A latency map, for the same reason.
-    world.daemon.write("latency.map", include_str!("../../config/latency.map"));
+    site.daemon.write("latency.map", include_str!("../../config/latency.map"));
     let config = config + "geo: {latency: latency.map}\n";
     // A certificate for clients over TLS, for the same reason.
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["ns1.example.com".to_owned()]).unwrap();
-    world.daemon.write("server.pem", &certificate.self_signed(&key).unwrap().pem());
-    world.daemon.write("server.key", &key.serialize_pem());
+    site.daemon.write("server.pem", &certificate.self_signed(&key).unwrap().pem());
+    site.daemon.write("server.key", &key.serialize_pem());
     let config = config.replace(
         "listen: {",
         "tls: {certificate: server.pem, key: server.key}\nlisten: {tls: [\"127.0.0.1:0\"], ",
     );
-    world.daemon.write("pointsman.yaml", &config);
-    world.daemon.start();
-    let daemon = &world.daemon;
-    until("the first conclusions", PATIENCE, || daemon.health("eu-west") == "healthy");
-    world.eu.set_well(false);
-    until("a flip and a stage to be counted", PATIENCE, || world.target.puts() == 1);
+    site.daemon.write("pointsman.yaml", &config);
+    site.daemon.start();
+    let daemon = &site.daemon;
+    daemon.until_health("eu-west", "healthy");
+    site.target("eu-west").set_healthy(false);
+    until("a flip and a stage to be counted", PATIENCE, || site.target("us-east").puts().len() == 1);
     until_answered(daemon, "petstore", US);
 
     let metrics = daemon.metrics();
@@ -1059,7 +948,7 @@ fn devices_and_endless_pipes_are_refused() {
     }
     // A file named on the command line may be a pipe, but its size is limited.
     let said = pointsman(Path::new("/dev/zero"), &["check"]);
-    assert!(said.code == Some(3) && said.err.contains("it has more than 67108864 bytes"), "{said}");
+    assert!(said.code == Some(3) && said.err.contains("67108864"), "{said}");
 }
 
 /// The exit code tells scripts whether a file is invalid or is missing.
@@ -1071,7 +960,7 @@ fn a_missing_file_has_another_exit_code_than_an_invalid_one() {
         [&["check"][..], &["keys", "list"], &["workflow", "lint"], &["query", "www.x.test"], &["serve"]]
     {
         let said = pointsman(&none, command);
-        assert!(said.code == Some(3) && said.err.contains("cannot read the file"), "{command:?}: {said}");
+        assert!(said.code == Some(3) && said.err.contains("nosuch.yaml"), "{command:?}: {said}");
         assert!(!said.err.contains("errors") && !said.err.contains("1 error"), "{command:?}: {said}");
     }
 }

@@ -11,8 +11,7 @@ use pointsman_config::TsigAlgorithm;
 use pointsman_io::Net;
 use pointsman_workflow::{Act, Call, ExecutionId, Op, State, UpdateKey, UpdateOp, ZoneHost};
 
-use crate::common::daemon::{Daemon, complete};
-use crate::common::shop::Shop;
+use crate::common::deployment::Deployment;
 use crate::common::{Program, Scratch, client, ports, until};
 use crate::transfer::world::{SECRET, WRONG, fetch, tool};
 
@@ -122,21 +121,21 @@ zone:
 async fn bind() {
     let Some(primary) = Primary::bind(ZONE) else { return };
     late_calls_and_wrong_keys_change_nothing(&primary).await;
-    stages_side_by_side_all_get_through(&primary).await;
+    stages_side_by_side_all_get_through(&primary);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn knot() {
     let Some(primary) = Primary::knot(ZONE) else { return };
     late_calls_and_wrong_keys_change_nothing(&primary).await;
-    stages_side_by_side_all_get_through(&primary).await;
+    stages_side_by_side_all_get_through(&primary);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn powerdns() {
     let Some(primary) = Primary::powerdns(ZONE) else { return };
     late_calls_and_wrong_keys_change_nothing(&primary).await;
-    stages_side_by_side_all_get_through(&primary).await;
+    stages_side_by_side_all_get_through(&primary);
 }
 
 async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
@@ -201,9 +200,9 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
 }
 
 /// The stages of a wave change different names of one zone, and share its fence.
-async fn stages_side_by_side_all_get_through(primary: &Primary) {
+fn stages_side_by_side_all_get_through(primary: &Primary) {
     const STAGES: usize = 8;
-    let (shop, mut daemon) = (Shop::start().await, Daemon::prepare("primaries"));
+    let mut site = Deployment::new("primaries", &["eu", "us"]);
     let stages = (0..STAGES).map(|n| {
         let records = format!("{{eu: ['s{n} A 192.0.2.1'], us: ['s{n} A 192.0.2.2']}}");
         let spec =
@@ -211,15 +210,11 @@ async fn stages_side_by_side_all_get_through(primary: &Primary) {
         format!("  s{n}: {{agent: update, wave: 1, spec: {{{spec}}}}}\n")
     });
     let defaults = "defaults: {retry: {max_attempts: 20, initial_interval: 200ms, max_interval: 1s}}";
-    daemon.write("move.yaml", &format!("version: 1\n{defaults}\nstages:\n{}", String::from_iter(stages)));
-    daemon.write("secret", SECRET);
-    let region = format!("{{layers: {{reach: [{{tcp: {{address: '{}'}}}}]}}}}", shop.address());
-    let text = format!(
-        "mode: act\nregions: {{eu: {region}, us: {region}}}\nworkflows: [{{file: move.yaml}}]\n\
-         keys: {{transfer-key: {{algorithm: hmac-sha256, secret: {{file: secret}}}}}}\n"
-    );
-    daemon.write("pointsman.yaml", &complete(&text));
-    daemon.start();
+    site.write("move.yaml", &format!("version: 1\n{defaults}\nstages:\n{}", String::from_iter(stages)));
+    site.write("secret", SECRET);
+    site.configure("workflows: [{file: move.yaml}]\nkeys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}\n");
+    site.start();
+    let daemon = &site.daemon;
     until("the workflow to start", PATIENCE, || {
         daemon.cli(&["workflow", "run", "move", "--from", "eu", "--reason", "test"]).succeeded()
     });

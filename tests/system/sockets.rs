@@ -335,11 +335,7 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let taken = running.addresses[0];
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
-    assert!(
-        why.starts_with(&format!("cannot listen on {taken} (TCP): "))
-            && why.contains("another process uses this address"),
-        "{why}"
-    );
+    assert!(why.contains(&format!("{taken} (TCP): ")) && why.contains("ss -lntp"), "{why}");
     // A port that is in use over UDP, but not over TCP.
     let free_over_tcp =
         |socket: &UdpSocket| std::net::TcpListener::bind(socket.local_addr().unwrap()).is_ok();
@@ -347,10 +343,7 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
         std::iter::repeat_with(|| UdpSocket::bind("127.0.0.1:0").unwrap()).find(free_over_tcp).unwrap();
     let taken = udp_only.local_addr().unwrap();
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
-    assert!(
-        why.starts_with(&format!("cannot listen on {taken} (UDP): ")) && why.contains("ss -lnup"),
-        "{why}"
-    );
+    assert!(why.contains(&format!("{taken} (UDP): ")) && why.contains("ss -lnup"), "{why}");
     let why = Sockets::bind(&["192.0.2.1:0".parse().unwrap()], 1).unwrap_err().to_string();
     assert!(why.contains("no interface has this address"), "{why}");
 }

@@ -1,15 +1,15 @@
 //! Workflows that another program or the clock starts, with the shipped daemon.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use pointsman_workflow::{Cause, State};
 
-use crate::common::daemon::{BINARY, Daemon, at_time, binary, complete};
-use crate::common::{ports, until};
+use crate::common::daemon::{BINARY, at_time, binary};
+use crate::common::deployment::Deployment;
+use crate::common::until;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -18,73 +18,54 @@ const MOVE: &str = r#"
 version: 1
 parameters: {file: nobody}
 stages:
-  note: {agent: exec, spec: {command: [/usr/bin/touch, "DIRECTORY/${file}"], idempotent: true}}
+  note: {agent: exec, spec: {command: [/usr/bin/touch, "<directory>/${file}"], idempotent: true}}
   dial: {agent: dial, spec: {service: cart}}
 "#;
 
-struct Site {
-    daemon: Daemon,
-    http: SocketAddr,
-    _regions: [TcpListener; 2],
-}
-
-impl Site {
-    fn start(name: &str, starts: &str, command: Command) -> Self {
-        let regions = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [west, east] = regions.each_ref().map(|region| region.local_addr().unwrap());
-        let http = SocketAddr::from(([127, 0, 0, 1], ports::free()));
-        let mut daemon = Daemon::prepare(name);
-        daemon.http = Some(http);
-        let text = complete(&format!(
-            "\
-mode: act
-listen: {{dns: [\"127.0.0.1:0\"], http: \"{http}\", control: control.sock}}
-dns: {{open_after: 1s}}
-defaults: {{check: {{interval: 300ms, timeout: 250ms, fall: 1, rise: 1}}}}
+const CONFIG: &str = r#"
+dns: {open_after: 1s}
+defaults: {check: {interval: 300ms, timeout: 250ms, fall: 1, rise: 1}}
 regions:
-  west: {{layers: {{reach: [{{tcp: {{address: \"{west}\"}}}}]}}}}
-  east: {{layers: {{reach: [{{tcp: {{address: \"{east}\"}}}}]}}}}
+  west: {layers: {reach: [{tcp: {address: "<west>"}}]}}
+  east: {layers: {reach: [{tcp: {address: "<east>"}}]}}
 services:
   cart:
     names: [cart.gtm.example.com]
-    policy: {{failover: [west, east]}}
-    answers: {{west: 192.0.2.1, east: 192.0.2.2}}
+    policy: {failover: [west, east]}
+    answers: {west: 192.0.2.1, east: 192.0.2.2}
 workflows:
   - file: move.yaml
-    {starts}
-"
-        ));
-        daemon.write("pointsman.yaml", &text);
-        let directory = daemon.directory().display().to_string();
-        daemon.write("move.yaml", &MOVE.replace("DIRECTORY", &directory));
-        daemon.write("token", "hunter2\n");
-        daemon.start_by(command);
-        until("both regions to be healthy", PATIENCE, || {
-            ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
-        });
-        Self { daemon, http, _regions: regions }
-    }
+"#;
 
-    /// Requests a start as the manual shows it; returns the status and the answer.
-    fn ask(&self, workflow: &str, token: &str, body: &str) -> (String, String) {
-        let url = format!("http://{}/v1/workflows/{workflow}/run", self.http);
-        let token = format!("Authorization: Bearer {token}");
-        let mut curl = Command::new("curl");
-        curl.args(["-s", "-w", "\n%{http_code}", "-d", body, "-H", &token, &url]);
-        let said = String::from_utf8(curl.output().unwrap().stdout).unwrap();
-        let (said, status) = said.rsplit_once('\n').unwrap();
-        (status.to_owned(), said.to_owned())
-    }
+/// `starts`: a further key for the workflow's entry.
+fn start(name: &str, starts: &str, command: Command) -> Deployment {
+    let mut site = Deployment::new(name, &["west", "east"]).with_http();
+    site.configure(&format!("{CONFIG}    {starts}\n"));
+    site.write("move.yaml", MOVE);
+    site.write("token", "hunter2\n");
+    site.start_by(command);
+    site
+}
+
+/// Requests a start as the manual shows it; returns the status and the answer.
+fn ask(site: &Deployment, workflow: &str, token: &str, body: &str) -> (String, String) {
+    let url = format!("http://{}/v1/workflows/{workflow}/run", site.address("http"));
+    let token = format!("Authorization: Bearer {token}");
+    let mut curl = Command::new("curl");
+    curl.args(["-s", "-w", "\n%{http_code}", "-d", body, "-H", &token, &url]);
+    let said = String::from_utf8(curl.output().unwrap().stdout).unwrap();
+    let (said, status) = said.rsplit_once('\n').unwrap();
+    (status.to_owned(), said.to_owned())
 }
 
 #[test]
 fn secrets_and_control_characters_are_not_exposed() {
-    let site = Site::start("start-text", "webhook: {token: {file: token}}", binary());
+    let site = start("start-text", "webhook: {token: {file: token}}", binary());
     let spec =
         "{command: [/bin/sh, -xc, 'test -z \"$T\" || exit 78'], env: {T: {file: api}}, idempotent: true}";
     site.daemon.write("move.yaml", &format!("version: 1\nstages:\n  leak: {{agent: exec, spec: {spec}}}\n"));
     site.daemon.write("api", "SEKRET0123456789");
-    assert!(site.daemon.cli(&["reload"]).succeeded());
+    site.daemon.run(&["reload"]);
     // Counters exist before their first event.
     let refused = "pointsman_stages_total{workflow=\"move\",stage=\"leak\",outcome=\"not_applied\"}";
     for counter in [
@@ -94,7 +75,7 @@ fn secrets_and_control_characters_are_not_exposed() {
     ] {
         assert_eq!(site.daemon.metric(counter), Some(0.0), "{counter}");
     }
-    assert_eq!(site.ask("move", "hunter2", r#"{"from": "west", "reason": "a\u001b[2Jb"}"#).0, "200");
+    assert_eq!(ask(&site, "move", "hunter2", r#"{"from": "west", "reason": "a\u001b[2Jb"}"#).0, "200");
     until("the stage to fail", PATIENCE, || site.daemon.executions()[0].state == State::Paused);
     assert_eq!(site.daemon.metric(refused), Some(1.0));
     let store = std::fs::read(site.daemon.directory().join("state/pointsman.redb")).unwrap();
@@ -109,14 +90,14 @@ fn secrets_and_control_characters_are_not_exposed() {
 
 #[test]
 fn another_program_starts_a_workflow_with_its_token() {
-    let site = Site::start("start-webhook", "webhook: {token: {file: token}}", binary());
+    let site = start("start-webhook", "webhook: {token: {file: token}}", binary());
     let body = r#"{"from": "west", "reason": "work is announced", "parameters": {"file": "webhook"}}"#;
     for (workflow, token, body, status, why) in [
         ("move", "hunter3", body, "401", "unknown name or wrong token"),
         ("mvoe", "hunter2", body, "401", "unknown name or wrong token"),
         ("move", "hunter2", "west", "400", "Expected JSON like"),
         ("move", "hunter2", r#"{"from": "west"}"#, "400", "missing field `reason`"),
-        ("move", "hunter2", r#"{"from": "wset", "reason": "x"}"#, "409", "there is no region `wset`"),
+        ("move", "hunter2", r#"{"from": "wset", "reason": "x"}"#, "409", "region `wset`"),
         (
             "move",
             "hunter2",
@@ -132,12 +113,12 @@ fn another_program_starts_a_workflow_with_its_token() {
             "`pattern`",
         ),
     ] {
-        let (found, said) = site.ask(workflow, token, body);
+        let (found, said) = ask(&site, workflow, token, body);
         assert!(found == status && said.contains(why), "{body}: {found} {said}");
     }
     assert!(site.daemon.executions().is_empty(), "nothing has started");
 
-    let (status, said) = site.ask("move", "hunter2", body);
+    let (status, said) = ask(&site, "move", "hunter2", body);
     assert!(status == "200" && said.contains("move-"), "{status} {said}");
     until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state == State::Succeeded);
     let Cause::Person(by) = site.daemon.executions()[0].cause.clone() else { panic!("nothing has flipped") };
@@ -150,7 +131,7 @@ fn another_program_starts_a_workflow_with_its_token() {
 fn a_schedule_starts_a_drill() {
     let Some(soon) = at_time(Path::new(BINARY), "2030-01-07T08:59:50Z".parse().unwrap()) else { return };
     let starts = "schedule: {from: west, at: [\"09:00\"], drill: {percent: 5, lasts: 2s}}";
-    let site = Site::start("start-schedule", starts, soon);
+    let site = start("start-schedule", starts, soon);
     until("the drill to have passed", PATIENCE, || {
         site.daemon.executions().iter().any(|execution| execution.state == State::Succeeded)
     });
@@ -165,7 +146,7 @@ fn a_schedule_starts_a_drill() {
 
 #[test]
 fn a_plan_lists_obstacles_and_changes_nothing() {
-    let site = Site::start("start-plan", "", binary());
+    let site = start("start-plan", "", binary());
     let plan = || site.daemon.cli(&["workflow", "plan", "move", "--from", "west"]).out;
     until("the agents to be tested", PATIENCE, || plan().contains("It could start now"));
     for order in [&["automation", "off"][..], &["region", "drain", "east"]] {
@@ -179,31 +160,27 @@ fn a_plan_lists_obstacles_and_changes_nothing() {
 
 #[test]
 fn a_failed_verification_fails_its_stage_and_the_final_wait_completes() {
-    let site = Site::start("start-verify", "", binary());
-    let (http, directory) = (site.http, site.daemon.directory().display());
-    let text = format!(
-        r#"
+    let site = start("start-verify", "", binary());
+    let text = r#"
 version: 1
 stages:
   one:
     agent: wait
     timeout: 3s
     on_failure: continue
-    spec: {{until: {{http: {{url: "http://{http}/v1/leave/${{activate}}"}}}}}}
-    verify: {{until: {{http: {{url: "http://{http}/v1/leave/${{stage}}"}}}}}}
+    spec: {until: {http: {url: "http://<http>/v1/leave/${activate}"}}}
+    verify: {until: {http: {url: "http://<http>/v1/leave/${stage}"}}}
   complain:
     agent: exec
-    when: {{failed: [one]}}
+    when: {failed: [one]}
     on_failure: abort
-    spec: {{command: [/bin/sh, -c, "touch {directory}/complained; exit 78"], idempotent: true}}
+    spec: {command: [/bin/sh, -c, "touch <directory>/complained; exit 78"], idempotent: true}
 finally:
-  settle: {{agent: wait, spec: {{for: 300ms}}}}
-"#
-    );
-    site.daemon.write("move.yaml", &text);
+  settle: {agent: wait, spec: {for: 300ms}}
+"#;
+    site.write("move.yaml", text);
     for command in [&["reload"][..], &["workflow", "run", "move", "--from", "west", "--reason", "test"]] {
-        let said = site.daemon.cli(command);
-        assert!(said.succeeded(), "{said}");
+        site.daemon.run(command);
     }
     until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state.is_over());
     let stages = site.daemon.executions().remove(0).stages;

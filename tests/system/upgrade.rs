@@ -1,7 +1,7 @@
 //! Upgrades under load: no query is lost, no state is forgotten, and a successor that never serves changes nothing.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read the clock and fail loudly")]
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::common::daemon::{BINARY, Daemon, Said, complete};
+use crate::common::daemon::{BINARY, Daemon, Said};
+use crate::common::deployment::Deployment;
 use crate::common::servers::certificates;
-use crate::common::{client, ports, until};
+use crate::common::{client, until};
 use crate::history::{explain, history, moment};
 use hickory_proto::op::{DnsRequest, DnsRequestOptions, Query};
 use hickory_server::net::NetError;
@@ -25,7 +26,7 @@ use hickory_server::net::tcp::TcpClientStream;
 use hickory_server::net::tls::tls_exchange;
 use hickory_server::net::xfer::{DnsExchange, DnsHandle, FirstAnswer};
 use pointsman_wire::{AskEdns, Message, Name, RecordType, ask, ask_by_edns};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -39,150 +40,106 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const CLIENTS: usize = 100;
 const EVERY: Duration = Duration::from_millis(25);
 
-/// A daemon whose program file can be replaced, two regions that are always healthy, and clients.
-struct World {
-    daemon: Daemon,
-    dns: SocketAddr,
-    /// Addresses for TLS, HTTPS and QUIC.
-    secure: [SocketAddr; 3],
-    _regions: TcpListener,
-    /// The process group that all successors belong to.
-    group: Pid,
-    /// Main process that was last reported to the service manager; 0 if none was.
-    manager: Arc<AtomicI32>,
-}
-
-impl World {
-    fn start(name: &str) -> Self {
-        Self::start_with(name, "")
-    }
-
-    /// `more` is added to the zone's configuration.
-    fn start_with(name: &str, more: &str) -> Self {
-        let regions = TcpListener::bind("127.0.0.1:0").unwrap();
-        let region = regions.local_addr().unwrap();
-        let [dns, tls, https, quic, http] = [(); 5].map(|()| ports::free_for_both());
-        let mut daemon = Daemon::prepare(name);
-        certificates(daemon.directory());
-        daemon.write(
-            "pointsman.yaml",
-            &complete(&format!(
-                "\
-mode: act
+const CONFIG: &str = r#"
 listen:
-  dns: [\"127.0.0.1:{dns}\"]
-  tls: [\"127.0.0.1:{tls}\"]
-  https: [\"127.0.0.1:{https}\"]
-  quic: [\"127.0.0.1:{quic}\"]
-  http: \"127.0.0.1:{http}\"
+  dns: ["<dns>"]
+  tls: ["<tls>"]
+  https: ["<https>"]
+  quic: ["<quic>"]
+  http: "<http>"
   control: control.sock
-tls: {{certificate: server.pem, key: server.key}}
-dns: {{udp_threads: 2}}
-zones: [{{name: gtm.example.com, file: gtm.example.com.zone{more}}}]
-defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 2, rise: 2}}}}
+tls: {certificate: server.pem, key: server.key}
+dns: {udp_threads: 2}
+defaults: {check: {interval: 500ms, timeout: 400ms, fall: 2, rise: 2}}
 regions:
-  eu-west: {{layers: {{reach: [{{tcp: {{address: \"{region}\"}}}}]}}}}
-  us-east: {{layers: {{reach: [{{tcp: {{address: \"{region}\"}}}}]}}}}
+  eu-west: {layers: {reach: [{tcp: {address: "<eu-west>"}}]}}
+  us-east: {layers: {reach: [{tcp: {address: "<us-east>"}}]}}
 services:
   storefront:
-    names: [{NAME}]
-    policy: {{failover: [eu-west, us-east]}}
-    answers: {{eu-west: {{a: [{EU}]}}, us-east: {{a: [{US}]}}}}
-"
-            )),
-        );
-        daemon.http = Some(([127, 0, 0, 1], http).into());
-        install(&daemon, BINARY.as_ref());
-        let manager = listen_as_manager(UnixDatagram::bind(daemon.directory().join("notify.sock")).unwrap());
-        let mut command = Command::new(program(&daemon));
-        command.env_clear().env("NOTIFY_SOCKET", daemon.directory().join("notify.sock"));
-        daemon.start_by(command);
-        let group = Pid::from_raw(daemon.pid() as i32).unwrap();
-        let [dns, tls, https, quic] = [dns, tls, https, quic].map(|port| ([127, 0, 0, 1], port).into());
-        let secure = [tls, https, quic];
-        let world = Self { daemon, dns, secure, _regions: regions, group, manager };
-        until("both regions to be healthy", PATIENCE, || {
-            ["eu-west", "us-east"].iter().all(|region| world.daemon.health(region) == "healthy")
-        });
-        world
-    }
+    names: [storefront.gtm.example.com]
+    policy: {failover: [eu-west, us-east]}
+    answers: {eu-west: {a: [192.0.2.10]}, us-east: {a: [198.51.100.10]}}
+"#;
 
-    fn upgrade(&self) -> Said {
-        self.daemon.cli(&["upgrade"])
-    }
-
-    /// Functions that connect over TCP, TLS, HTTPS and QUIC.
-    fn connections(&self) -> Vec<Connects> {
-        let mut roots = RootCertStore::empty();
-        let ca = CertificateDer::from_pem_file(self.daemon.directory().join("ca.pem")).unwrap();
-        roots.add(ca).unwrap();
-        let trust = move |protocol: &str| {
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let config = ClientConfig::builder_with_provider(provider);
-            let config = config.with_safe_default_protocol_versions().unwrap();
-            let mut config = config.with_root_certificates(roots.clone()).with_no_client_auth();
-            config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-            config
-        };
-        let (dot, h2, doq) = (trust("dot"), Arc::new(trust("h2")), trust("doq"));
-        let (dns, [tls, https, quic]) = (self.dns, self.secure);
-        let host = "localhost";
-        vec![
-            Box::new(move |provider| {
-                Box::pin(TcpClientStream::exchange(dns, None, PATIENCE, None, provider))
-            }),
-            Box::new(move |provider| {
-                let name = ServerName::try_from(host).unwrap();
-                Box::pin(tls_exchange(tls, name, dot.clone(), PATIENCE, None, provider))
-            }),
-            Box::new(move |provider| {
-                let stream = HttpsClientStream::builder(Arc::clone(&h2), provider);
-                Box::pin(stream.exchange(https, host.into(), "/dns-query".into()))
-            }),
-            Box::new(move |_| {
-                let stream = QuicClientStream::builder().crypto_config(doq.clone());
-                Box::pin(async move {
-                    let (exchange, background) =
-                        DnsExchange::from_stream(stream.build(quic, host.into()).await?);
-                    tokio::spawn(background);
-                    Ok(exchange)
-                })
-            }),
-        ]
-    }
-
-    /// Drains a region, which requires a store that can be written to.
-    #[track_caller]
-    fn drain(&self, region: &str) {
-        let said =
-            self.daemon.cli(&["region", "drain", region, "--expires", "1h", "--reason", "upgrade test"]);
-        assert!(said.succeeded(), "{said}");
-    }
-
-    #[track_caller]
-    fn release(&self, region: &str) {
-        let said = self.daemon.cli(&["region", "release", region, "--reason", "upgrade test"]);
-        assert!(said.succeeded(), "{said}");
-    }
-
-    /// The main process that was last reported to the service manager.
-    fn main_process(&self) -> Option<Pid> {
-        Pid::from_raw(self.manager.load(Ordering::Relaxed))
-    }
-
-    fn duty(&self, region: &str) -> String {
-        self.daemon.region(region)["duty"].as_str().unwrap().to_owned()
-    }
-
-    fn generation(&self) -> u64 {
-        self.daemon.get("/v1/status")["generation"].as_u64().unwrap()
-    }
+/// A daemon whose program file can be replaced, with two regions that are always healthy.
+fn start(name: &str) -> Deployment {
+    start_with(name, "").0
 }
 
-impl Drop for World {
-    fn drop(&mut self) {
-        let _ = kill_process_group(self.group, Signal::KILL);
-    }
+/// `more` is added to the zone's configuration. Also returns the main process that was last reported to the service
+/// manager; 0 if none was.
+fn start_with(name: &str, more: &str) -> (Deployment, Arc<AtomicI32>) {
+    let site = Deployment::new(name, &["eu-west", "us-east"]).with_http();
+    let mut site = site.with_port("tls").with_port("https").with_port("quic");
+    certificates(site.daemon.directory());
+    site.configure(&format!("zones: [{{name: gtm.example.com, file: gtm.example.com.zone{more}}}]{CONFIG}"));
+    install(&site.daemon, BINARY.as_ref());
+    let socket = site.daemon.directory().join("notify.sock");
+    let main_process = listen_as_manager(UnixDatagram::bind(&socket).unwrap());
+    let mut command = Command::new(program(&site.daemon));
+    command.env_clear().env("NOTIFY_SOCKET", socket);
+    site.start_for_upgrades(command);
+    (site, main_process)
+}
+
+fn upgrade(site: &Deployment) -> Said {
+    site.daemon.cli(&["upgrade"])
+}
+
+/// Functions that connect over TCP, TLS, HTTPS and QUIC.
+fn connections(site: &Deployment) -> Vec<Connects> {
+    let mut roots = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_file(site.daemon.directory().join("ca.pem")).unwrap();
+    roots.add(ca).unwrap();
+    let trust = move |protocol: &str| {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = ClientConfig::builder_with_provider(provider);
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let mut config = config.with_root_certificates(roots.clone()).with_no_client_auth();
+        config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
+        config
+    };
+    let (dot, h2, doq) = (trust("dot"), Arc::new(trust("h2")), trust("doq"));
+    let [dns, tls, https, quic] = ["dns", "tls", "https", "quic"].map(|port| site.address(port));
+    let host = "localhost";
+    vec![
+        Box::new(move |provider| Box::pin(TcpClientStream::exchange(dns, None, PATIENCE, None, provider))),
+        Box::new(move |provider| {
+            let name = ServerName::try_from(host).unwrap();
+            Box::pin(tls_exchange(tls, name, dot.clone(), PATIENCE, None, provider))
+        }),
+        Box::new(move |provider| {
+            let stream = HttpsClientStream::builder(Arc::clone(&h2), provider);
+            Box::pin(stream.exchange(https, host.into(), "/dns-query".into()))
+        }),
+        Box::new(move |_| {
+            let stream = QuicClientStream::builder().crypto_config(doq.clone());
+            Box::pin(async move {
+                let (exchange, background) = DnsExchange::from_stream(stream.build(quic, host.into()).await?);
+                tokio::spawn(background);
+                Ok(exchange)
+            })
+        }),
+    ]
+}
+
+/// Drains a region, which requires a store that can be written to.
+#[track_caller]
+fn drain(site: &Deployment, region: &str) {
+    site.daemon.run(&["region", "drain", region, "--expires", "1h", "--reason", "upgrade test"]);
+}
+
+#[track_caller]
+fn release(site: &Deployment, region: &str) {
+    site.daemon.run(&["region", "release", region, "--reason", "upgrade test"]);
+}
+
+fn duty(site: &Deployment, region: &str) -> String {
+    site.daemon.region(region)["duty"].as_str().unwrap().to_owned()
+}
+
+fn table_generation(site: &Deployment) -> u64 {
+    site.daemon.get("/v1/status")["generation"].as_u64().unwrap()
 }
 
 /// Receives notifications as the service manager does. A sender may wait until its message was processed.
@@ -361,35 +318,39 @@ async fn ask_by(connection: &DnsExchange<TokioRuntimeProvider>) -> Result<usize,
 
 #[test]
 fn an_upgrade_loses_no_query_and_no_state() {
-    let mut world = World::start("upgrade");
-    world.drain("eu-west");
-    assert_eq!(client::addresses(world.dns, NAME), [US]);
-    let mut generation = world.generation();
-    let load = Load::start_with(world.dns, world.connections());
+    let (mut site, main_process) = start_with("upgrade", "");
+    drain(&site, "eu-west");
+    assert_eq!(client::addresses(site.address("dns"), NAME), [US]);
+    let mut generation = table_generation(&site);
+    let load = Load::start_with(site.address("dns"), connections(&site));
     // A successor can be upgraded too.
     let (turns, mut before) = (3, None);
     for turn in 0..turns {
-        install(&world.daemon, BINARY.as_ref());
-        let successor = successor_of(&world.upgrade());
+        install(&site.daemon, BINARY.as_ref());
+        let successor = successor_of(&upgrade(&site));
         match before {
-            None => assert!(world.daemon.ends_well(), "the first process ends, and well"),
+            None => assert!(site.daemon.ends_well(), "the first process ends, and well"),
             Some(before) => {
                 until("the process before to end", PATIENCE, || test_kill_process(before).is_err())
             }
         }
         before = Some(successor);
-        assert_eq!(world.main_process(), Some(successor), "the service manager follows");
-        assert_eq!(world.duty("eu-west"), "drained", "turn {turn}");
-        let now = world.generation();
+        assert_eq!(
+            Pid::from_raw(main_process.load(Ordering::Relaxed)),
+            Some(successor),
+            "the service manager follows"
+        );
+        assert_eq!(duty(&site, "eu-west"), "drained", "turn {turn}");
+        let now = table_generation(&site);
         assert!(now > generation, "generations only grow: {now} after {generation}");
         generation = now;
         kill_process(successor, Signal::HUP).unwrap();
     }
     load.stop(turns);
-    assert_eq!(client::addresses(world.dns, NAME), [US]);
+    assert_eq!(client::addresses(site.address("dns"), NAME), [US]);
     // The last process accepts orders and writes them.
-    world.release("eu-west");
-    until("the region to be back", PATIENCE, || client::addresses(world.dns, NAME) == [EU]);
+    release(&site, "eu-west");
+    until("the region to be back", PATIENCE, || client::addresses(site.address("dns"), NAME) == [EU]);
 }
 
 /// Whether an answer has a signature.
@@ -411,48 +372,47 @@ fn is_signed(server: SocketAddr) -> bool {
 /// old process has nothing to sign again if the upgrade fails.
 #[test]
 fn an_upgrade_follows_a_symbolic_link_that_was_changed() {
-    let mut world = World::start("upgrade-link");
-    world.daemon.stop();
-    let (link, old) = (program(&world.daemon), world.daemon.directory().join("pointsman-1"));
+    let mut site = start("upgrade-link");
+    site.daemon.stop();
+    let (link, old) = (program(&site.daemon), site.daemon.directory().join("pointsman-1"));
     std::fs::rename(&link, &old).unwrap();
     std::os::unix::fs::symlink(&old, &link).unwrap();
-    world.daemon.start_by(Command::new(&link));
-    world.group = Pid::from_raw(world.daemon.pid() as i32).unwrap();
+    site.start_for_upgrades(Command::new(&link));
     for new in [std::path::Path::new(BINARY), &old] {
         std::fs::remove_file(&link).unwrap();
         std::os::unix::fs::symlink(new, &link).unwrap();
-        let running = format!("/proc/{}/exe", successor_of(&world.upgrade()).as_raw_nonzero());
+        let running = format!("/proc/{}/exe", successor_of(&upgrade(&site)).as_raw_nonzero());
         assert_eq!(std::fs::read_link(running).unwrap(), new.canonicalize().unwrap());
     }
 }
 
 #[test]
 fn a_successor_signs_zones_before_the_handover() {
-    let world = World::start_with("upgrade-signed", ", dnssec: {parent: {servers: []}}");
-    let signed = || world.daemon.log().matches("dnssec.signed").count();
-    let settled = || world.daemon.status().signed_zones.iter().all(|zone| zone.in_force);
+    let (site, _) = start_with("upgrade-signed", ", dnssec: {parent: {servers: []}}");
+    let signed = || site.daemon.log().matches("dnssec.signed").count();
+    let settled = || site.daemon.status().signed_zones.iter().all(|zone| zone.in_force);
     until("the keys to be in force", PATIENCE, settled);
-    assert!(is_signed(world.dns) && signed() > 0, "{}", world.daemon.log());
+    assert!(is_signed(site.address("dns")) && signed() > 0, "{}", site.daemon.log());
 
     // This successor dies after it was allowed to open the store.
     let before = signed();
-    install_script(&world.daemon, "echo prepared >&0; read go; exit 3");
-    let said = world.upgrade();
+    install_script(&site.daemon, "echo prepared >&0; read go; exit 3");
+    let said = upgrade(&site);
     assert!(said.code == Some(1) && said.err.contains("ended before it was serving"), "{said}");
     for _ in 0..10 {
-        assert!(is_signed(world.dns));
+        assert!(is_signed(site.address("dns")));
         std::thread::sleep(Duration::from_millis(100));
     }
-    world.drain("us-east");
-    world.release("us-east");
-    assert!(is_signed(world.dns));
-    assert_eq!(signed(), before, "what is signed stays signed: {}", world.daemon.log());
+    drain(&site, "us-east");
+    release(&site, "us-east");
+    assert!(is_signed(site.address("dns")));
+    assert_eq!(signed(), before, "what is signed stays signed: {}", site.daemon.log());
 
-    install(&world.daemon, BINARY.as_ref());
-    let told = world.daemon.log().len();
+    install(&site.daemon, BINARY.as_ref());
+    let told = site.daemon.log().len();
     let stop = Arc::<AtomicBool>::default();
     let watcher = std::thread::spawn({
-        let (stop, server) = (Arc::clone(&stop), world.dns);
+        let (stop, server) = (Arc::clone(&stop), site.address("dns"));
         move || {
             let mut unsigned = 0;
             while !stop.load(Ordering::Relaxed) {
@@ -461,11 +421,11 @@ fn a_successor_signs_zones_before_the_handover() {
             unsigned
         }
     });
-    successor_of(&world.upgrade());
+    successor_of(&upgrade(&site));
     stop.store(true, Ordering::Relaxed);
     assert_eq!(watcher.join().unwrap(), 0, "no answer is without its signature meanwhile");
-    assert!(is_signed(world.dns));
-    let log = world.daemon.log().split_off(told);
+    assert!(is_signed(site.address("dns")));
+    let log = site.daemon.log().split_off(told);
     let at = |event: &str| log.find(event).unwrap_or_else(|| panic!("no {event} in {log}"));
     assert!(at("daemon.upgrading") < at("dnssec.signed"), "{log}");
     assert!(at("dnssec.signed") < at("daemon.handing_over"), "{log}");
@@ -474,78 +434,80 @@ fn a_successor_signs_zones_before_the_handover() {
 
 #[test]
 fn neither_a_reload_nor_a_new_table_loses_a_query() {
-    let world = World::start("swaps");
-    let zone = std::fs::read_to_string(world.daemon.directory().join("gtm.example.com.zone")).unwrap();
-    let load = Load::start(world.dns);
+    let site = start("swaps");
+    let zone = std::fs::read_to_string(site.daemon.directory().join("gtm.example.com.zone")).unwrap();
+    let load = Load::start(site.address("dns"));
     for turn in 0..10 {
-        world.drain("eu-west");
-        world.daemon.write("gtm.example.com.zone", &format!("{zone}new{turn} A 192.0.2.99\n"));
-        let said = world.daemon.cli(&["reload"]);
-        assert!(said.succeeded(), "{said}");
-        assert_eq!(client::addresses(world.dns, &format!("new{turn}.gtm.example.com")), ["192.0.2.99"]);
-        world.release("eu-west");
+        drain(&site, "eu-west");
+        site.daemon.write("gtm.example.com.zone", &format!("{zone}new{turn} A 192.0.2.99\n"));
+        site.daemon.run(&["reload"]);
+        assert_eq!(
+            client::addresses(site.address("dns"), &format!("new{turn}.gtm.example.com")),
+            ["192.0.2.99"]
+        );
+        release(&site, "eu-west");
     }
     load.stop(0);
 }
 
 #[test]
 fn a_successor_that_fails_to_start_changes_nothing() {
-    let mut world = World::start("upgrade-fails");
-    let config = std::fs::read_to_string(world.daemon.config()).unwrap();
-    let load = Load::start_with(world.dns, world.connections());
+    let mut site = start("upgrade-fails");
+    let config = std::fs::read_to_string(site.daemon.config()).unwrap();
+    let load = Load::start_with(site.address("dns"), connections(&site));
     let refused = |words: &str| {
-        let said = world.upgrade();
+        let said = upgrade(&site);
         assert_eq!(said.code, Some(1), "{said}");
         assert!(said.err.contains(words) && said.err.contains("the current daemon keeps running"), "{said}");
         // The old process answers and has its store: it writes an order.
-        world.drain("us-east");
-        assert_eq!(world.duty("us-east"), "drained");
-        world.release("us-east");
+        drain(&site, "us-east");
+        assert_eq!(duty(&site, "us-east"), "drained");
+        release(&site, "us-east");
     };
     // The successor ends at once.
-    install_script(&world.daemon, "exit 7");
+    install_script(&site.daemon, "exit 7");
     refused("ended before it was prepared (exit status: 7)");
     // The successor sends an unexpected message.
-    install_script(&world.daemon, "echo hello >&0; sleep 60");
+    install_script(&site.daemon, "echo hello >&0; sleep 60");
     refused("unexpected message `hello`");
     // The successor dies after it was allowed to open the store.
-    install_script(&world.daemon, "echo prepared >&0; read go; exit 3");
+    install_script(&site.daemon, "echo prepared >&0; read go; exit 3");
     refused("ended before it was serving (exit status: 3)");
     // There is no program file to start.
-    std::fs::remove_file(program(&world.daemon)).unwrap();
+    std::fs::remove_file(program(&site.daemon)).unwrap();
     refused("cannot start");
     // The program is fine, but the configuration has an error.
-    install(&world.daemon, BINARY.as_ref());
-    world.daemon.write("pointsman.yaml", &config.replace("mode: act", "mode: act\nmood: bad"));
-    let said = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
+    install(&site.daemon, BINARY.as_ref());
+    site.daemon.write("pointsman.yaml", &config.replace("mode: act", "mode: act\nmood: bad"));
+    let said = site.daemon.cli(&["upgrade", "--control", site.daemon.control().to_str().unwrap()]);
     assert_eq!(said.code, Some(1), "{said}");
     assert!(said.err.contains("ended before it was prepared"), "{said}");
     // The successor answers queries already, and then cannot create its control socket.
-    world.daemon.write(
+    site.daemon.write(
         "pointsman.yaml",
         &config.replace("control: control.sock", "control: pointsman.yaml/control.sock"),
     );
-    let said = world.daemon.cli(&["upgrade", "--control", world.daemon.control().to_str().unwrap()]);
+    let said = site.daemon.cli(&["upgrade", "--control", site.daemon.control().to_str().unwrap()]);
     assert_eq!(said.code, Some(1), "{said}");
     assert!(said.err.contains("ended before it was serving"), "{said}");
-    world.daemon.write("pointsman.yaml", &config);
+    site.daemon.write("pointsman.yaml", &config);
     // After all these failures an upgrade to a working program succeeds.
-    successor_of(&world.upgrade());
-    assert!(world.daemon.ends_well());
-    assert!(world.daemon.cli(&["status"]).succeeded());
+    successor_of(&upgrade(&site));
+    assert!(site.daemon.ends_well());
+    site.daemon.run(&["status"]);
     load.stop(1);
 }
 
 #[test]
 fn the_history_continues_after_an_upgrade() {
-    let mut world = World::start("upgrade-history");
-    world.drain("eu-west");
-    let (then, orders) = (moment(), history(&world.daemon, "--kind order").entries);
-    successor_of(&world.upgrade());
-    assert!(world.daemon.ends_well());
-    assert_eq!((orders.len(), history(&world.daemon, "--kind order").entries), (1, orders));
+    let mut site = start("upgrade-history");
+    drain(&site, "eu-west");
+    let (then, orders) = (moment(), history(&site.daemon, "--kind order").entries);
+    successor_of(&upgrade(&site));
+    assert!(site.daemon.ends_well());
+    assert_eq!((orders.len(), history(&site.daemon, "--kind order").entries), (1, orders));
     for at in [then, moment()] {
-        let answer = explain(&world.daemon, NAME, at).answer.unwrap();
+        let answer = explain(&site.daemon, NAME, at).answer.unwrap();
         assert_eq!(answer.outcomes[0].responses[0].regions, ["us-east"]);
     }
 }

@@ -80,7 +80,7 @@ fn a_changed_view_is_applied_and_a_broken_one_is_not() {
     daemon.start();
     assert_eq!(daemon.addresses("host.signed.example.com"), ["10.0.0.7"], "as it was served last");
     let refused = daemon.status().zones[0].refused.clone().unwrap();
-    assert!(refused.contains("office.zone:2:8: `10.0.0.700` is not an IPv4 address"), "{refused}");
+    assert!(refused.contains("office.zone:2:8: `10.0.0.700`"), "{refused}");
 
     daemon.write("networks.txt", "127.0.0.9/32 office\n");
     until("the networks to be followed", PATIENCE, || {

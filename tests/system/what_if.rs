@@ -2,96 +2,69 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::Router;
-use axum::routing::any;
 use pointsman_test_support::repository;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use crate::common::daemon::{Daemon, Said, complete, pointsman};
-use crate::common::servers::Server;
+use crate::common::deployment::Deployment;
 use crate::common::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const REGIONS: [(&str, &str); 3] = [("fra", "192.0.2.1"), ("ams", "192.0.2.2"), ("lon", "192.0.2.3")];
 
-/// Three regions with a web server each. Health moves `web`, and a workflow moves `shop` out of fra.
-struct World {
-    servers: Vec<(Server, watch::Sender<bool>)>,
-    daemon: Daemon,
+/// Health moves `web`, and a workflow moves `shop` out of fra.
+const CONFIG: &str = r#"
+defaults: {check: {interval: 1s, timeout: 900ms, fall: 2, rise: 2}}
+regions:
+  fra: {capacity_hook: {url: "http://<fra>/capacity"}, layers: {service: [{http: {url: "http://<fra>/healthz"}}]}}
+  ams: {capacity_hook: {url: "http://<ams>/capacity"}, layers: {service: [{http: {url: "http://<ams>/healthz"}}]}}
+  lon: {capacity_hook: {url: "http://<lon>/capacity"}, layers: {service: [{http: {url: "http://<lon>/healthz"}}]}}
+services:
+  web:
+    names: [web.gtm.example.com]
+    policy: {failover: [fra, ams, lon]}
+    answers: {fra: 192.0.2.1, ams: 192.0.2.2, lon: 192.0.2.3}
+    ttl: {min: 1s, max: 5s}
+  shop:
+    names: [shop.gtm.example.com]
+    switched_by: workflow
+    policy: {failover: [fra, ams, lon]}
+    answers: {fra: 192.0.2.1, ams: 192.0.2.2, lon: 192.0.2.3}
+    ttl: {min: 1s, max: 5s}
+workflows: [{file: failover.yaml, when: {region: fra, turns: [unreachable], for: 2s}}]
+"#;
+
+fn prepare(name: &str) -> Deployment {
+    let site = Deployment::new(name, &REGIONS.map(|(region, _)| region));
+    let stages = "  room: {agent: capacity}\n  dial: {agent: dial, spec: {service: shop}}\n";
+    site.write("failover.yaml", &format!("version: 1\nstages:\n{stages}"));
+    site.configure(CONFIG);
+    site
 }
 
-impl World {
-    async fn new(name: &str) -> Self {
-        let (mut servers, mut regions) = (Vec::new(), String::new());
-        for (region, _) in REGIONS {
-            let (silent, is_silent) = watch::channel(false);
-            let answer = move || {
-                let mut is_silent = is_silent.clone();
-                async move {
-                    let _ = is_silent.wait_for(|silent| !silent).await;
-                }
-            };
-            let server = Server::http(Router::new().route("/", any(answer))).await;
-            let url = server.url("/");
-            let layers = format!("{{service: [{{http: {{url: \"{url}\"}}}}]}}");
-            writeln!(regions, "  {region}: {{capacity_hook: {{url: \"{url}\"}}, layers: {layers}}}").unwrap();
-            servers.push((server, silent));
-        }
-        let answers = REGIONS.map(|(region, address)| format!("{region}: {address}")).join(", ");
-        let service = format!(
-            "policy: {{failover: [fra, ams, lon]}}, answers: {{{answers}}}, ttl: {{min: 1s, max: 5s}}"
-        );
-        let daemon = Daemon::prepare(name);
-        let stages = "  room: {agent: capacity}\n  dial: {agent: dial, spec: {service: shop}}\n";
-        daemon.write("failover.yaml", &format!("version: 1\nstages:\n{stages}"));
-        let config = format!(
-            "\
-mode: act
-defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 2, rise: 2}}}}
-regions:
-{regions}services:
-  web: {{names: [web.gtm.example.com], {service}}}
-  shop: {{names: [shop.gtm.example.com], switched_by: workflow, {service}}}
-workflows: [{{file: failover.yaml, when: {{region: fra, turns: [unreachable], for: 2s}}}}]
-"
-        );
-        daemon.write("pointsman.yaml", &complete(&config));
-        Self { servers, daemon }
-    }
+/// Loses fra, and compares what the daemon does with a prediction. Returns the region that `shop` ends in.
+fn compare_with(site: &Deployment, prediction: &Value) -> String {
+    assert_eq!(prediction["not_modelled"], json!([]));
+    let before = site.daemon.log().len();
+    site.target("fra").freeze();
+    until("the workflow to end", PATIENCE, || {
+        site.daemon.executions().iter().any(|view| view.state.is_over())
+    });
+    assert_eq!(workflow(prediction, "failover")["state"], json!(site.daemon.executions()[0].state));
 
-    fn start(&mut self) {
-        self.daemon.start();
-        for (region, _) in REGIONS {
-            until("the region to be healthy", PATIENCE, || self.daemon.health(region) == "healthy");
-        }
+    let log = site.daemon.log();
+    let real = real_events(&log[before..]);
+    assert_eq!(predicted_events(prediction), real, "{}", &log[before..]);
+    assert_eq!(real.len(), 5, "{real:?}");
+    for name in ["web", "shop"] {
+        let region = &service(prediction, name)["after"];
+        let (_, address) = REGIONS.into_iter().find(|(name, _)| region == name).unwrap();
+        assert_eq!(site.daemon.addresses(&format!("{name}.gtm.example.com")), [address], "{name}");
     }
-
-    /// Loses fra, and compares what the daemon does with a prediction. Returns the region that `shop` ends in.
-    fn compare_with(&self, prediction: &Value) -> String {
-        assert_eq!(prediction["not_modelled"], json!([]));
-        let before = self.daemon.log().len();
-        self.servers[0].1.send_replace(true);
-        until("the workflow to end", PATIENCE, || {
-            self.daemon.executions().iter().any(|view| view.state.is_over())
-        });
-        assert_eq!(workflow(prediction, "failover")["state"], json!(self.daemon.executions()[0].state));
-
-        let log = self.daemon.log();
-        let real = real_events(&log[before..]);
-        assert_eq!(predicted_events(prediction), real, "{}", &log[before..]);
-        assert_eq!(real.len(), 5, "{real:?}");
-        for name in ["web", "shop"] {
-            let region = &service(prediction, name)["after"];
-            let (_, address) = REGIONS.into_iter().find(|(name, _)| region == name).unwrap();
-            assert_eq!(self.daemon.addresses(&format!("{name}.gtm.example.com")), [address], "{name}");
-        }
-        service(prediction, "shop")["after"].as_str().unwrap().to_owned()
-    }
+    service(prediction, "shop")["after"].as_str().unwrap().to_owned()
 }
 
 /// Flips, the trigger's states and changed answers, in order.
@@ -152,34 +125,31 @@ fn example(name: &str) -> PathBuf {
     repository().join("config").join(name)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_does_what_was_predicted_from_the_files() {
-    let mut world = World::new("what-if-files").await;
-    let prediction = predict(&world.daemon.config(), &["fra"]);
-    world.start();
-    assert_eq!(world.compare_with(&prediction), "ams");
+#[test]
+fn the_daemon_does_what_was_predicted_from_the_files() {
+    let mut site = prepare("what-if-files");
+    let prediction = predict(&site.daemon.config(), &["fra"]);
+    site.start();
+    assert!(site.target("fra").connections() > 0, "other tests rely on this count");
+    assert_eq!(compare_with(&site, &prediction), "ams");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_does_what_was_predicted_from_its_state() {
-    let mut world = World::new("what-if-live").await;
-    world.start();
-    let order = |words: &[&str]| {
-        let said = world.daemon.cli(&[words, &["--reason", "a test"]].concat());
-        assert!(said.succeeded(), "{said}");
-    };
-    let live = || world.daemon.cli_json::<Value>(&["what-if", "--lose", "fra", "--live"]);
-    order(&["dial", "shop", "fra=100"]);
-    order(&["region", "drain", "ams", "--expires", "1h"]);
-    order(&["automation", "off", "--expires", "1h"]);
+#[test]
+fn the_daemon_does_what_was_predicted_from_its_state() {
+    let mut site = prepare("what-if-live");
+    site.start();
+    let live = || site.daemon.cli_json::<Value>(&["what-if", "--lose", "fra", "--live"]);
+    site.daemon.order(&["dial", "shop", "fra=100"]);
+    site.daemon.order(&["region", "drain", "ams", "--expires", "1h"]);
+    site.daemon.order(&["automation", "off", "--expires", "1h"]);
     let paused = live();
     assert_eq!(workflow(&paused, "failover")["state"], "blocked");
     assert_eq!(service(&paused, "shop")["failing"], true);
-    order(&["automation", "on"]);
-    assert_eq!(world.compare_with(&live()), "lon");
+    site.daemon.order(&["automation", "on"]);
+    assert_eq!(compare_with(&site, &live()), "lon");
 
     // fra is lost already, and its workflow does not run again.
-    let next: Value = world.daemon.cli_json(&["what-if", "--lose", "ams", "--live"]);
+    let next: Value = site.daemon.cli_json(&["what-if", "--lose", "ams", "--live"]);
     assert_eq!(
         (health(&next, "fra"), &service(&next, "shop")["before"]),
         (&json!("unreachable"), &json!("lon"))
@@ -187,23 +157,23 @@ async fn the_daemon_does_what_was_predicted_from_its_state() {
     assert_eq!((&next["workflows"], &next["not_modelled"]), (&json!([]), &json!([])));
 
     // What counts is the configuration that is served.
-    let changed = std::fs::read_to_string(world.daemon.config()).unwrap().replace("shop", "store");
-    world.daemon.write("pointsman.yaml", &changed);
-    let same: Value = world.daemon.cli_json(&["what-if", "--lose", "lon", "--live"]);
+    let changed = std::fs::read_to_string(site.daemon.config()).unwrap().replace("shop", "store");
+    site.daemon.write("pointsman.yaml", &changed);
+    let same: Value = site.daemon.cli_json(&["what-if", "--lose", "lon", "--live"]);
     assert_eq!(service(&same, "shop")["before"], json!("lon"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_target_is_contacted_and_no_file_is_written() {
-    let world = World::new("what-if-quiet").await;
+#[test]
+fn no_target_is_contacted_and_no_file_is_written() {
+    let site = prepare("what-if-quiet");
     let scenario = "{name: fra, lose: [fra], expect: [{workflow: failover, is: succeeded, within: 1m}]}";
-    let file = world.daemon.directory().join("scenarios.yaml");
-    world.daemon.write("scenarios.yaml", &format!("version: 1\nscenarios: [{scenario}]\n"));
-    let files = || std::fs::read_dir(world.daemon.directory()).unwrap().count();
+    let file = site.daemon.directory().join("scenarios.yaml");
+    site.daemon.write("scenarios.yaml", &format!("version: 1\nscenarios: [{scenario}]\n"));
+    let files = || std::fs::read_dir(site.daemon.directory()).unwrap().count();
     let before = files();
-    assert_eq!(workflow(&predict(&world.daemon.config(), &["fra"]), "failover")["state"], "succeeded");
-    assert!(world.daemon.cli(&["test", file.to_str().unwrap()]).succeeded());
-    assert!(world.servers.iter().all(|(server, _)| server.connections() == 0));
+    assert_eq!(workflow(&predict(&site.daemon.config(), &["fra"]), "failover")["state"], "succeeded");
+    site.daemon.run(&["test", file.to_str().unwrap()]);
+    assert!(REGIONS.iter().all(|(region, _)| site.target(region).connections() == 0));
     assert_eq!(files(), before);
 }
 
@@ -257,42 +227,42 @@ fn every_system_is_healthy_at_first_and_can_be_lost() {
     assert!(pointsman(&config, &["what-if", "--lose", "eu-west"]).out.contains("UNCERTAIN"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sites_need_evidence_a_leader_and_their_store() {
-    let world = World::new("what-if-sites").await;
-    let etcd = &world.servers[0].0;
-    let config = std::fs::read_to_string(world.daemon.config()).unwrap();
+#[test]
+fn sites_need_evidence_a_leader_and_their_store() {
+    let site = prepare("what-if-sites");
+    let etcd = site.target("fra");
+    let config = std::fs::read_to_string(site.daemon.config()).unwrap();
     let shared = format!("store: {{etcd: {{endpoints: [\"{}\"]}}, ", etcd.url(""));
     let sites = "sites: {fra1: {region: fra}, ams1: {region: ams}, lon1: {region: lon}}\n";
-    world.daemon.write("pointsman.yaml", &(config.replace("store: {", &shared) + sites));
+    site.daemon.write("pointsman.yaml", &(config.replace("store: {", &shared) + sites));
 
-    let lost = predict(&world.daemon.config(), &["fra"]);
+    let lost = predict(&site.daemon.config(), &["fra"]);
     assert_eq!((&lost["site"], &workflow(&lost, "failover")["state"]), (&json!("ams1"), &json!("succeeded")));
     assert!(lost["timeline"].as_array().unwrap().iter().any(|entry| entry["state"] == "leader"), "{lost:#}");
     for also in ["site:lon1", "store"] {
-        let stuck = predict(&world.daemon.config(), &["fra", also]);
+        let stuck = predict(&site.daemon.config(), &["fra", also]);
         assert_eq!(workflow(&stuck, "failover")["state"], "blocked", "{also}");
         assert_eq!(
             (&service(&stuck, "web")["after"], &service(&stuck, "shop")["after"]),
             (&json!("ams"), &json!("fra"))
         );
     }
-    let said = world.daemon.cli(&["what-if", "--lose", "fra", "--lose", "ams", "--lose", "site:lon1"]);
+    let said = site.daemon.cli(&["what-if", "--lose", "fra", "--lose", "ams", "--lose", "site:lon1"]);
     assert!(said.code == Some(1) && said.err.contains("no site would be left"), "{said}");
     assert_eq!(etcd.connections(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_text_stays_short_with_many_services() {
-    let world = World::new("what-if-many").await;
+#[test]
+fn the_text_stays_short_with_many_services() {
+    let site = prepare("what-if-many");
     let services = (0..1000).fold("services:\n".to_owned(), |all, n| {
         let policy = format!("{{weighted: {{fra: {}, ams: {}, lon: 1}}}}", n + 1, n + 2);
         let answers = "{fra: 192.0.2.1, ams: 192.0.2.2, lon: 192.0.2.3}";
         all + &format!("  s{n}: {{names: [s{n}.gtm.example.com], policy: {policy}, answers: {answers}}}\n")
     });
-    let config = std::fs::read_to_string(world.daemon.config()).unwrap();
-    world.daemon.write("pointsman.yaml", &config.replace("services:\n", &services));
-    let said = world.daemon.cli(&["what-if", "--lose", "fra"]);
+    let config = std::fs::read_to_string(site.daemon.config()).unwrap();
+    site.daemon.write("pointsman.yaml", &config.replace("services:\n", &services));
+    let said = site.daemon.cli(&["what-if", "--lose", "fra"]);
     assert!(
         said.succeeded() && said.out.lines().count() < 60 && said.out.contains("1002 services"),
         "{said}"

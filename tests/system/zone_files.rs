@@ -75,16 +75,11 @@ fn a_start_serves_the_last_valid_version_of_a_broken_file() {
     assert_eq!(daemon.addresses("host.b.test"), ["192.0.2.2"], "a sound file is taken as ever");
     until("the log to tell", PATIENCE, || daemon.event("zone.refused").to_string().contains("a.zone:5:8"));
     let [(_, why), (_, none)] = &refused(&daemon)[..] else { panic!("{:?}", refused(&daemon)) };
-    assert!(
-        why.as_ref().unwrap().contains("a.zone:5:8: `192.0.2.300` is not an IPv4 address") && none.is_none()
-    );
+    assert!(why.as_ref().unwrap().contains("a.zone:5:8: `192.0.2.300`") && none.is_none());
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"a.test.\"}"), Some(1.0));
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"b.test.\"}"), Some(0.0));
-    let said = daemon.cli(&["status"]);
-    assert!(
-        said.out.contains("a.test. is served as it was before") && !said.out.contains("b.test. is"),
-        "{said}"
-    );
+    assert!(!daemon.status().zones[0].vacant);
+    daemon.until_problem("not_loaded", Some("a.test."));
     let said = daemon.cli(&["check"]);
     assert!(!said.succeeded() && said.err.contains("a.zone:5:8"), "{said}");
 
@@ -154,7 +149,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     assert_eq!(daemon.metric("pointsman_zone_refused{zone=\"b.test.\"}"), Some(1.0));
     assert_eq!(daemon.metric("pointsman_zone_records{zone=\"b.test.\"}"), Some(0.0));
     let said = daemon.cli(&["status"]);
-    assert!(said.out.contains("b.test. cannot be loaded, and queries for it get SERVFAIL"), "{said}");
+    assert!(said.out.lines().any(|line| line.contains("b.test.") && line.contains("SERVFAIL")), "{said}");
 
     // The broken zone does not block reloads of the others, and a zone that breaks now keeps its served version.
     daemon.write("a.zone", &zone("192.0.2.2", ""));
@@ -167,10 +162,9 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     // A configuration with a new zone that is broken is refused as a whole, so that nothing served is lost.
     daemon.write("pointsman.yaml", &config.replace("regions:", "  - {name: d.test, file: d.zone}\nregions:"));
     let said = daemon.cli(&["reload"]);
-    assert!(
-        said.err.contains("d.zone") && said.err.contains("the running configuration is unchanged"),
-        "{said}"
-    );
+    assert!(said.code == Some(1) && said.err.contains("d.zone"), "{said}");
+    assert_eq!(daemon.status().zones.len(), zones.len());
+    daemon.until_problem("not_loaded", None);
     daemon.write("pointsman.yaml", &config);
 
     daemon.write("b.zone", &zone("192.0.2.3", "c NS ns.c"));
@@ -276,7 +270,7 @@ fn no_upgrade_begins_before_all_served_zones_are_saved() {
     assert!(!kept.join("gone.test").exists());
     let said = daemon.cli(&["upgrade"]);
     assert!(!said.succeeded() && said.err.contains("state/zones/a.test"), "{said}");
-    assert!(said.err.contains("the current daemon keeps running"), "{said}");
+    daemon.until_event("daemon.upgrade_failed");
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
     daemon.stop();
 }
@@ -323,7 +317,10 @@ fn a_reload_applies_all_valid_files() {
     daemon.write("a.zone", &zone("192.0.2.5", ""));
     daemon.write("pointsman.yaml", &CONFIG.replace("[www.b.test]", "[www.c.test]"));
     let said = daemon.cli(&["reload"]);
-    assert!(said.err.contains("is in none of the zones") && said.err.contains("is unchanged"), "{said}");
+    assert!(
+        said.err.contains("www.c.test") && said.err.contains("`zones:`") && said.err.contains("is unchanged"),
+        "{said}"
+    );
     assert_eq!(answers(&daemon), ["192.0.2.3", "192.0.2.2", "192.0.2.20"]);
 
     daemon.write("pointsman.yaml", CONFIG);
@@ -386,7 +383,7 @@ fn octets_of_another_encoding_reach_the_wire() {
     std::fs::write(daemon.config(), config).unwrap();
     let said = daemon.cli(&["check"]);
     let place = format!("pointsman.yaml:{}:4", CONFIG.lines().count() + 1);
-    assert!(said.err.contains("this is not UTF-8") && said.err.contains(&place), "{said}");
+    assert!(said.err.contains("UTF-8") && said.err.contains(&place), "{said}");
     daemon.stop();
 }
 

@@ -88,8 +88,9 @@ fn an_order_without_an_answer_is_not_sent_again() {
             let _ = StreamOwned::new(session, stream.unwrap()).read(&mut [0; 4096]);
         }
     });
-    let said = site.remote(&servers, "alice", &["dial", "shop", "us=1", "--reason", "test"]);
-    assert!(said.code == Some(3) && said.to_string().contains("outcome is unknown"), "{said}");
+    let said = site.remote(&servers, "alice", &["dial", "shop", "us=1", "--reason", "test", "-o", "json"]);
+    let reply: serde_json::Value = serde_json::from_str(&said.out).unwrap();
+    assert!(said.code == Some(3) && reply["kind"] == "outcome_unknown", "{said}");
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
     assert!(site.remote(&servers, "alice", &["api", "whoami"]).succeeded(), "a read is repeated");
 }

@@ -60,8 +60,7 @@ impl System for Postgresql {
     const POINTS: usize = 25;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let eu = Postgres::primary("eu")?;
-        let us = eu.standby("us");
+        let [eu, us] = Postgres::replicated(["eu", "us"])?;
         let places = [&eu, &us].map(|server| {
             let port = proxy.before(&server.target().address.to_string()).port();
             vec![format!("host=127.0.0.1 port={port} user=pointsman")]

@@ -98,7 +98,7 @@ impl Regions {
         for replica in &self.servers[2..] {
             until("the link to go down", PATIENCE, || replica.info("master_link_status") == "down");
         }
-        let question = asks(apply(PROMOTE, self.writer(1)).await, "cannot be reached to be fenced");
+        let question = asks_about(apply(PROMOTE, self.writer(1)).await, unfenced(self.servers[0].port));
         let outcome = perform(approved(call(PROMOTE, self.writer(1)), &question)).await;
         let done = applied(outcome, "the Sentinels of west monitor");
         let owed = done.owed.into_iter().map(|owed| *owed).chain(done.also_owed);
@@ -247,7 +247,7 @@ async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
     for replica in &regions.servers[2..] {
         until("the link to go down", PATIENCE, || replica.info("master_link_status") == "down");
     }
-    let question = asks(apply(PROMOTE, regions.writer(1)).await, "cannot be reached to be fenced");
+    let question = asks_about(apply(PROMOTE, regions.writer(1)).await, unfenced(regions.servers[0].port));
     assert_eq!(regions.sentinels[0][0].monitors(), Some(regions.servers[0].port), "asking changes nothing");
     let outcome = perform(approved(call(PROMOTE, regions.writer(1)), &question)).await;
     applied(outcome, "is not monitored by the Sentinel");

@@ -1,16 +1,15 @@
 //! What the daemon still does after an execution has ended.
 
-use super::world::{
-    DIAL, PATIENCE, PROMOTE, Setup, World, insert, is_fenced, is_standby, names, obligations, postgres,
-};
-use crate::common::daemon::complete;
 use crate::common::postgres::query;
-use crate::common::until;
+use crate::common::replicated::{
+    DIAL, PROMOTE, Replicated, Setup, insert, is_fenced, is_standby, names, obligations, postgres,
+};
+use crate::common::{PATIENCE, until};
 
 #[test]
 fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
     let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
+    let world = Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
     fra.shut_down();
@@ -32,24 +31,21 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
 #[test]
 fn an_obligation_stays_visible_after_a_reload_has_removed_its_region() {
     let Some([mut fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     fra.kill();
     world.asks();
     world.order(&["workflow", "approve"]);
-    world.succeeds("ams");
+    let execution = world.succeeds("ams");
 
-    let page = world.shops[1].url("/healthz");
-    let only_ams = format!(
-        "\
-mode: act
-regions: {{ams: {{layers: {{service: [{{http: {{url: {page:?}}}}}]}}}}}}
-services: {{shop: {{names: [shop.gtm.example.com], policy: {{failover: [ams]}}, answers: {{ams: 192.0.2.1}}}}}}
-"
+    world.configure(
+        "
+regions: {ams: {layers: {service: [{http: {url: 'http://<ams>/healthz'}}]}}}
+services: {shop: {names: [shop.gtm.example.com], policy: {failover: [ams]}, answers: {ams: 192.0.2.2}}}
+",
     );
-    world.daemon.write("pointsman.yaml", &complete(&only_ams));
     let reload = world.cli(&["reload"]);
     assert!(reload.succeeded(), "{reload}");
-    assert!(world.cli(&["status"]).out.contains("fra is no longer configured"));
+    world.daemon.until_problem("obligation", execution["id"].as_str());
     assert_eq!(world.daemon.metric("pointsman_obligations_open{region=\"fra\"}"), Some(1.0));
 
     fra.start();
@@ -60,7 +56,7 @@ services: {{shop: {{names: [shop.gtm.example.com], policy: {{failover: [ams]}}, 
 #[test]
 fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.move_to_ams();
     world.until_seen_as_writer(&ams);
     ams.pause();
@@ -77,7 +73,7 @@ fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
 #[test]
 fn a_fence_that_a_new_role_has_undone_is_put_back() {
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.move_to_ams();
     let earlier = world.messages().len();
 
@@ -107,7 +103,7 @@ fn fix_in(text: &str) -> Option<Vec<String>> {
 fn clients_that_a_cancel_leaves_at_the_fence_raise_an_alert_with_the_fix() {
     let Some([fra, ams]) = postgres(&[]) else { return };
     let stages = &[PROMOTE, "linger: {agent: wait, spec: {for: 2m}}", DIAL];
-    let world = World::postgres(&[&fra, &ams], Setup { stages, ..Setup::default() });
+    let world = Replicated::postgres(&[&fra, &ams], Setup { stages, ..Setup::default() });
     world.start_move();
     until("the promotion", PATIENCE, || !is_standby(&ams));
     world.order(&["workflow", "cancel"]);

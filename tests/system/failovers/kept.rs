@@ -7,9 +7,9 @@ use std::path::Path;
 use super::rejoin::{
     ON_RETURN, approve, assert_follows, output, read_saved, rejoin, rejoin_stage, start, start_when,
 };
-use super::world::{PATIENCE, insert, is_standby, names, orders, postgres, question, set};
 use crate::common::daemon::binary;
-use crate::common::until;
+use crate::common::replicated::{insert, is_standby, names, orders, postgres, question, set};
+use crate::common::{PATIENCE, until};
 
 #[test]
 fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {

@@ -2,14 +2,14 @@
 
 use std::process::Command;
 
-use super::world::{
-    PATIENCE, Setup, World, disconnect, has_succeeded, insert, is_fenced, is_standby, obligations, orders,
-    postgres, question,
-};
 use crate::common::daemon::tested;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
-use crate::common::{Scratch, until};
+use crate::common::replicated::{
+    Replicated, Setup, disconnect, has_succeeded, insert, is_fenced, is_standby, obligations, orders,
+    postgres, question,
+};
+use crate::common::{PATIENCE, Scratch, until};
 
 /// Promotes the standby without the daemon's knowledge, while clients keep writing to the primary.
 fn promote_by_hand(fra: &Postgres, ams: &Postgres) {
@@ -18,7 +18,7 @@ fn promote_by_hand(fra: &Postgres, ams: &Postgres) {
 }
 
 #[track_caller]
-fn asks_and_leaves_the_writer_alone(world: &World, fra: &Postgres) {
+fn asks_and_leaves_the_writer_alone(world: &Replicated, fra: &Postgres) {
     world.asks();
     assert_eq!(world.answer(), "fra");
     insert(fra, 1).unwrap();
@@ -27,7 +27,7 @@ fn asks_and_leaves_the_writer_alone(world: &World, fra: &Postgres) {
 #[test]
 fn a_move_to_a_manually_promoted_standby_needs_approval() {
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     promote_by_hand(&fra, &ams);
     world.order(&["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--even-if-unfit"]);
     asks_and_leaves_the_writer_alone(&world, &fra);
@@ -36,7 +36,7 @@ fn a_move_to_a_manually_promoted_standby_needs_approval() {
 #[test]
 fn a_retry_after_a_manual_promotion_needs_approval() {
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup { single_attempt: Some("6s"), ..Setup::default() });
+    let world = Replicated::postgres(&[&fra, &ams], Setup { single_attempt: Some("6s"), ..Setup::default() });
     disconnect(&ams);
     world.start_move();
     assert_eq!(world.settled()["state"], "paused");
@@ -50,7 +50,7 @@ fn a_retry_after_a_manual_promotion_needs_approval() {
 fn a_standby_that_never_followed_the_last_writer_needs_approval() {
     let Some([fra, mut ams, lon]) = postgres(&[]) else { return };
     let setup = Setup { options: "unreachable_writer: promote", triggers: &["ams"], ..Setup::default() };
-    let world = World::postgres(&[&fra, &ams, &lon], setup);
+    let world = Replicated::postgres(&[&fra, &ams, &lon], setup);
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
     insert(&ams, 40_000).unwrap();
@@ -69,7 +69,7 @@ fn a_standby_that_never_followed_the_last_writer_needs_approval() {
 fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
     let Some(kind) = Kind::mariadb() else { return };
     let [mut fra, ams] = Server::pair(&kind);
-    let world = World::mariadb(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let world = Replicated::mariadb(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     let scratch = Scratch::new("disk");
     let disk = scratch.path().join("data");
     fra.pause();
@@ -103,7 +103,7 @@ fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
 #[test]
 fn the_counted_loss_reaches_the_report_and_the_channel() {
     let Some([mut fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     disconnect(&ams);
     for _ in 0..25 {
         insert(&fra, 1).unwrap();
@@ -133,7 +133,7 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     ));
     fra.wait_for(&ams);
     let setup = Setup { triggers: &["fra"], single_attempt: Some("20s"), ..Setup::default() };
-    let mut world = World::postgres(&[&fra, &ams], setup);
+    let mut world = Replicated::postgres(&[&fra, &ams], setup);
     disconnect(&ams);
     // The fence of `fra` needs the same commands. This is the first of the 25 commits.
     fra.sql("DROP EVENT TRIGGER fail");

@@ -17,4 +17,3 @@ pub mod returns;
 mod stuck;
 mod synchronous;
 mod unequal;
-pub mod world;

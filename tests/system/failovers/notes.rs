@@ -1,12 +1,14 @@
 //! `workflow ready` is current, and names what a move leaves behind without changing its exit code.
 
-use super::world::{DEMOTE, DIAL, PATIENCE, PROMOTE, Setup, World, insert, names, orders, postgres, set};
-use crate::common::until;
+use crate::common::replicated::{
+    DEMOTE, DIAL, PROMOTE, Replicated, Setup, insert, names, orders, postgres, set,
+};
+use crate::common::{PATIENCE, until};
 
 #[test]
 fn ready_fails_as_soon_as_a_move_has_left_no_standby() {
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.ready(0);
     world.move_to_ams();
     world.ready(1);
@@ -18,7 +20,7 @@ fn slots_and_unlogged_tables_are_named() {
     fra.sql("SELECT pg_create_logical_replication_slot('change_capture', 'pgoutput')");
     fra.sql("SELECT pg_create_physical_replication_slot('wal_archiver')");
     fra.sql("CREATE UNLOGGED TABLE carts AS SELECT 1 AS id");
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     let ready = world.ready(0);
     for name in ["change_capture", "wal_archiver", "carts"] {
         assert!(names(&ready, name), "{name}: {ready}");
@@ -32,7 +34,7 @@ fn too_little_retained_wal_for_a_rewind_is_named() {
     let Some([mut fra, ams]) = postgres(&[]) else { return };
     let retain = |size| [&fra, &ams].map(|server| set(server, "wal_keep_size", size));
     retain("0");
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     let ready = world.ready(0);
     assert!(names(&ready, "wal_keep_size"), "{ready}");
 
@@ -53,7 +55,7 @@ fn too_little_retained_wal_for_a_rewind_is_named() {
 fn a_standby_that_will_not_follow_is_named() {
     let Some([fra, ams, lon]) = postgres(&[]) else { return };
     let setup = Setup { stages: &[PROMOTE, DIAL, DEMOTE], ..Setup::default() };
-    let world = World::postgres(&[&fra, &ams, &lon], setup);
+    let world = Replicated::postgres(&[&fra, &ams, &lon], setup);
     let ready = world.ready(0);
     assert!(names(&ready, "lon"), "{ready}");
 

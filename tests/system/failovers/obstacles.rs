@@ -4,13 +4,14 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use super::world::{PATIENCE, Setup, World, insert, is_standby, names, orders, postgres, question};
+use crate::common::deployment::runtime;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
-use crate::common::until;
+use crate::common::replicated::{Replicated, Setup, insert, is_standby, names, orders, postgres, question};
+use crate::common::{PATIENCE, until};
 
 #[track_caller]
-fn is_refused(world: &World, obstacle: &str) {
+fn is_refused(world: &Replicated, obstacle: &str) {
     let ready = world.ready(1);
     assert!(names(&ready, obstacle), "{ready}");
     world.start_move();
@@ -22,7 +23,7 @@ fn is_refused(world: &World, obstacle: &str) {
 }
 
 #[track_caller]
-fn postgres_refuses(world: &World, [fra, ams]: [&Postgres; 2], obstacle: &str) {
+fn postgres_refuses(world: &Replicated, [fra, ams]: [&Postgres; 2], obstacle: &str) {
     // A fence that was put up and taken down again would leave new versions of these rows.
     let roles = || fra.sql("SELECT rolname, xmin FROM pg_authid ORDER BY 1");
     let before = roles();
@@ -33,7 +34,7 @@ fn postgres_refuses(world: &World, [fra, ams]: [&Postgres; 2], obstacle: &str) {
 }
 
 #[track_caller]
-fn mariadb_refuses(world: &World, [fra, ams]: [&Server; 2], obstacle: &str) {
+fn mariadb_refuses(world: &Replicated, [fra, ams]: [&Server; 2], obstacle: &str) {
     fra.sql("SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON");
     is_refused(world, obstacle);
     let fences =
@@ -44,7 +45,7 @@ fn mariadb_refuses(world: &World, [fra, ams]: [&Server; 2], obstacle: &str) {
 
 /// The operator has removed the obstacle.
 #[track_caller]
-fn moves_now(world: &World) {
+fn moves_now(world: &Replicated) {
     world.ready(0);
     world.order(&["workflow", "retry"]);
     world.succeeds("ams");
@@ -53,14 +54,14 @@ fn moves_now(world: &World) {
 fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
     let Some([fra, ams]) = postgres(&[]) else { return };
     fra.sql(&format!("ALTER ROLE app {privilege}"));
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.ready(0);
 
-    let application = world.runtime.block_on(async { fra.writer_that_stays("app") });
-    world.runtime.block_on(application.until_acknowledged(1));
+    let application = runtime().block_on(async { fra.writer_that_stays("app") });
+    runtime().block_on(application.until_acknowledged(1));
     postgres_refuses(&world, [&fra, &ams], "app");
 
-    let acknowledged = world.runtime.block_on(application.stop()).len();
+    let acknowledged = runtime().block_on(application.stop()).len();
     until("the session to end", PATIENCE, || {
         fra.sql("SELECT pid FROM pg_stat_activity WHERE usename = 'app'").is_empty()
     });
@@ -83,7 +84,7 @@ fn a_superuser_that_is_declared_as_the_application() {
     let Some([fra, ams]) = postgres(&[]) else { return };
     fra.sql("ALTER ROLE app SUPERUSER");
     let setup = Setup { options: "application: {roles: [app]}", ..Setup::default() };
-    let world = World::postgres(&[&fra, &ams], setup);
+    let world = Replicated::postgres(&[&fra, &ams], setup);
     postgres_refuses(&world, [&fra, &ams], "app");
 
     fra.sql("ALTER ROLE app NOSUPERUSER");
@@ -103,7 +104,7 @@ fn an_enabled_subscription() {
     fra.sql(&format!(
         "CREATE SUBSCRIPTION price_feed CONNECTION '{source}' PUBLICATION prices WITH (copy_data = false)"
     ));
-    let world = World::postgres(&[&fra, &ams], Setup::default());
+    let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     postgres_refuses(&world, [&fra, &ams], "price_feed");
 
     publisher.sql("INSERT INTO prices VALUES (1)");
@@ -128,7 +129,7 @@ fn a_running_event_scheduler() {
         "CREATE EVENT shop.tick ON SCHEDULE EVERY 1 SECOND DO INSERT INTO shop.orders (note) VALUES (UUID());
          SET GLOBAL event_scheduler = ON",
     );
-    let world = World::mariadb(&[&fra, &ams], Setup::default());
+    let world = Replicated::mariadb(&[&fra, &ams], Setup::default());
     mariadb_refuses(&world, [&fra, &ams], "event_scheduler");
 
     fra.sql("SET GLOBAL event_scheduler = OFF");
@@ -146,7 +147,7 @@ fn a_filtered_replica() {
     fra.sql("INSERT INTO shop.orders (note) VALUES ('filtered')");
     fra.wait_for(&ams);
     assert!(ams.notes().is_empty());
-    let world = World::mariadb(&[&fra, &ams], Setup::default());
+    let world = Replicated::mariadb(&[&fra, &ams], Setup::default());
     mariadb_refuses(&world, [&fra, &ams], "orders");
 }
 
@@ -156,7 +157,7 @@ fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
     let Some(kind) = Kind::mariadb() else { return };
     let [fra, ams] = Server::pair(&kind);
     fra.sql("CREATE TABLE shop.prices ENGINE = MyISAM SELECT seq AS id, 0 AS cents FROM shop.seq_1_to_40");
-    let world = World::mariadb(&[&fra, &ams], Setup::default());
+    let world = Replicated::mariadb(&[&fra, &ams], Setup::default());
     let login = |sql: &str| {
         let mut client = kind.program("mariadb", "mysql");
         client.args([

@@ -8,7 +8,8 @@ use pointsman_workflow::{DatabaseOp, Op, Outcome};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
-use super::world::{Setup, World, is_fenced, postgres};
+use crate::common::deployment::runtime;
+use crate::common::replicated::{Replicated, Setup, is_fenced, postgres};
 use crate::database::{PROMOTE, Pair, applied, apply, unasked};
 
 /// Takes the port of a dead server, and closes every connection without an answer, which counts as a refusal. Returns
@@ -38,9 +39,9 @@ fn a_triggered_promotion_tries_the_dead_writer_once() {
     let setup = Setup { options: "interval: 3s", triggers: &["fra"], ..Setup::default() };
     // Without TLS the first message of a connection is the login.
     let members = [&fra, &ams].map(|server| format!("{} user=pointsman sslmode=disable", server.place()));
-    let world = World::start("postgres", &members, "", setup);
+    let world = Replicated::with_members("postgres", &members, "", setup);
     fra.kill();
-    let logins = world.runtime.block_on(refuse(fra.port));
+    let logins = runtime().block_on(refuse(fra.port));
     world.asks();
     assert_eq!(logins(), 1);
 }

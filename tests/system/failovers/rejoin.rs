@@ -9,13 +9,14 @@ use std::time::Duration;
 use pointsman_test_support::times;
 use serde_json::Value;
 
-use super::world::{
-    DEMOTE, DIAL, PATIENCE, PROMOTE, Setup, World, disconnect, has_succeeded, insert, is_fenced, is_standby,
-    names, orders, postgres, question, set,
-};
 use crate::common::database_host::{DatabaseHost, GRANTS};
+use crate::common::deployment::runtime;
 use crate::common::postgres::{Postgres, query};
-use crate::common::{ports, until};
+use crate::common::replicated::{
+    DEMOTE, DIAL, PROMOTE, Replicated, Setup, disconnect, has_succeeded, insert, is_fenced, is_standby,
+    names, obligations, orders, postgres, question, set,
+};
+use crate::common::{PATIENCE, ports, until};
 
 pub(super) const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
 pub(super) const ON_RETURN: &str =
@@ -29,7 +30,7 @@ pub(super) fn rejoin_stage(more: &str) -> String {
 }
 
 /// A daemon with the workflows `failover` and `rejoin`, and an agent for each server.
-pub(super) fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (World, [DatabaseHost; N]) {
+pub(super) fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (Replicated, [DatabaseHost; N]) {
     start_when(servers, "", stage)
 }
 
@@ -37,7 +38,7 @@ pub(super) fn start_when<const N: usize>(
     servers: &[Postgres; N],
     when: &str,
     stage: &str,
-) -> (World, [DatabaseHost; N]) {
+) -> (Replicated, [DatabaseHost; N]) {
     servers[0].sql(GRANTS);
     servers[1..].iter().for_each(|standby| servers[0].wait_for(standby));
     let hosts = servers.each_ref().map(DatabaseHost::start);
@@ -49,12 +50,12 @@ pub(super) fn start_when<const N: usize>(
         other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
-    (World::postgres(&servers.each_ref(), setup), hosts)
+    (Replicated::postgres(&servers.each_ref(), setup), hosts)
 }
 
 /// Starts the rejoin of a region, and waits until it is over or needs an operator.
 #[track_caller]
-pub(super) fn rejoin(world: &World, region: &str, writer: &str) -> Value {
+pub(super) fn rejoin(world: &Replicated, region: &str, writer: &str) -> Value {
     let earlier = world.execution();
     world.order(&["workflow", "run", "rejoin", "--from", writer, "--to", region]);
     world.settled_after(&earlier)
@@ -67,7 +68,7 @@ pub(super) fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
 }
 
 #[track_caller]
-pub(super) fn approve(world: &World) -> Value {
+pub(super) fn approve(world: &Replicated) -> Value {
     world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
     until("the rejoin to end", PATIENCE * 2, || world.execution()["ended"].is_string());
     world.execution()
@@ -83,7 +84,7 @@ pub(super) fn assert_follows(standby: &Postgres, writer: &Postgres) {
 }
 
 /// `fra` commits three transactions that `ams` lacks and fails, and `ams` takes over.
-fn fail_with_loss(world: &World, fra: &mut Postgres, ams: &Postgres) {
+fn fail_with_loss(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
     disconnect(ams);
     (0..3).for_each(|_| drop(insert(fra, 10).unwrap()));
     fra.kill();
@@ -94,9 +95,9 @@ fn fail_with_loss(world: &World, fra: &mut Postgres, ams: &Postgres) {
     insert(ams, 1).unwrap();
 }
 
-fn return_fenced(world: &World, fra: &mut Postgres) {
+fn return_fenced(world: &Replicated, fra: &mut Postgres) {
     fra.start();
-    until("the old writer to be fenced", PATIENCE, || super::world::obligations(&world.daemon).is_empty());
+    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
     assert!(is_fenced(fra));
 }
 
@@ -121,11 +122,11 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.ready(0);
-    let (mut acknowledged, _runtime) = (0, world.runtime.enter());
+    let (mut acknowledged, _runtime) = (0, runtime().enter());
     for turn in 0..times(2) as usize {
         let (old, new) = (turn % 2, 1 - turn % 2);
         let (before, after) = (servers[old].writer("app"), servers[new].writer("app"));
-        world.runtime.block_on(before.until_acknowledged(5));
+        runtime().block_on(before.until_acknowledged(5));
         world.until_seen_as_writer(&servers[old]);
         until("the target to be healthy", PATIENCE, || world.daemon.health(REGIONS[new]) == "healthy");
         world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
@@ -133,8 +134,7 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         let execution = world.settled();
         assert_eq!(world.answer(), REGIONS[new]);
         assert_eq!((output(&execution, "method"), hosts[old].kept()), ("repoint", vec![]));
-        acknowledged +=
-            world.runtime.block_on(async { before.stop().await.len() + after.stop().await.len() });
+        acknowledged += runtime().block_on(async { before.stop().await.len() + after.stop().await.len() });
         assert_follows(&servers[old], &servers[new]);
         assert!(orders(&servers[old]) > acknowledged + turn);
     }
@@ -147,7 +147,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
     let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
-    let _runtime = world.runtime.enter();
+    let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
         let (old, new) = (turn % 2, 1 - turn % 2);
         // Each load numbers its notes from 1.
@@ -155,13 +155,13 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
         servers[old].wait_for(&servers[new]);
         world.until_seen_as_writer(&servers[old]);
         let load = servers[old].writer("app");
-        world.runtime.block_on(load.until_acknowledged(5));
+        runtime().block_on(load.until_acknowledged(5));
         if turn % 3 == 0 {
             disconnect(&servers[new]);
-            world.runtime.block_on(load.until_acknowledged(load.acknowledged() + 5));
+            runtime().block_on(load.until_acknowledged(load.acknowledged() + 5));
         }
         assert!(hosts[old].control(servers[old].data(), &["stop", "-m", "immediate"]));
-        let acknowledged = world.runtime.block_on(load.stop());
+        let acknowledged = runtime().block_on(load.stop());
         world.order(&[
             "workflow",
             "run",
@@ -336,7 +336,7 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
     assert_eq!(output(&approve(&world), "saved_transactions"), "3");
     assert_follows(fra, ams);
     assert_eq!(saved_orders(&hosts[0]), "30|t");
-    until("the obligation to be met", PATIENCE, || super::world::obligations(&world.daemon).is_empty());
+    until("the obligation to be met", PATIENCE, || obligations(&world.daemon).is_empty());
 }
 
 #[test]

@@ -8,18 +8,19 @@ use pointsman_test_support::times;
 use serde_json::Value;
 
 use super::rejoin::{ON_RETURN, REGIONS, approve, output, rejoin, rejoin_stage};
-use super::world::{
-    DEMOTE, DIAL, PATIENCE, PROMOTE, Setup, World, has_succeeded, names, obligations, question,
-};
+use crate::common::deployment::runtime;
 use crate::common::mysql_host::MysqlHost;
 use crate::common::mysql_pair::{Kind, Server};
-use crate::common::until;
+use crate::common::replicated::{
+    DEMOTE, DIAL, PROMOTE, Replicated, Setup, has_succeeded, names, obligations, question,
+};
+use crate::common::{PATIENCE, until};
 
 const NOTES: &str = "SELECT note FROM shop.orders";
 
 /// Two servers with their agents, and a daemon with the workflows `failover` and `rejoin`. Dropped in this order.
 struct Pair {
-    world: World,
+    world: Replicated,
     hosts: [MysqlHost; 2],
     servers: [Server; 2],
 }
@@ -35,7 +36,7 @@ fn start(kind: Option<Kind>, when: &str, stage: &str) -> Option<Pair> {
         other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
-    Some(Pair { world: World::mariadb(&servers.each_ref(), setup), hosts, servers })
+    Some(Pair { world: Replicated::mariadb(&servers.each_ref(), setup), hosts, servers })
 }
 
 fn single_attempt(more: &str) -> String {
@@ -140,7 +141,7 @@ impl Pair {
 fn unattended_cycles(kind: Option<Kind>) {
     let Some(pair) = start(kind, ON_RETURN, &rejoin_stage("lost_commits: save")) else { return };
     let Pair { world, hosts, servers } = &pair;
-    let _runtime = world.runtime.enter();
+    let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
         let (old, new) = (turn % 2, 1 - turn % 2);
         // Each load numbers its notes from 1.
@@ -148,16 +149,16 @@ fn unattended_cycles(kind: Option<Kind>) {
         servers[old].wait_for(&servers[new]);
         pair.until_seen_as_writer(old);
         let (before, after) = (servers[old].writer(), servers[new].writer());
-        world.runtime.block_on(before.until_acknowledged(5));
+        runtime().block_on(before.until_acknowledged(5));
         let has_loss = turn % 3 != 2;
         if has_loss {
             servers[new].sql("STOP REPLICA IO_THREAD");
             // At least one of these rows is written after the replica has stopped.
             let rows = servers[old].notes().len();
-            world.runtime.block_on(before.until_acknowledged(rows + 5));
+            runtime().block_on(before.until_acknowledged(rows + 5));
         }
         hosts[old].run("crash");
-        let mut acknowledged = world.runtime.block_on(before.stop());
+        let mut acknowledged = runtime().block_on(before.stop());
         pair.fail_over(old);
 
         pair.return_fenced(old);
@@ -166,7 +167,7 @@ fn unattended_cycles(kind: Option<Kind>) {
                 servers[old].try_sql("SHOW REPLICA STATUS").is_ok_and(|it| it.contains("|Yes|Yes|"));
             is_connected && world.execution()["ended"].is_string()
         });
-        acknowledged.extend(world.runtime.block_on(after.stop()));
+        acknowledged.extend(runtime().block_on(after.stop()));
         assert_follows(&servers[old], &servers[new]);
         // A server without commits of its own is repointed when it is fenced, and needs no rejoin.
         let execution = world.execution();

@@ -11,11 +11,13 @@ use std::time::Duration;
 use pointsman_test_support::times;
 use serde_json::Value;
 
-use super::world::{DEMOTE, DIAL, PROMOTE, Setup, World, has_succeeded, names, obligations, question};
 use crate::common::database_host::GRANTS;
 use crate::common::patroni::Region;
 use crate::common::patroni_host::PatroniHost;
 use crate::common::postgres::{ROLES, query};
+use crate::common::replicated::{
+    DEMOTE, DIAL, PROMOTE, Replicated, Setup, has_succeeded, names, obligations, question,
+};
 use crate::common::until;
 
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -44,7 +46,7 @@ fn daemon(
     patroni: &str,
     when: &str,
     (spec, attempts): (&str, u32),
-) -> World {
+) -> Replicated {
     let members = servers.map(|hosts| {
         hosts.iter().map(|host| format!("host={host} user=pointsman")).collect::<Vec<_>>().join(";")
     });
@@ -61,12 +63,12 @@ fn daemon(
         other_workflow: Some(("rejoin", when, &stage)),
         ..Setup::default()
     };
-    World::start("postgres", &members, "", setup)
+    Replicated::with_members("postgres", &members, "", setup)
 }
 
 /// Two regions with two members each. The agent of `fra` is not on the host of its first leader.
 struct Regions {
-    world: World,
+    world: Replicated,
     hosts: [PatroniHost; 2],
     clusters: [Region; 2],
 }

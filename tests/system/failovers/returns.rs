@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use super::world::{PATIENCE, Setup, World, has_succeeded, is_fenced, obligations, postgres};
-use crate::common::until;
+use crate::common::replicated::{Replicated, Setup, has_succeeded, is_fenced, obligations, postgres};
+use crate::common::{PATIENCE, until};
 
 const PROTECTED: &str = "pointsman_database_protected{cluster=\"db\"}";
 const SINCE: &str = "pointsman_database_unprotected_timestamp_seconds{cluster=\"db\"}";
 
 /// Adds a workflow that the return of `fra` starts. After an approval it writes its two regions to the file `rejoined`.
-pub fn add_rejoin(world: &World) {
+pub fn add_rejoin(world: &Replicated) {
     let script =
         format!("echo ${{activate}} ${{deactivate}} >> {}/rejoined", world.daemon.directory().display());
     let workflow = format!(
@@ -26,7 +26,7 @@ stages:
 }
 
 #[track_caller]
-fn until_protection(world: &World, field: &str, expected: impl Into<Value>) -> Value {
+fn until_protection(world: &Replicated, field: &str, expected: impl Into<Value>) -> Value {
     let (mut view, expected) = (Value::Null, expected.into());
     until(&format!("`{field}` to be {expected}"), PATIENCE, || {
         view = world.daemon.get("/v1/status")["protection"][0].clone();
@@ -38,7 +38,7 @@ fn until_protection(world: &World, field: &str, expected: impl Into<Value>) -> V
 #[test]
 fn a_returned_writer_starts_a_workflow_once_and_protects_the_database_when_it_follows() {
     let Some([mut fra, ams]) = postgres(&[]) else { return };
-    let mut world = World::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let mut world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     add_rejoin(&world);
     until_protection(&world, "protected", true);
     assert_eq!(world.daemon.metric(PROTECTED), Some(1.0));
@@ -50,7 +50,8 @@ fn a_returned_writer_starts_a_workflow_once_and_protects_the_database_when_it_fo
     let since = until_protection(&world, "reason", "no_standby")["since"].clone();
     let seconds = since.as_str().unwrap().parse::<pointsman_base::Timestamp>().unwrap().as_second();
     assert_eq!([PROTECTED, SINCE].map(|name| world.daemon.metric(name)), [Some(0.0), Some(seconds as f64)]);
-    assert!(world.cli(&["status"]).out.contains("`db` has been unprotected for"));
+    assert!(world.daemon.status().protection[0].since.is_some());
+    world.daemon.until_problem("unprotected", Some("db"));
     assert_eq!(world.execution()["id"], failover["id"]);
 
     fra.start();

@@ -4,9 +4,9 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::world::{PATIENCE, Setup, World, insert, is_standby, names, orders, postgres, set};
 use crate::common::postgres::Postgres;
-use crate::common::{Program, lacks, until};
+use crate::common::replicated::{Replicated, Setup, insert, is_standby, names, orders, postgres, set};
+use crate::common::{PATIENCE, Program, lacks, until};
 
 fn unattended() -> Setup<'static> {
     let options = "unreachable_writer: promote";
@@ -55,8 +55,8 @@ fn a_full_disk_at_the_writer() {
     let Some(server) = restart_on_a_full_disk(&mut fra) else { return };
     let refused = insert(&fra, 1).unwrap_err();
     assert!(refused.contains("No space left"), "{refused}");
-    let world = World::postgres(&[&fra, &ams], unattended());
-    world.shops[0].set_healthy(false);
+    let world = Replicated::postgres(&[&fra, &ams], unattended());
+    world.target("fra").set_healthy(false);
 
     assert_eq!(world.settled()["state"], "paused");
     let shown = world.describe("show").to_lowercase();
@@ -73,7 +73,7 @@ fn a_full_disk_at_the_writer() {
 fn a_query_that_blocks_replay() {
     let Some([mut fra, ams]) = postgres(&[]) else { return };
     set(&ams, "max_standby_streaming_delay", "-1");
-    let world = World::postgres(&[&fra, &ams], unattended());
+    let world = Replicated::postgres(&[&fra, &ams], unattended());
     let _report = ams.psql("BEGIN; SELECT count(*) FROM orders; SELECT pg_sleep(600)");
     let sleeper = || ams.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
     until("the report to hold its lock", PATIENCE, || !sleeper().is_empty());

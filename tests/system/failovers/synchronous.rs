@@ -1,11 +1,11 @@
 //! Moves of PostgreSQL with `synchronous_standby_names`.
 
 use super::rejoin::{ON_RETURN, assert_follows, rejoin_stage, start_when};
-use super::world::{
-    PATIENCE, Setup, World, has_succeeded, insert, is_fenced, is_standby, names, obligations, postgres, set,
-};
 use crate::common::postgres::Postgres;
-use crate::common::until;
+use crate::common::replicated::{
+    Replicated, Setup, has_succeeded, insert, is_fenced, is_standby, names, obligations, postgres, set,
+};
+use crate::common::{PATIENCE, until};
 
 const SETTING: &str = "synchronous_standby_names";
 const MAY_LOWER: &str = "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman;
@@ -16,7 +16,7 @@ fn wait_for_standbys(servers: &[Postgres], setting: &str) {
     servers.iter().for_each(|server| set(server, SETTING, setting));
 }
 
-fn successes(world: &World, workflow: &str) -> usize {
+fn successes(world: &Replicated, workflow: &str) -> usize {
     let all = world.daemon.get("/v1/executions");
     all.as_array().unwrap().iter().filter(|it| it["workflow"] == workflow && has_succeeded(it)).count()
 }
@@ -65,7 +65,7 @@ fn the_old_writer_is_fenced_although_the_promotion_cannot_be_verified() {
     let Some(mut servers) = postgres::<2>(&[]) else { return };
     set(&servers[1], SETTING, "fra2");
     let world =
-        World::postgres(&servers.each_ref(), Setup { single_attempt: Some("20s"), ..Setup::default() });
+        Replicated::postgres(&servers.each_ref(), Setup { single_attempt: Some("20s"), ..Setup::default() });
     let [fra, ams] = &mut servers;
     fra.kill();
     world.start_move();

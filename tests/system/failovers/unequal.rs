@@ -3,9 +3,11 @@
 use std::fs;
 
 use super::rejoin::{ON_RETURN, assert_follows, output, rejoin, rejoin_stage, start};
-use super::world::{PATIENCE, Setup, World, has_succeeded, insert, is_standby, names, postgres, set};
 use crate::common::database_host::{DatabaseHost, GRANTS};
-use crate::common::until;
+use crate::common::replicated::{
+    Replicated, Setup, disconnect, has_succeeded, insert, is_standby, names, postgres, set,
+};
+use crate::common::{PATIENCE, until};
 
 #[test]
 fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
@@ -56,10 +58,14 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
     let stage = stage.replace("${activate}", "${activate}*");
     let setup = Setup { more: &more, other_workflow: Some(("rejoin", &when, &stage)), ..Setup::default() };
     let member = |server: &crate::common::postgres::Postgres| format!("{} user=pointsman", server.place());
-    let world =
-        World::start("postgres", &[format!("{};{}", member(&fra), member(&second)), member(&ams)], "", setup);
+    let world = Replicated::with_members(
+        "postgres",
+        &[format!("{};{}", member(&fra), member(&second)), member(&ams)],
+        "",
+        setup,
+    );
     // Both servers in fra get a commit that ams lacks.
-    super::world::disconnect(&ams);
+    disconnect(&ams);
     insert(&fra, 1).unwrap();
     fra.wait_for(&second);
     fra.kill();
@@ -71,7 +77,7 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
     assert_eq!(output(&world.settled(), "saved").split(", ").count(), 2);
     [&fra, &second].into_iter().for_each(|standby| assert_follows(standby, &ams));
 
-    super::world::disconnect(&second);
+    disconnect(&second);
     let address = second.target().address.to_string();
     until("the alert", PATIENCE, || {
         let status = world.daemon.get("/v1/status");

@@ -11,7 +11,7 @@ use pointsman_io::Clock;
 use pointsman_store::Reader;
 use pointsman_wire::{Message, Name, RecordType, ask};
 
-use super::{BLOG, PATIENCE, WWW, World, explain, moment, run};
+use super::{BLOG, PATIENCE, WWW, explain, moment, run, start};
 use crate::common::client::{Answer, Client, Seen};
 use crate::common::daemon::{Daemon, complete};
 use crate::common::{now, until};
@@ -34,12 +34,12 @@ fn causes(daemon: &Daemon, at: Timestamp) -> Vec<Topic> {
     explain(daemon, WWW, at).answer.unwrap().causes.iter().map(|entry| entry.topic).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
+#[test]
+fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
     let before_start = moment();
-    let mut world = World::start("explain-at").await;
+    let mut site = start("explain-at");
     let (began, began_at) = (now(), Clock.now().wall);
-    let client = Client::start(world.dns, &[WWW, BLOG]);
+    let client = Client::start(site.address("dns"), &[WWW, BLOG]);
     let serves = |last: u8| {
         let is_served =
             || matches!(client.newest(WWW), Some(Answer::Address(it, _)) if it.octets()[3] == last);
@@ -48,37 +48,37 @@ async fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
         moment()
     };
     let at_first = serves(1);
-    world.eu.set_healthy(false);
+    site.target("eu").set_healthy(false);
     let flipped = serves(2);
-    world.eu.set_healthy(true);
+    site.target("eu").set_healthy(true);
     serves(1);
-    run(&world.daemon, "dial www us=100 --reason test");
+    run(&site.daemon, "dial www us=100 --reason test");
     let dialled = serves(2);
-    world.edit("us: 192.0.2.2}", "us: 192.0.2.22}");
-    world.edit("max: 30s", "max: 7s");
-    world.edit("  blog:", "  #");
-    run(&world.daemon, "reload");
+    site.daemon.edit("us: 192.0.2.2}", "us: 192.0.2.22}");
+    site.daemon.edit("max: 30s", "max: 7s");
+    site.daemon.edit("  blog:", "  #");
+    run(&site.daemon, "reload");
     let reloaded = serves(22);
     // A new region changes the positions of the others.
-    world.edit("regions:\n", "regions:\n  aa: {}\n");
-    run(&world.daemon, "reload");
+    site.daemon.edit("regions:\n", "regions:\n  aa: {}\n");
+    run(&site.daemon, "reload");
     serves(22);
-    run(&world.daemon, "dial www --release --reason test");
+    run(&site.daemon, "dial www --release --reason test");
     serves(1);
-    world.daemon.stop();
+    site.daemon.stop();
     let stopped = moment();
-    world.edit("eu: 192.0.2.1,", "eu: 192.0.2.21,");
-    world.daemon.start();
+    site.daemon.edit("eu: 192.0.2.1,", "eu: 192.0.2.21,");
+    site.daemon.start();
     serves(21);
-    run(&world.daemon, "region drain eu --expires 1h --reason test");
+    run(&site.daemon, "region drain eu --expires 1h --reason test");
     let drained = serves(22);
     let seen = client.stop();
-    run(&world.daemon, "region release eu --reason test");
-    world.daemon.kill();
+    run(&site.daemon, "region release eu --reason test");
+    site.daemon.kill();
     let killed = moment();
-    world.daemon.start();
+    site.daemon.start();
 
-    let daemon = &world.daemon;
+    let daemon = &site.daemon;
     let mut compared = BTreeSet::new();
     for name in [WWW, BLOG] {
         let seen: Vec<&Seen> = seen.iter().filter(|seen| seen.name == name).collect();

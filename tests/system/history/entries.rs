@@ -6,30 +6,28 @@ use pointsman_decide::history::Topic::{
 };
 use pointsman_decide::history::precise;
 
-use super::{World, history, owners, run, run_and_approve, topics};
+use super::{history, owners, run, run_and_approve, start, topics};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn lists_what_happened_and_filters_by_facts() {
-    let mut world = World::start("history").await;
-    world.eu.set_healthy(false);
-    world.until_health("unreachable");
-    world.eu.set_healthy(true);
-    world.until_health("healthy");
+#[test]
+fn lists_what_happened_and_filters_by_facts() {
+    let mut site = start("history");
+    site.fail("eu");
+    site.recover("eu");
     // The reasons name other regions and services, which must not count.
-    run(&world.daemon, "region hold ap --expires 1h --owner ada --reason eu");
-    run(&world.daemon, "region release ap --owner bob --reason www");
-    run(&world.daemon, "dial www us=100 --owner cid --reason blog");
-    run(&world.daemon, "dial www --release --owner cid --reason two\nlines\x1b[2J");
-    run_and_approve(&world.daemon);
-    run(&world.daemon, "reload");
-    world.edit("mode: act", "mode: wrong");
-    assert_eq!(world.daemon.cli(&["reload"]).code, Some(1));
-    world.edit("mode: wrong", "mode: act");
-    let before = history(&world.daemon, "");
-    world.daemon.kill();
-    world.daemon.start();
+    run(&site.daemon, "region hold ap --expires 1h --owner ada --reason eu");
+    run(&site.daemon, "region release ap --owner bob --reason www");
+    run(&site.daemon, "dial www us=100 --owner cid --reason blog");
+    run(&site.daemon, "dial www --release --owner cid --reason two\nlines\x1b[2J");
+    run_and_approve(&site.daemon);
+    run(&site.daemon, "reload");
+    site.daemon.edit("mode: act", "mode: wrong");
+    assert_eq!(site.daemon.cli(&["reload"]).code, Some(1));
+    site.daemon.edit("mode: wrong", "mode: act");
+    let before = history(&site.daemon, "");
+    site.daemon.kill();
+    site.daemon.start();
 
-    let daemon = &world.daemon;
+    let daemon = &site.daemon;
     let all = history(daemon, "");
     assert_eq!(all.entries[..before.entries.len()], before.entries);
     assert_eq!((all.recorded_from, all.pruned, all.omitted), (Some(all.entries[0].at), false, 0));

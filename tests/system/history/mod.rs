@@ -4,7 +4,6 @@
 mod answers;
 mod entries;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
@@ -12,64 +11,38 @@ use pointsman_decide::history::{History, Topic};
 use pointsman_decide::recording::PastView;
 use pointsman_io::Clock;
 
-use crate::common::daemon::{Daemon, complete};
-use crate::common::shop::Shop;
-use crate::common::{ports, until};
+use crate::common::daemon::Daemon;
+use crate::common::deployment::Deployment;
+use crate::common::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const WWW: &str = "www.gtm.example.com";
 const BLOG: &str = "blog.gtm.example.com";
 
 /// `www` fails over from `eu` to `us`, `blog` is only in `ap`, and the workflow `move` dials `shop` after an approval.
-struct World {
-    eu: Shop,
-    dns: SocketAddr,
-    daemon: Daemon,
-}
-
-impl World {
-    async fn start(name: &str) -> Self {
-        let dns = SocketAddr::from(([127, 0, 0, 1], ports::free_for_both()));
-        let mut world = Self { eu: Shop::start().await, dns, daemon: Daemon::prepare(name) };
-        let config = format!(
-            "\
-mode: act
-listen: {{dns: [\"{dns}\"], control: control.sock}}
-defaults: {{check: {{interval: 500ms, timeout: 450ms, fall: 2, rise: 2}}}}
-workflows: [{{file: move.yaml}}]
+const CONFIG: &str = r#"
+workflows: [{file: move.yaml}]
 regions:
-  eu: {{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}
-  us: {{layers: {{service: [{{exec: {{argv: [/bin/true], interval: 5s}}}}]}}}}
-  ap: {{}}
+  eu: {layers: {service: [{http: {url: "http://<eu>/healthz"}}]}}
+  us: {layers: {service: [{exec: {argv: [/bin/true], interval: 5s}}]}}
+  ap: {}
 services:
-  blog: {{names: [{BLOG}], policy: ap, answers: {{ap: 192.0.2.3}}}}
-  shop: {{names: [shop.gtm.example.com], switched_by: workflow, policy: {{failover: [eu, us]}}, \
-answers: {{eu: 192.0.2.11, us: 192.0.2.12}}}}
+  blog: {names: [blog.gtm.example.com], policy: ap, answers: {ap: 192.0.2.3}}
+  shop: {names: [shop.gtm.example.com], switched_by: workflow, policy: {failover: [eu, us]}, answers: {eu: 192.0.2.11, us: 192.0.2.12}}
   www:
-    names: [{WWW}]
-    policy: {{failover: [eu, us]}}
-    answers: {{eu: 192.0.2.1, us: 192.0.2.2}}
-    failback: {{auto: {{after: 4s}}}}
-    ttl: {{min: 1s, max: 30s}}
-",
-            world.eu.url("/healthz")
-        );
-        world.daemon.write("pointsman.yaml", &complete(&config));
-        world.daemon.write("move.yaml", ASKING_WORKFLOW);
-        world.daemon.start();
-        world.until_health("healthy");
-        world
-    }
+    names: [www.gtm.example.com]
+    policy: {failover: [eu, us]}
+    answers: {eu: 192.0.2.1, us: 192.0.2.2}
+    failback: {auto: {after: 4s}}
+    ttl: {min: 1s, max: 30s}
+"#;
 
-    fn until_health(&self, health: &str) {
-        until(&format!("eu to be {health}"), PATIENCE, || self.daemon.health("eu") == health);
-    }
-
-    fn edit(&self, from: &str, to: &str) {
-        let text = std::fs::read_to_string(self.daemon.config()).unwrap();
-        assert!(text.contains(from), "{from}");
-        self.daemon.write("pointsman.yaml", &text.replace(from, to));
-    }
+fn start(name: &str) -> Deployment {
+    let mut site = Deployment::new(name, &["eu"]);
+    site.configure(CONFIG);
+    site.write("move.yaml", ASKING_WORKFLOW);
+    site.start();
+    site
 }
 
 /// A workflow that waits for an approval, and then dials `shop`.
@@ -82,8 +55,7 @@ stages:
 /// Runs a command that must succeed.
 #[track_caller]
 fn run(daemon: &Daemon, command: &str) {
-    let said = daemon.cli(&command.split(' ').collect::<Vec<_>>());
-    assert!(said.succeeded(), "{command}: {said}");
+    daemon.run(&command.split(' ').collect::<Vec<_>>());
 }
 
 /// Runs `move` with an approval.

@@ -16,10 +16,8 @@ use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
 use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
-use crate::common::{Scratch, copy_directory, until};
-use crate::failovers::world::{
-    PATIENCE, disconnect, has_succeeded, insert, is_standby, obligations, question,
-};
+use crate::common::replicated::{disconnect, has_succeeded, insert, is_standby, obligations, question};
+use crate::common::{PATIENCE, Scratch, copy_directory, until};
 use crate::global_services::mock::Mock;
 use crate::released::replay;
 use crate::transfer::world::write_key;

@@ -12,11 +12,9 @@ use super::{Store, execution, pair, reserve, run};
 use crate::common::daemon::{Daemon, Said, at_time, binary, tested};
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
+use crate::common::replicated::{has_succeeded, insert, is_fenced, is_standby, obligations, question};
 use crate::common::update::Update;
-use crate::common::{Scratch, until};
-use crate::failovers::world::{
-    PATIENCE, has_succeeded, insert, is_fenced, is_standby, obligations, question,
-};
+use crate::common::{PATIENCE, Scratch, until};
 use crate::released::replay;
 use crate::transfer::world::write_key;
 use crate::updates::nsupdate;

@@ -8,11 +8,11 @@ use pointsman_decide::recording::GapKind;
 
 use crate::common::daemon::{Daemon, command_of, complete, tested};
 use crate::common::postgres::Postgres;
-use crate::common::{Program, Scratch, find_foreign, ports, until};
-use crate::failovers::returns::add_rejoin;
-use crate::failovers::world::{
-    DIAL, PATIENCE, Setup, World, disconnect, insert, is_fenced, is_standby, obligations, postgres,
+use crate::common::replicated::{
+    DIAL, Replicated, Setup, disconnect, insert, is_fenced, is_standby, obligations, postgres,
 };
+use crate::common::{PATIENCE, Program, Scratch, find_foreign, ports, until};
+use crate::failovers::returns::add_rejoin;
 use crate::history::{explain, history, moment, owners};
 
 /// The binary of fe94a44. `None`: it is not available; the reason was printed.
@@ -28,7 +28,7 @@ fn unattended() -> Setup<'static> {
 }
 
 /// The writer fails with more unreplicated log than may be lost. Returns the question.
-fn fail_with_a_loss(world: &World, fra: &mut Postgres, ams: &Postgres) -> String {
+fn fail_with_a_loss(world: &Replicated, fra: &mut Postgres, ams: &Postgres) -> String {
     disconnect(ams);
     insert(fra, 5000).unwrap();
     // The daemon records the writer's position once a second.
@@ -41,7 +41,7 @@ fn fail_with_a_loss(world: &World, fra: &mut Postgres, ams: &Postgres) -> String
 }
 
 /// One approval completes the failover, and the old writer is fenced when it returns.
-fn approve_and_fence(world: &World, fra: &mut Postgres, ams: &Postgres) {
+fn approve_and_fence(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
     world.order(&["workflow", "approve"]);
     world.succeeds("ams");
     insert(ams, 1).unwrap();
@@ -68,7 +68,7 @@ fn promote_through_an_agent(daemon: &Path, agent: &Path) {
         program: Some(daemon.to_owned()),
         ..unattended()
     };
-    let world = World::postgres(&[&fra, &ams], setup);
+    let world = Replicated::postgres(&[&fra, &ams], setup);
     world.ready(0);
     fail_with_a_loss(&world, &mut fra, &ams);
     approve_and_fence(&world, &mut fra, &ams);
@@ -93,7 +93,7 @@ fn a_released_daemon_promotes_through_this_agent() {
 fn a_pending_approval_survives_a_downgrade() {
     let Some(released) = released() else { return };
     let Some([mut fra, ams]) = postgres(&[]) else { return };
-    let mut world = World::postgres(&[&fra, &ams], unattended());
+    let mut world = Replicated::postgres(&[&fra, &ams], unattended());
     let question = fail_with_a_loss(&world, &mut fra, &ams);
     world.restart_as(released);
     let after = world.asks();
@@ -111,7 +111,8 @@ fn a_pending_approval_survives_a_downgrade() {
 fn two_obligations_survive_a_downgrade() {
     let Some(released) = released() else { return };
     let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
-    let mut world = World::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
+    let mut world =
+        Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
     fra.shut_down();
@@ -136,7 +137,7 @@ fn two_obligations_survive_a_downgrade() {
 fn the_execution_of_a_return_survives_a_downgrade() {
     let Some(released) = released() else { return };
     let Some([fra, ams]) = postgres(&[]) else { return };
-    let mut world = World::postgres(&[&fra, &ams], Setup::default());
+    let mut world = Replicated::postgres(&[&fra, &ams], Setup::default());
     let planned = world.move_to_ams();
     let without_trigger = std::fs::read_to_string(world.daemon.config()).unwrap();
     add_rejoin(&world);

@@ -86,8 +86,7 @@ async fn without_the_store_each_site_answers_and_none_starts_anything() {
     });
     assert!(world.sites[1].status().sites.iter().all(|site| !site.connected), "old reports are not shown");
     let drain = ["region", "drain", "us", "--expires", "1h", "--reason", "alone", "--even-if-empty"];
-    let said = world.sites[1].cli(&drain);
-    assert!(said.out.contains("the order applies only at fra1"), "{said}");
+    assert!(world.sites[1].expect_kind(&drain, "local").contains("fra1"));
     world.sites[1].cli(&["region", "release", "us", "--reason", "back"]);
     world.eu.set_healthy(false);
     until("every site to answer by its own checks", PATIENCE, || world.answers("shop") == ["us"; 3]);

@@ -8,8 +8,8 @@ use super::trio::{
 use super::world::PATIENCE;
 use crate::common::daemon::command_of;
 use crate::common::etcd::Etcd;
+use crate::common::replicated::{Replicated, Setup, is_fenced, obligations, postgres};
 use crate::common::until;
-use crate::failovers::world::{Setup, World, is_fenced, obligations, postgres};
 
 /// The site that remains. It has never led, so it has everything only as a copy.
 const LAST: usize = 1;
@@ -113,7 +113,7 @@ fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
         more: &store,
         ..Setup::default()
     };
-    let mut world = World::postgres(&[&fra, &ams], setup);
+    let mut world = Replicated::postgres(&[&fra, &ams], setup);
     // Orders make the site's own journal longer than the shared one will be.
     for _ in 0..10 {
         world.order(&["region", "drain", "ams", "--expires", "1h"]);

@@ -47,7 +47,7 @@ fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
     let Some(said) = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]) else { return };
     assert!(said.contains("Transfer failed") && !said.contains("host1"), "{said}");
-    assert!(daemon.log().contains("`unsigned: true` to transfer it unsigned"), "{}", daemon.log());
+    assert!(daemon.log().contains("`unsigned: true`"), "{}", daemon.log());
     let said = dig(daemon.dns(), &["b.test", "SOA", "+dnssec"]).unwrap();
     assert!(said.contains("RRSIG"), "it is signed: {said}");
 

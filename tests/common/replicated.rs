@@ -1,20 +1,17 @@
-//! A daemon that moves the writer of one database between the regions `fra`, `ams` and `lon`.
+//! The fixture for a replicated database: a daemon that moves the writer of `db` between
+//! the regions `fra`, `ams` and `lon`.
 
-use std::fmt::Write as _;
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde_json::Value;
-use tokio::runtime::Runtime;
 
-use crate::common::daemon::{Daemon, Said, command_of, complete, tested};
-use crate::common::mysql_pair::Server;
-use crate::common::postgres::{Postgres, query};
-use crate::common::shop::Shop;
-use crate::common::until;
+use super::daemon::{Daemon, Said, command_of, tested, with_defaults};
+use super::deployment::Deployment;
+use super::mysql_pair::Server;
+use super::postgres::{Postgres, query};
+use super::{PATIENCE, until};
 
-/// Timeout for everything that a test waits for.
-pub const PATIENCE: Duration = Duration::from_secs(45);
 const REGIONS: [&str; 3] = ["fra", "ams", "lon"];
 
 /// What differs between tests.
@@ -30,7 +27,7 @@ pub struct Setup<'a> {
     pub single_attempt: Option<&'a str>,
     /// The name, the triggers and the only stage of a second workflow.
     pub other_workflow: Option<(&'a str, &'a str, &'a str)>,
-    /// Further top-level keys of the configuration.
+    /// Further top-level keys of the configuration, as for [`Deployment::configure`].
     pub more: &'a str,
     /// The daemon's binary; by default the one under test.
     pub program: Option<PathBuf>,
@@ -40,27 +37,33 @@ pub const PROMOTE: &str = "promote: {agent: database, spec: {cluster: db, role: 
 pub const DIAL: &str = "dial: {agent: dial, spec: {service: shop}}";
 pub const DEMOTE: &str = "demote: {agent: database, spec: {cluster: db, role: reader}}";
 
-pub struct World {
-    pub daemon: Daemon,
-    /// The web server of each region. The first one also receives the channel's messages.
-    pub shops: Vec<Shop>,
-    pub runtime: Runtime,
+/// A running [`Deployment`] with the cluster `db`, the workflow `failover`, and a channel to the target of `fra`. The
+/// test owns the database servers, so that it can stop and start them.
+pub struct Replicated {
+    deployment: Deployment,
     program: PathBuf,
+}
+
+impl Deref for Replicated {
+    type Target = Deployment;
+
+    fn deref(&self) -> &Deployment {
+        &self.deployment
+    }
+}
+
+impl DerefMut for Replicated {
+    fn deref_mut(&mut self) -> &mut Deployment {
+        &mut self.deployment
+    }
 }
 
 /// A primary with these settings, and standbys that stream from it. `None`: PostgreSQL is not installed.
 pub fn postgres<const N: usize>(settings: &[&str]) -> Option<[Postgres; N]> {
-    let mut servers = vec![Postgres::primary_with(REGIONS[0], settings)?];
+    let primary = Postgres::primary_with(REGIONS[0], settings)?;
     // With the default, `workflow ready` would name every standby in its advice on this setting.
-    set(&servers[0], "wal_receiver_timeout", "10s");
-    for region in &REGIONS[1..N] {
-        servers.push(servers[0].standby(region));
-    }
-    until("the standbys to stream", PATIENCE, || {
-        servers[0].sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
-            == (N - 1).to_string()
-    });
-    servers.try_into().ok()
+    set(&primary, "wal_receiver_timeout", "10s");
+    Some(primary.with_standbys(&REGIONS[1..N]))
 }
 
 /// Changes a setting of a running server.
@@ -119,11 +122,11 @@ pub fn obligations(daemon: &Daemon) -> Vec<String> {
     regions
 }
 
-impl World {
+impl Replicated {
     /// Starts a daemon for these servers, one in each region.
     pub fn postgres(servers: &[&Postgres], setup: Setup) -> Self {
         let members: Vec<_> = servers.iter().map(|it| format!("{} user=pointsman", it.place())).collect();
-        Self::start("postgres", &members, "", setup)
+        Self::with_members("postgres", &members, "", setup)
     }
 
     pub fn mariadb(servers: &[&Server], setup: Setup) -> Self {
@@ -135,50 +138,40 @@ impl World {
             servers[0].password_file("apples"),
             servers[0].password_file("copy"),
         );
-        Self::start("mysql", &members, &logins, setup)
+        Self::with_members("mysql", &members, &logins, setup)
     }
 
     /// Each of `members` lists the servers of one region, separated by semicolons.
-    pub(super) fn start(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.unwrap();
-        let shops: Vec<_> = members.iter().map(|_| runtime.block_on(Shop::start())).collect();
-        let (mut across, mut regions, mut answers) = (String::new(), String::new(), String::new());
-        for (n, (member, shop)) in members.iter().zip(&shops).enumerate() {
-            let (region, page) = (REGIONS[n], shop.url("/healthz"));
-            let layers = format!("{{service: [{{http: {{url: {page:?}}}}}], quorum: [db]}}");
-            write!(across, "{region}: {:?}, ", member.split(';').collect::<Vec<_>>()).unwrap();
-            write!(regions, "{region}: {{layers: {layers}}}, ").unwrap();
-            write!(answers, "{region}: 192.0.2.{n}, ").unwrap();
-        }
+    pub fn with_members(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
+        let deployment = Deployment::new("failovers", &REGIONS[..members.len()]);
+        let across = REGIONS
+            .iter()
+            .zip(members)
+            .map(|(region, member)| format!("{region}: {:?}, ", Vec::from_iter(member.split(';'))));
+        let across = String::from_iter(across);
         let trigger = |region| format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s}}");
         let triggers: Vec<_> = setup.triggers.iter().map(trigger).collect();
         let when =
             if triggers.is_empty() { String::new() } else { format!("when: [{}]", triggers.join(", ")) };
-        let (order, channel) = (REGIONS[..members.len()].join(", "), shops[0].url("/told"));
         let Setup { options, more, .. } = setup;
         let other = setup
             .other_workflow
             .map(|(name, when, _)| format!(", {{file: {name}.yaml, {when}}}"))
             .unwrap_or_default();
-        let configuration = format!(
-            "\
-mode: act
-defaults: {{check: {{interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}}}
-clusters:
+        let clusters = format!(
+            "
   db:
-    {product}: {{across: {{{across}}}, password: {{file: password}}, time_to_truth: 2s, {logins}{options}}}
-regions: {{{regions}}}
-services:
-  shop:
-    names: [shop.gtm.example.com]
-    policy: {{failover: [{order}]}}
-    switched_by: workflow
-    answers: {{{answers}}}
-workflows: [{{file: failover.yaml, {when}}}{other}]
-channels: {{on-call: {{webhook: {{url: {channel:?}}}}}}}
-{more}"
+    {product}: {{across: {{{across}}}, password: {{file: password}}, time_to_truth: 2s, {logins}{options}}}"
         );
+        let defaults = [
+            ("defaults", "{check: {interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}"),
+            ("clusters", &clusters),
+            ("regions", &deployment.regions_with(", quorum: [db]")),
+            ("services", &deployment.shop_with(&["switched_by: workflow"])),
+            ("workflows", &format!("[{{file: failover.yaml, {when}}}{other}]")),
+            ("channels", "{on-call: {webhook: {url: \"http://<fra>/told\"}}}"),
+        ];
+        deployment.configure(&with_defaults(more, &defaults));
         let (limit, attempts) = setup.single_attempt.map_or(("20s", 3), |limit| (limit, 1));
         let stages = if setup.stages.is_empty() { &[PROMOTE, DIAL] } else { setup.stages }.join("\n  ");
         let workflow = format!(
@@ -189,29 +182,29 @@ stages:
   {stages}
 "
         );
-        let daemon = Daemon::prepare("failovers");
-        daemon.write("pointsman.yaml", &complete(&configuration));
+        let daemon = &deployment.daemon;
         daemon.write("failover.yaml", &workflow);
         if let Some((name, _, stage)) = setup.other_workflow {
             daemon.write(&format!("{name}.yaml"), &format!("version: 1\nstages:\n  {stage}\n"));
         }
         daemon.write("password", "points\n");
-        let mut world = Self { daemon, shops, runtime, program: setup.program.unwrap_or_else(tested) };
-        world.daemon.start_by(command_of(&world.program));
+        daemon.write("app-password", "apples");
+        let mut site = Self { deployment, program: setup.program.unwrap_or_else(tested) };
+        site.deployment.daemon.start_by(command_of(&site.program));
         until("healthy regions, armed role changes and a test of readiness", PATIENCE, || {
-            let status = world.daemon.get("/v1/status");
-            REGIONS[..members.len()].iter().all(|region| world.daemon.health(region) == "healthy")
+            let status = site.daemon.get("/v1/status");
+            REGIONS[..members.len()].iter().all(|region| site.daemon.health(region) == "healthy")
                 && status["disarmed"].is_null()
                 && status["readiness"].is_array()
         });
-        world
+        site
     }
 
     /// Stops the daemon, and starts another binary on its state.
     pub fn restart_as(&mut self, program: PathBuf) {
         self.daemon.stop();
         self.program = program;
-        self.daemon.start_by(command_of(&self.program));
+        self.deployment.daemon.start_by(command_of(&self.program));
     }
 
     pub fn cli(&self, arguments: &[&str]) -> Said {
@@ -312,22 +305,13 @@ stages:
         self.cli(&["workflow", command, self.execution()["id"].as_str().unwrap()]).out
     }
 
-    /// The region that DNS sends clients to.
-    #[track_caller]
-    pub fn answer(&self) -> &'static str {
-        let addresses = self.daemon.addresses("shop.gtm.example.com");
-        let [address] = &addresses[..] else { panic!("DNS answers {addresses:?}") };
-        REGIONS[address.rsplit('.').next().unwrap().parse::<usize>().unwrap()]
-    }
-
     /// The messages that the channel has received.
     pub fn messages(&self) -> Vec<String> {
-        self.shops[0].told().iter().map(|message| message["text"].as_str().unwrap().to_owned()).collect()
+        self.target(REGIONS[0]).messages()
     }
 }
 
-impl Drop for World {
-    #[allow(clippy::print_stderr, reason = "explains a failed test")]
+impl Drop for Replicated {
     fn drop(&mut self) {
         if std::thread::panicking() && self.daemon.runs() {
             let (status, report) = (self.cli(&["status"]), self.cli(&["workflow", "report"]));
