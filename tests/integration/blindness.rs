@@ -371,8 +371,8 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
         }
         daemon.conclude(now);
         now = now.after(Duration::from_secs(5));
-        let explained = daemon.explain("www.example.com", None, now).unwrap();
-        assert_eq!(daemon.status(true, now).blind, explained.blind);
+        let explained = pointsman_report::explain(&daemon, "www.example.com", None, now).unwrap();
+        assert_eq!(pointsman_report::status(&daemon, true, now).blind, explained.blind);
         (explained.blind, explained.answers)
     };
     (0..4).for_each(|_| drop(see(true)));

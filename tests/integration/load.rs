@@ -87,7 +87,7 @@ fn step(sites: &mut Sites, loads: &[(&str, f64)]) {
 }
 
 fn view(sites: &Sites, site: usize, region: &str) -> LoadView {
-    let regions = sites.daemons[site].status(true, sites.now).regions;
+    let regions = pointsman_report::status(&sites.daemons[site], true, sites.now).regions;
     regions.into_iter().find(|view| view.name == region).unwrap().load.unwrap()
 }
 
@@ -96,7 +96,7 @@ fn shown(sites: &Sites) -> Drain {
 }
 
 fn of_execution(sites: &Sites, site: usize, workflow: &str) -> Option<Drain> {
-    sites.daemons[site].drain_of(&sites.daemons[site].execution(workflow, sites.now).unwrap())
+    sites.daemons[site].drains().drain_of(&sites.daemons[site].execution(workflow, sites.now).unwrap())
 }
 
 fn drain_eu(sites: &mut Sites, site: usize) {
@@ -289,7 +289,7 @@ fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
     assert_eq!(state(&sites), [LoadState::Fresh, LoadState::Waiting]);
     sites.pass(20);
     assert_eq!(state(&sites), [LoadState::Stale; 2]);
-    let status = sites.daemons[0].status(true, sites.now);
+    let status = pointsman_report::status(&sites.daemons[0], true, sites.now);
     assert!(status.regions.iter().all(|region| region.health == Health::Healthy) && status.blind.is_none());
     assert_eq!(status.generation, table);
 

@@ -141,7 +141,12 @@ fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() 
     sites.move_to_ams();
     sites.run("fws", 5);
     sites.run("w-t", 20);
-    assert!(sites.daemons.iter().all(|daemon| daemon.has_database_alert("db", AlertKind::ReplacedWriter)));
+    assert!(
+        sites
+            .daemons
+            .iter()
+            .all(|daemon| daemon.oversight().has_database_alert("db", AlertKind::ReplacedWriter))
+    );
 
     sites.lead(1, 2);
     sites.run("w-t", 20);
@@ -190,9 +195,12 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
     sites.lead(0, 3);
     sites.run("fws", 30);
     assert_eq!(started(&sites), [1, 1]);
-    assert_eq!(sites.daemons[0].describe_triggers(2, sites.now.mono).0, "ran");
+    assert_eq!(
+        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono).0,
+        "ran"
+    );
     assert!(
-        sites.daemons.iter().all(|daemon| daemon.protection()[0].protected == Some(true)),
+        sites.daemons.iter().all(|daemon| daemon.oversight().protection()[0].protected == Some(true)),
         "lon is a standby"
     );
 }
@@ -205,9 +213,13 @@ fn a_return_starts_nothing_while_role_changes_are_disarmed() {
     sites.run("fws", 5);
     sites.daemons[0].begin_reading_fences(false, sites.now);
     sites.run("fws", 15);
-    let (state, why) = sites.daemons[0].describe_triggers(2, sites.now.mono);
+    let (state, why) =
+        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono);
     assert!(state == "blocked" && why.contains("fencing tokens"), "{state}: {why}");
     sites.daemons[0].fences_read(&[], sites.now);
     sites.run("fws", 2);
-    assert_eq!(sites.daemons[0].describe_triggers(2, sites.now.mono).0, "ran");
+    assert_eq!(
+        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono).0,
+        "ran"
+    );
 }

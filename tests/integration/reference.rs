@@ -69,7 +69,7 @@ struct Shape {
     /// Whether it is serialised too.
     is_stored: bool,
     /// Keys of a struct, or names of an enum's variants.
-    description: BTreeSet<String>,
+    words: BTreeSet<String>,
     /// Keys of the structs that may share a mapping with it.
     beside: Vec<BTreeSet<String>>,
 }
@@ -77,10 +77,9 @@ struct Shape {
 impl Shape {
     /// Whether a mapping with these keys may be of this type.
     fn fits(&self, keys: &BTreeSet<String>) -> bool {
-        let known = |other: &BTreeSet<String>| {
-            keys.iter().all(|key| self.description.contains(key) || other.contains(key))
-        };
-        !self.closed || keys.is_subset(&self.description) || self.beside.iter().any(known)
+        let known =
+            |other: &BTreeSet<String>| keys.iter().all(|key| self.words.contains(key) || other.contains(key));
+        !self.closed || keys.is_subset(&self.words) || self.beside.iter().any(known)
     }
 }
 
@@ -133,7 +132,7 @@ fn shapes(path: &str) -> Vec<Shape> {
                 let name = item.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
                 let word = rename.take().map_or_else(|| snake(name), str::to_owned);
                 assert!(!word.is_empty(), "{path}: {line}");
-                shape.description.insert(word);
+                shape.words.insert(word);
             }
         }
     }
@@ -142,7 +141,7 @@ fn shapes(path: &str) -> Vec<Shape> {
         let owns: BTreeSet<&str> =
             source.split(alias).skip(1).filter_map(|rest| rest.split('>').next()).collect();
         let words_of = |wanted: &dyn Fn(&str) -> bool| -> Vec<BTreeSet<String>> {
-            shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.description.clone()).collect()
+            shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.words.clone()).collect()
         };
         let (own, shared_words) = (words_of(&|name| owns.contains(name)), words_of(&|name| name == shared));
         for shape in &mut shapes {
@@ -174,7 +173,7 @@ struct Found {
     /// The keys of each mapping.
     mappings: Vec<BTreeSet<String>>,
     /// Every key, and every scalar value.
-    description: BTreeSet<String>,
+    words: BTreeSet<String>,
 }
 
 impl Found {
@@ -198,12 +197,12 @@ impl Found {
         match &node.value {
             Value::Map(entries) => {
                 let keys: BTreeSet<String> = entries.iter().map(|(key, _)| key.text.clone()).collect();
-                self.description.extend(keys.iter().cloned());
+                self.words.extend(keys.iter().cloned());
                 self.mappings.push(keys);
                 entries.iter().for_each(|(_, value)| self.visit(value));
             }
             Value::List(items) => items.iter().for_each(|item| self.visit(item)),
-            Value::Text(text) => drop(self.description.insert(text.clone())),
+            Value::Text(text) => drop(self.words.insert(text.clone())),
             _ => {}
         }
     }
@@ -211,10 +210,10 @@ impl Found {
     /// Names that a type has and the reference never shows. A key counts only in a mapping that may be of this type.
     fn missing(&self, shape: &Shape) -> Vec<String> {
         let shown: BTreeSet<&String> = match shape.is_enum {
-            true => self.description.iter().collect(),
+            true => self.words.iter().collect(),
             false => self.mappings.iter().filter(|keys| shape.fits(keys)).flatten().collect(),
         };
-        let absent = shape.description.iter().filter(|word| !shown.contains(word));
+        let absent = shape.words.iter().filter(|word| !shown.contains(word));
         absent.map(|word| format!("{}: {word}", shape.name)).collect()
     }
 }
@@ -292,9 +291,9 @@ fn every_enum_value_is_shown() {
         let shapes = shapes(file);
         let shape = shapes.iter().find(|shape| shape.name == name).unwrap();
         let text = text(reference).to_lowercase();
-        let output: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
-        for word in &shape.description {
-            assert!(output.contains(word.as_str()), "{reference} does not say `{word}` of {file}, {name}");
+        let said: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        for word in &shape.words {
+            assert!(said.contains(word.as_str()), "{reference} does not say `{word}` of {file}, {name}");
         }
     }
 }

@@ -347,8 +347,9 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         until("the log to tell", PATIENCE, || {
             daemon.event("zone.refused").to_string().contains("put that directory back")
         });
-        let output = daemon.cli(&["status"]);
-        assert!(output.out.contains(&format!("{ZONE}. cannot be loaded")), "{output}");
+        let zone = format!("{ZONE}.");
+        assert!(daemon.status().zones.iter().any(|it| it.name == zone && it.vacant));
+        daemon.until_problem("not_loaded", Some(&zone));
         daemon.stop();
     }
     daemon.start();
@@ -386,7 +387,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     daemon.stop();
     std::fs::write(&note, "").unwrap();
     let output = daemon.cli(&["check"]);
-    assert!(output.succeeded() && output.err.contains("signed_zones.json is damaged"), "{output}");
+    assert!(output.succeeded() && output.err.contains("signed_zones.json"), "{output}");
     daemon.start();
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     daemon.stop();
@@ -412,7 +413,10 @@ fn a_zone_can_be_removed_together_with_its_keys() {
     let entry = format!("{{name: {ZONE}, file: child.zone, dnssec: {settings}}}");
     daemon.write("pointsman.yaml", &signed.replace(&entry, ""));
     let output = daemon.cli(&["reload"]);
-    assert!(!output.succeeded() && output.err.contains("is no longer among the zones"), "{output}");
+    assert!(
+        !output.succeeded() && output.err.contains(directory.to_str().unwrap()) && output.err.contains("DS"),
+        "{output}"
+    );
     std::fs::rename(&directory, daemon.directory().join("away")).unwrap();
     let output = daemon.cli(&["reload"]);
     assert!(output.succeeded(), "{output}");

@@ -75,7 +75,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
     if shared.handle.is_stopping() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
-    let obstacle = shared.handle.query(|daemon, running| match daemon.knowledge() {
+    let obstacle = shared.handle.query(|daemon, running| match daemon.storage().knowledge() {
         _ if !running.serving => Some("not serving yet\n"),
         Some(Knowledge::None(_)) => Some("no shared state\n"),
         _ => None,
@@ -96,7 +96,8 @@ pub(super) async fn scrape(State(shared): State<Shared>) -> Result<impl IntoResp
 }
 
 pub(super) async fn status(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    let status = shared.handle.query(|daemon, running| daemon.status(running.serving, running.now));
+    let status =
+        shared.handle.query(|daemon, running| pointsman_report::status(daemon, running.serving, running.now));
     Ok(Json(within(status).await?))
 }
 
@@ -113,8 +114,9 @@ pub(super) async fn explain(
     let client = client.map(|text| text.parse::<Prefix>()).transpose();
     let client = client.map_err(|why| Problem::Bad(format!("client: {why}")))?;
     let asked = name.clone();
-    let view =
-        shared.handle.query(move |daemon, running| daemon.explain(&asked, client.as_ref(), running.now));
+    let view = shared.handle.query(move |daemon, running| {
+        pointsman_report::explain(daemon, &asked, client.as_ref(), running.now)
+    });
     match within(view).await? {
         Some(view) => Ok(Json(view)),
         None => Err(Problem::NotFound(format!("`{name}` is neither a service nor one of a service's names"))),
@@ -151,19 +153,19 @@ pub(super) async fn report(
 }
 
 pub(super) async fn present(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    within(shared.handle.query(|daemon, running| pointsman_report::live_state(&daemon, running.now)))
+    within(shared.handle.query(|daemon, running| pointsman_report::live_state(daemon, running.now)))
         .await
         .map(Json)
 }
 
 pub(super) async fn obligations(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
-    let views = shared.handle.query(|daemon, running| daemon.obligations(running.now));
+    let views = shared.handle.query(|daemon, running| daemon.situation().obligations(running.now));
     Ok(Json(within(views).await?))
 }
 
 /// For the guards of database servers: see [`pointsman_agent`].
 pub(super) async fn alone(State(shared): State<Shared>) -> Result<Response, Problem> {
-    Ok(match within(shared.handle.query(|daemon, _| daemon.is_alone())).await? {
+    Ok(match within(shared.handle.query(|daemon, _| daemon.storage().is_alone())).await? {
         true => "alone: this site cannot reach etcd, and promotes nobody\n".into_response(),
         false => problem(StatusCode::CONFLICT, "this site may promote a database server"),
     })
@@ -187,7 +189,13 @@ pub(super) async fn obstacles(
         let set = query
             .iter()
             .filter_map(|(key, value)| Some((key.strip_prefix("set.")?.to_owned(), value.clone())));
-        daemon.obstacles(&workflow, (from, to.as_deref()), &set.collect(), running.now)
+        daemon.planner().obstacles(
+            daemon.reported(),
+            &workflow,
+            (from, to.as_deref()),
+            &set.collect(),
+            running.now,
+        )
     });
     within(found).await?.map(Json).map_err(Problem::NotFound)
 }
@@ -196,6 +204,6 @@ pub(super) async fn leave(
     State(shared): State<Shared>,
     Path(region): Path<String>,
 ) -> Result<impl IntoResponse, Problem> {
-    let ways = shared.handle.query(move |daemon, running| daemon.ways_out(&region, running.now));
+    let ways = shared.handle.query(move |daemon, running| daemon.situation().ways_out(&region, running.now));
     within(ways).await?.map(Json).map_err(Problem::NotFound)
 }

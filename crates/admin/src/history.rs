@@ -107,9 +107,9 @@ async fn read<T: Send + 'static>(
 
 /// Waits briefly until everything that has happened is in this site's store.
 pub(super) async fn until_journaled(handle: &pointsman_control::Handle) -> Result<(), Problem> {
-    let ticket = within(handle.query(|daemon, _| daemon.journal_ticket())).await?;
+    let ticket = within(handle.query(|daemon, _| daemon.storage().journal_ticket())).await?;
     for _ in 0..WRITE_WAITS.0 {
-        if within(handle.query(move |daemon, _| daemon.has_journaled(ticket))).await? {
+        if within(handle.query(move |daemon, _| daemon.storage().has_journaled(ticket))).await? {
             break;
         }
         sleep(WRITE_WAITS.1).await;

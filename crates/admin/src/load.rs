@@ -26,7 +26,7 @@ pub(super) async fn show(
         let id = daemon.setup().config.regions.id(&region);
         let id = id.ok_or_else(|| format!("there is no region `{region}`"))?;
         let missing = || format!("region `{region}` has no `load` in the configuration");
-        daemon.load_view(id, running.now.mono).ok_or_else(missing)
+        daemon.situation().load_view(daemon.drains(), id, running.now.mono).ok_or_else(missing)
     });
     within(view).await?.map(Json).map_err(Problem::NotFound)
 }

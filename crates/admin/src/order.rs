@@ -94,7 +94,8 @@ async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result
     }
     actions.iter().try_for_each(|action| caller.has(*action)).map_err(IntoResponse::into_response)?;
     let what = what.clone();
-    let reach = within(handle.query(move |daemon, running| daemon.reach_of(&what, running.now))).await;
+    let reach =
+        within(handle.query(move |daemon, running| daemon.planner().reach_of(&what, running.now))).await;
     let reach = reach
         .map_err(IntoResponse::into_response)?
         .map_err(|why| refusal(StatusCode::CONFLICT, &why.into()))?;
@@ -141,7 +142,7 @@ pub(super) async fn carry_out(handle: &Handle, order: impl Into<OrderRequest>) -
     let request = OrderRequest { received: Some(Clock.now().wall), ..order.into() };
     match tokio::time::timeout(ORDER_WAIT, handle.order(request)).await {
         Ok(Ok(Ok(Accepted { kind, message, repeated }))) => {
-            Json(OrderAnswer { reported: message, kind: Some(kind), repeated }).into_response()
+            Json(OrderAnswer { message, kind: Some(kind), repeated }).into_response()
         }
         Ok(Ok(Err(refused))) => refusal(StatusCode::CONFLICT, &refused),
         Ok(Err(gone)) => {

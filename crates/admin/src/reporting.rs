@@ -11,7 +11,7 @@ pub(super) async fn read(handle: &Handle, id: &str) -> Result<Report, Problem> {
     let asked = id.to_owned();
     let query = handle.query(move |daemon, running| {
         let view = daemon.execution(&asked, running.now)?;
-        Some((daemon.drain_of(&view), view, running.journal.clone()))
+        Some((daemon.drains().drain_of(&view), view, running.journal.clone()))
     });
     let (drain, view, journal) =
         within(query).await?.ok_or_else(|| Problem::NotFound(format!("there is no execution `{id}`")))?;

@@ -4,8 +4,6 @@
 //! request might trigger its action. Secrets are read, a program is searched for, and a database is inspected
 //! (`database/ready`).
 
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;

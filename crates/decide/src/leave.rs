@@ -50,7 +50,7 @@ impl Situation<'_> {
     }
 
     /// See [`Daemon::ways_out`].
-    pub(crate) fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
+    pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
         let mut staying = self.staying(region);
         let (mut ways, mut stuck) = (Vec::new(), Vec::new());

@@ -210,7 +210,10 @@ async fn play(
 async fn show_protection(timeline: Timeline, handle: &Handle, protected: bool) -> Result<(), String> {
     let (who, state) = if protected { (Who::Good, "protected") } else { (Who::Bad, "not protected") };
     poll_until(&format!("the database is {state}"), async || {
-        let views = handle.query(|daemon, _| daemon.protection()).await.map_err(|gone| gone.to_string())?;
+        let views = handle
+            .query(|daemon, _| daemon.oversight().protection())
+            .await
+            .map_err(|gone| gone.to_string())?;
         let view = views.iter().find(|view| view.protected == Some(protected));
         if let Some(view) = view {
             timeline.line(who, "database", &format!("{} is {state}: {}", view.cluster, view.why));

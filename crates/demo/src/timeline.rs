@@ -106,8 +106,8 @@ impl Timeline {
                     self.line(Who::Daemon, "table", &words);
                 }
             }
-            Event::Trigger { workflow, state, words } if state != "idle" => {
-                self.line(Who::Workflow, "workflow", &format!("{workflow}: {state}: {words}"));
+            Event::Trigger { workflow, state, description } if state != "idle" => {
+                self.line(Who::Workflow, "workflow", &format!("{workflow}: {state}: {description}"));
             }
             _ => {}
         }

@@ -80,7 +80,8 @@ impl Resolver {
 
     pub fn check_view(&mut self, site: &Site, now: Now, verdict: &mut Verdict) {
         let (data, client) = self.ask(site, Service::Web, 10);
-        let explained = site.daemon.explain(Service::Web.host(), Some(&client), now).unwrap().answers;
+        let explained =
+            pointsman_report::explain(&site.daemon, Service::Web.host(), Some(&client), now).unwrap().answers;
         verdict.check(Rule::View, data == [VIEW_ADDRESS] && explained.is_empty(), || {
             format!("{data:?}, {explained:?}")
         });
@@ -104,7 +105,10 @@ fn regions(names: &[String]) -> BTreeSet<Region> {
 pub fn check_explain(site: &Site, service: Service, oracle: &Oracle, now: Now, verdict: &mut Verdict) {
     for clients in CLIENTS {
         let shares = site.shares(service, clients);
-        for reason in site.daemon.explain(service.host(), Some(&network(clients)), now).unwrap().regions {
+        for reason in pointsman_report::explain(&site.daemon, service.host(), Some(&network(clients)), now)
+            .unwrap()
+            .regions
+        {
             let region = region(&reason.region);
             let grades = oracle.regions[&region].best()..=oracle.regions[&region].worst();
             let grade: Grade = serde_json::from_value(reason.grade.clone().into()).unwrap();
@@ -183,7 +187,8 @@ impl WhatIf {
         verdict: &mut Verdict,
     ) {
         for clients in CLIENTS {
-            let view = site.daemon.explain(service.host(), Some(&network(clients)), now).unwrap();
+            let view = pointsman_report::explain(&site.daemon, service.host(), Some(&network(clients)), now)
+                .unwrap();
             let output = text(self.0.services.iter().find(|it| it.names.contains(&view.name)).unwrap());
             let each =
                 view.answers.iter().map(|(region, share)| match share.filter(|_| view.answers.len() > 1) {

@@ -66,7 +66,13 @@ impl Site {
 
     /// The keeps of the regions that spill.
     pub fn keeps(&self) -> Shares {
-        let views = self.daemon.setup().config.regions.names().zip(self.daemon.steering_views());
+        let views = self
+            .daemon
+            .setup()
+            .config
+            .regions
+            .names()
+            .zip(self.daemon.balancer().steering_views(self.daemon.setup(), self.daemon.traffic()));
         views.filter(|(_, view)| view.keep < 1.0).map(|(name, view)| (region(name), view.keep)).collect()
     }
 

@@ -22,19 +22,19 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
     {
         let mut sites = Sites::installed(CLUSTER, 0, PROMOTION);
         sites.elect(0, 1);
-        assert_eq!(sites.daemons[1].knowledge(), Some(&Knowledge::None(Gap::Unverified)));
+        assert_eq!(sites.daemons[1].storage().knowledge(), Some(&Knowledge::None(Gap::Unverified)));
         let found = [Memory { cluster: "db".to_owned(), region: "us".to_owned(), says: Ok(record) }];
         sites.daemons[0].fences_read(&found, sites.now);
         sites.pass(3);
         for site in [0, 1] {
-            assert_eq!(sites.daemons[site].knowledge(), Some(&expected));
+            assert_eq!(sites.daemons[site].storage().knowledge(), Some(&expected));
             assert_eq!([&sites.regions(site)["shop"], &sites.regions(site)["www"]], [shop, "eu"]);
         }
         sites.give(1, ALICE, None, &json!("start_empty")).unwrap_err();
         let adopted = sites.daemons[0].adopt(&found, &request(ALICE, None, &json!("adopt")).order, sites.now);
         assert_eq!(adopted.is_ok(), shop.is_empty());
         sites.pass(1);
-        assert_eq!(sites.daemons[1].knowledge(), Some(&Knowledge::Current));
+        assert_eq!(sites.daemons[1].storage().knowledge(), Some(&Knowledge::Current));
     }
 }
 
@@ -45,18 +45,20 @@ fn a_site_that_has_seeded_an_empty_store_stops_answering_when_a_copy_appears() {
     sites.cut_off(1);
     sites.lose_store_and_disk(0);
     sites.lead(0, 1);
-    assert_eq!(sites.daemons[0].knowledge(), Some(&Knowledge::Current));
+    assert_eq!(sites.daemons[0].storage().knowledge(), Some(&Knowledge::Current));
     sites.reconnect();
     assert_eq!([&sites.regions(0)["shop"], &sites.regions(1)["shop"]], ["", "us"]);
     sites.cut_off(1);
     sites.pass(1);
-    assert_eq!(sites.daemons[0].knowledge(), Some(&Knowledge::None(Gap::CopyElsewhere)));
+    assert_eq!(sites.daemons[0].storage().knowledge(), Some(&Knowledge::None(Gap::CopyElsewhere)));
 }
 
 #[test]
 fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
     let mut sites = Sites::pair(0);
-    let lagging = |sites: &Sites| sites.daemons[0].sites_without_keys(&Name::root(), 7);
+    let lagging = |sites: &Sites| {
+        sites.daemons[0].storage().sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
+    };
     assert_eq!(lagging(&sites), ["b"]);
     sites.age_reports();
     assert!(lagging(&sites).is_empty());
@@ -67,7 +69,9 @@ fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
 #[test]
 fn a_rollover_never_waits_for_an_observer() {
     let mut sites = Sites::pair(0);
-    let lagging = |sites: &Sites| sites.daemons[0].sites_without_keys(&Name::root(), 7).len();
+    let lagging = |sites: &Sites| {
+        sites.daemons[0].storage().sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7).len()
+    };
     sites.daemons[0].serves_keys([(Name::root(), 7)].into());
     // The first site learns the mode from a report, and remembers it.
     for (list, expected) in [("{a: {}, b: {mode: observe}}", 0), ("[a, b]", 1)] {

@@ -377,7 +377,7 @@ impl Sites {
 
     /// The regions that a site answers for each service.
     pub fn regions(&self, site: usize) -> BTreeMap<String, String> {
-        let services = self.daemons[site].status(true, self.now).services.into_iter();
+        let services = pointsman_report::status(&self.daemons[site], true, self.now).services.into_iter();
         let regions =
             |answers: Vec<(String, _)>| answers.into_iter().map(|it| it.0).collect::<Vec<_>>().join("+");
         services.map(|service| (service.name, regions(service.answers))).collect()

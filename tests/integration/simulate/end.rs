@@ -38,7 +38,7 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
         let state = if execution.state.is_over() { execution.state.describe() } else { "open" };
         all.insert(format!("execution {}", execution.id), state.to_owned());
     }
-    for owed in daemon.obligations(site.now(now)) {
+    for owed in daemon.situation().obligations(site.now(now)) {
         all.insert(format!("obligation {}", owed.id), owed.what);
     }
     // The stored overrides must match too, because a restart resumes from them.

@@ -59,13 +59,16 @@ impl Keys {
     /// One round. Returns the order that shares newer keys.
     pub fn maintain(&mut self, daemon: &mut Daemon, now: Timestamp) -> Option<OrderKind> {
         let zone = Name::parse("example.com").unwrap();
-        let offer = self.sync(&zone, daemon.shared_keys(&zone));
+        let offer = self.sync(&zone, daemon.storage().shared_keys(&zone));
         let digest = stable_hash(format!("{:?}", self.served()?).as_bytes());
         if offer.is_none() {
             daemon.serves_keys([(zone.clone(), digest)].into());
         }
-        if let Some(ring) = self.ring.as_mut().filter(|_| daemon.decides() && daemon.has_joined()) {
-            if !ring.in_force && offer.is_none() && daemon.sites_without_keys(&zone, digest).is_empty() {
+        if let Some(ring) = self.ring.as_mut().filter(|_| daemon.decides() && daemon.storage().has_joined()) {
+            if !ring.in_force
+                && offer.is_none()
+                && daemon.storage().sites_without_keys(daemon.setup(), &zone, digest).is_empty()
+            {
                 ring.put_in_force(now);
             }
             ring.step(&policy(), now);

@@ -14,7 +14,7 @@ pub fn wise_order(
     now: Now,
     may_land: &dyn Fn(&str) -> bool,
 ) -> Option<OrderKind> {
-    if daemon.disarmed().is_some() && daemon.decides() {
+    if daemon.arming().disarmed().is_some() && daemon.decides() {
         return Some(OrderKind::Adopt);
     }
     let steer = |of, verb| {
@@ -48,6 +48,6 @@ pub fn wise_order(
             return steer(Subject::Stage { execution: id, stage }, verb);
         }
     }
-    let stuck = daemon.obligations(now).into_iter().find(|open| open.waits_for_operator)?;
+    let stuck = daemon.situation().obligations(now).into_iter().find(|open| open.waits_for_operator)?;
     steer(Subject::Obligation(stuck.id), OrderVerb::Retry)
 }

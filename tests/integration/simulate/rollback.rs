@@ -65,7 +65,7 @@ impl Rollback {
     /// A site's copy never goes backwards, unless an operator has chosen another one.
     pub fn look(&mut self, nth: usize, site: &Site) -> Result<(), Broken> {
         let Some(daemon) = &site.daemon else { return Ok(()) };
-        let head = daemon.shared_head();
+        let head = daemon.storage().shared_head();
         match self.copies.insert(nth, (site.life, head)) {
             Some((life, before)) if life == site.life && head < before && !self.is_chosen => Err(Broken {
                 rule: RULE,

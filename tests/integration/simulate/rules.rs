@@ -28,8 +28,8 @@ pub fn answers(daemon: &Daemon) -> Option<String> {
     config.services.iter().find_map(|(id, service)| {
         let choice = traffic.choice(id)?;
         let is_undialled = service.switched_by == SwitchedBy::Workflow && traffic.dial(id).is_none();
-        let has_no_copy = config.store.etcd.is_some() && daemon.shared_head().is_none();
-        if is_undialled && (has_no_copy || matches!(daemon.knowledge(), Some(Knowledge::None(_)))) {
+        let has_no_copy = config.store.etcd.is_some() && daemon.storage().shared_head().is_none();
+        if is_undialled && (has_no_copy || matches!(daemon.storage().knowledge(), Some(Knowledge::None(_)))) {
             return (!choice.regions().is_empty())
                 .then(|| format!("the dial of {} is guessed", config.services.name(id)));
         }
@@ -139,8 +139,8 @@ impl Rules {
         let head = changes.iter().find(|(key, _)| key == "head").and_then(|(_, text)| text.as_deref());
         let head: Head = head.and_then(|head| serde_json::from_str(head).ok()).unwrap_or_default();
         if head <= self.head {
-            let words = format!("{head:?} is written after {:?}", self.head);
-            return Err(Broken { rule: "only the newest leader writes", words });
+            let description = format!("{head:?} is written after {:?}", self.head);
+            return Err(Broken { rule: "only the newest leader writes", description });
         }
         self.head = head;
         let mut records = BTreeMap::new();

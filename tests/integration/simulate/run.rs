@@ -294,7 +294,7 @@ impl Run<'_> {
 
     /// An operator at a site chooses the copy of a site.
     fn choose(&mut self, site: usize, from: usize) {
-        if self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.is_recovering()) {
+        if self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.storage().is_recovering()) {
             self.rollback.is_chosen = true;
             let what = OrderKind::AdoptCopy { site: self.sites[from].name.clone() };
             self.line(|| format!("an operator at s{}: {what:?}", site + 1));
@@ -428,7 +428,7 @@ impl Run<'_> {
             calls.any(|call| call.idempotency_key() == key)
         };
         let Some(daemon) = &self.sites[site].daemon else { return };
-        if daemon.store_trouble().is_some_and(|why| why.contains("diverged")) {
+        if daemon.storage().store_trouble().is_some_and(|why| why.contains("diverged")) {
             return self.choose(site, site);
         }
         let order = wise_order(daemon, &self.targets, self.sites[site].now(self.now), &may_land);
@@ -477,8 +477,11 @@ impl Run<'_> {
                 return self.breaks("a confirmed order is kept", why);
             }
             let withheld = |site: &Site| {
-                let daemon = site.daemon.as_ref().filter(|daemon| daemon.decides() && daemon.has_joined())?;
-                daemon.zones().first()?.withheld.clone()
+                let daemon = site
+                    .daemon
+                    .as_ref()
+                    .filter(|daemon| daemon.decides() && daemon.storage().has_joined())?;
+                pointsman_report::zones(daemon).first()?.withheld.clone()
             };
             if let Some(why) = self.sites.iter().find_map(withheld) {
                 return self.breaks("the site that leads hands out the zone", why);
@@ -565,7 +568,7 @@ impl Run<'_> {
                 };
             self.plan(at, Due::Store(site, life, id, ask));
         }
-        for (number, output) in out.message {
+        for (number, output) in out.replies {
             self.line(|| format!("op{number} hears: {output:?}"));
             self.orders.answered(number, output, self.now);
         }

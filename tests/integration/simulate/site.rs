@@ -53,7 +53,7 @@ pub struct Out {
     pub asks: Vec<(u64, Ask)>,
     pub events: Vec<Event>,
     /// Answers to operators' orders.
-    pub output: Vec<(usize, Reply)>,
+    pub replies: Vec<(usize, Reply)>,
     /// Writes that the embedded store has accepted, with the index of their first record.
     pub written: Vec<(u64, Write)>,
     pub wants_memories: bool,
@@ -283,7 +283,7 @@ impl Site {
         };
         match (output, number) {
             (Ok(order), Some(number)) => drop(self.replies.insert(order, number)),
-            (Err(refused), Some(number)) => self.out.message.push((number, Err(refused))),
+            (Err(refused), Some(number)) => self.out.replies.push((number, Err(refused))),
             (_, None) => {}
         }
     }
@@ -344,7 +344,7 @@ impl Site {
             session.work(work, now.mono);
         }
         for (order, reply) in aftermath.replies {
-            self.out.message.extend(self.replies.remove(&order).map(|number| (number, reply)));
+            self.out.replies.extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
         if let Some(wake) = aftermath.wake {
             self.out.plans.push((wake.max(now.mono + Duration::from_millis(1)), News::Wake));

@@ -66,7 +66,11 @@ impl Stalls {
             let (since, was_shown) = self.since.entry(key).or_insert((mono, false));
             let first = *self.lost.entry(name.to_owned()).or_insert(mono);
             let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else { continue };
-            let stall = daemon.stalls(now).into_iter().find(|stall| stall.region == name);
+            let stall = daemon
+                .triggers()
+                .stalls(daemon.situation(), now)
+                .into_iter()
+                .find(|stall| stall.region == name);
             if !stall.is_some_and(|stall| !stall.why.is_empty() && stall.command.starts_with("pointsman ")) {
                 return Err(Broken {
                     rule: RULE,

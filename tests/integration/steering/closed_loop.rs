@@ -155,7 +155,11 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
             site.tick();
             site.events.clear();
             if tick == START - 1 {
-                forecast = site.daemon.loss_forecasts(site.now.mono)[0].destinations[0].load.unwrap().high;
+                forecast = site.daemon.balancer().loss_forecasts(site.daemon.situation(), site.now.mono)[0]
+                    .destinations[0]
+                    .load
+                    .unwrap()
+                    .high;
             }
         }
         sites.iter_mut().for_each(|site| site.refresh(&caches));

@@ -22,7 +22,10 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
         &site.explained(10),
         "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %",
     );
-    assert_eq!(site.daemon.status(true, site.now).regions[3].health.as_str(), "unreachable");
+    assert_eq!(
+        pointsman_report::status(&site.daemon, true, site.now).regions[3].health.as_str(),
+        "unreachable"
+    );
     site.restart();
     assert_eq!(site.answered(), "def", "before the first probe");
     site.states.insert('d', State::Refuses);
@@ -101,7 +104,13 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
                 answered.len() >= 3 || ('a'..='f').filter(is_eligible).all(|it| answered.contains(it)),
                 "{context}"
             );
-            let serving = site.daemon.steering_views().iter().map(|view| view.readmissions).sum::<usize>();
+            let serving = site
+                .daemon
+                .balancer()
+                .steering_views(site.daemon.setup(), site.daemon.traffic())
+                .iter()
+                .map(|view| view.readmissions)
+                .sum::<usize>();
             assert!(serving <= 3, "{context}");
         }
     }

@@ -16,7 +16,7 @@ fn loaded(policy: &str, keys: &str, loads: &[f64]) -> Site {
 }
 
 fn forecasts(site: &Site) -> Vec<String> {
-    let each = site.daemon.loss_forecasts(site.now.mono).into_iter();
+    let each = site.daemon.balancer().loss_forecasts(site.daemon.situation(), site.now.mono).into_iter();
     each.map(|it| format!("{}: {}: {}", it.lost.concat(), it.describe_destinations(), it.verdict())).collect()
 }
 
@@ -29,7 +29,7 @@ fn the_forecast_follows_the_policy_and_not_the_total() {
         "c: b at 95 of 100: fits",
     ];
     assert_eq!(forecasts(&site), expected);
-    let found = problems(&site.daemon.status(true, site.now), &[], &[], &[]);
+    let found = problems(&pointsman_report::status(&site.daemon, true, site.now), &[], &[], &[]);
     assert_eq!(found.iter().filter(|it| it.kind == ProblemKind::Shortfall).count(), 2);
     site.turn("b", State::Dead);
     assert_eq!(forecasts(&site), ["a: c at 100 of 100: fits", "c: a at 100 of 100: fits"]);
@@ -64,7 +64,7 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     assert_eq!(site.answered(), "abc");
     site.order(drain(&site, 'a').overriding(Guard::Overloaded)).unwrap();
     assert_has(
-        &site.daemon.status(true, site.now).regions[0].duty_why.clone().unwrap(),
+        &pointsman_report::status(&site.daemon, true, site.now).regions[0].duty_why.clone().unwrap(),
         "--even-if-overloaded",
     );
     site.order(drain(&site, 'a')).expect("extending it moves nothing");

@@ -131,7 +131,7 @@ fn regions_that_share_the_clients_while_they_wait_return_together() {
 fn the_forecast_knows_that_a_loss_ends_a_ramp() {
     let mut site = returning("{sticky: {among: [a, b, c]}}");
     site.report(&[2.0, 69.0, 69.0]);
-    let forecast = site.daemon.loss_forecasts(site.now.mono).remove(1);
+    let forecast = site.daemon.balancer().loss_forecasts(site.daemon.situation(), site.now.mono).remove(1);
     assert_eq!((&*forecast.lost[0], &*forecast.destinations[0].region), ("b", "a"));
     assert_near(forecast.destinations[0].load.unwrap().high, 70.0);
 }

@@ -230,7 +230,8 @@ impl Site {
     /// All that `explain` says to a client of `first`/8.
     pub fn explained(&self, first: u8) -> String {
         let client = Prefix::host(network(first, 0).into());
-        serde_json::to_string(&self.daemon.explain("s", Some(&client), self.now).unwrap()).unwrap()
+        serde_json::to_string(&pointsman_report::explain(&self.daemon, "s", Some(&client), self.now).unwrap())
+            .unwrap()
     }
 }
 

@@ -144,7 +144,7 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     let frozen = site.answers(10);
     site.run(900);
     assert!(site.answers(10) == frozen);
-    assert!(site.daemon.steering_views()[0].frozen);
+    assert!(site.daemon.balancer().steering_views(site.daemon.setup(), site.daemon.traffic(),)[0].frozen);
     site.run(1000);
     assert_eq!(site.answered(), "a", "the clients have returned slowly");
 }

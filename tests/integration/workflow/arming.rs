@@ -121,7 +121,7 @@ impl Site {
         let found = self.found(says);
         self.daemon.fences_read(&found, self.now);
         self.turn();
-        self.daemon.disarmed().is_none()
+        self.daemon.arming().disarmed().is_none()
     }
 
     fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
@@ -145,9 +145,9 @@ fn fence(epoch: u64, index: u64) -> Result<Option<Fence>, String> {
 #[test]
 fn a_new_state_arms_automatically_once_every_node_reports_no_fence() {
     let mut site = Site::new();
-    assert!(site.daemon.disarmed().is_none(), "what is known in a moment is not worth a word");
+    assert!(site.daemon.arming().disarmed().is_none(), "what is known in a moment is not worth a word");
     assert!(!site.remembered(&[Ok(None), silent()]) && site.daemon.wants_fences());
-    let why = site.daemon.disarmed().unwrap();
+    let why = site.daemon.arming().disarmed().unwrap();
     assert!(why.contains("`petstore` in region-b cannot be asked: no answer"), "{why}");
     assert!(why.ends_with("pointsman store adopt --reason \"…\""), "{why}");
     // The daemon stays disarmed over restarts, until every node has answered.

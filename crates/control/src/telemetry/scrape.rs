@@ -296,7 +296,7 @@ fn zones(daemon: &Daemon) {
         gauge!("pointsman_zone_shrunk_timestamp_seconds", "zone" => zone.to_string())
             .set(shrinkage.as_second() as f64);
     }
-    for zone in pointsman_report::zones(&daemon) {
+    for zone in pointsman_report::zones(daemon) {
         let name = zone.name;
         gauge!("pointsman_zone_serial", "zone" => name.clone()).set(f64::from(zone.serial));
         gauge!("pointsman_zone_records", "zone" => name.clone()).set(zone.records as f64);

@@ -59,7 +59,7 @@ use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_region::RegionState;
 use pointsman_routing::DialBook;
 use pointsman_sign::SharedKeys;
-use pointsman_stored::{COPY, Changes, Head, STATE, StateKey, StoreUsage};
+use pointsman_stored::{COPY, Changes, Head, StateKey, StoreUsage};
 use pointsman_wire::Name;
 use pointsman_workflow::{LateOutcome, Replayed};
 use serde_json::Value;

@@ -25,7 +25,6 @@ pub use self::describe::{conflicts, overridden, zone_text};
 pub(super) use self::ledger::Ledger;
 use self::ledger::Progress;
 pub(super) use self::stored::{ZoneHead, read_set};
-use super::sites::Sites;
 
 /// Maximum number of names that a conclusion compiles and signs itself, which takes a few milliseconds. More would
 /// delay a flip.
