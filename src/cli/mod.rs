@@ -83,6 +83,7 @@ pub fn run() -> ExitCode {
         Command::Explain { name, client, at: Some(at) } => explain_at::run(&common, &name, client, at),
         Command::History(arguments) => history::run(&common, arguments),
         Command::Region(region) => region::run(&common, region),
+        Command::Address(address) => region::address(&common, address),
         Command::Dial { service, release: true, why, dry_run, .. } => order::give_or_preview(
             &common,
             why,

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_decide::{OrderKind, WayOut};
+use pointsman_region::DrainTarget;
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionView, State};
 
+use super::args::Address;
 use super::args::{Common, DrainWait, Region, RegionOverride, Why};
 use super::exit::{Done, Exit};
 use super::text::complain;
@@ -19,6 +21,19 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
     let mut waits = None;
     let even_if_overloaded = matches!(region, Region::Drain { even_if_overloaded: true, .. });
     let (kind, target) = match region {
+        Region::Drain { target, service: Some(service), .. } => {
+            let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
+            let what = OrderKind::DrainPart {
+                target: DrainTarget::of_place(&service, &region),
+                expires: order::from_now(expires),
+                even_if_empty,
+            };
+            return order::give_or_preview(common, why, dry_run, what);
+        }
+        Region::Release { region, service: Some(service), why, dry_run } => {
+            let target = DrainTarget::of_place(&service, &region);
+            return order::give_or_preview(common, why, dry_run, OrderKind::ReleasePart { target });
+        }
         Region::Drain { target, moves, wait: DrainWait { wait, timeout }, .. } => {
             if let Some(percent) = wait {
                 drain_wait::require_load(common, &target.region)?;
@@ -31,7 +46,7 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
         Region::Force(target) => (OverrideKind::Force, target),
         Region::Hold(target) => (OverrideKind::Hold, target),
-        Region::Release { region, why, dry_run } => {
+        Region::Release { region, service: None, why, dry_run } => {
             return order::give_or_preview(common, why, dry_run, OrderKind::Release { region });
         }
     };
@@ -48,6 +63,23 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
             drain_wait::run(common, &region, &order::ask(common, why, what)?, percent, timeout)
         }
         None => order::give_or_preview(common, why, dry_run, what),
+    }
+}
+
+pub(super) fn address(common: &Common, command: Address) -> Done {
+    match command {
+        Address::Drain { address, expires, even_if_empty, why, dry_run } => {
+            let what = OrderKind::DrainPart {
+                target: DrainTarget::of_address(address),
+                expires: order::from_now(expires),
+                even_if_empty,
+            };
+            order::give_or_preview(common, why, dry_run, what)
+        }
+        Address::Release { address, why, dry_run } => {
+            let target = DrainTarget::of_address(address);
+            order::give_or_preview(common, why, dry_run, OrderKind::ReleasePart { target })
+        }
     }
 }
 

@@ -45,6 +45,8 @@ index! {
     CheckId(u32);
     /// A service: dynamic names and the regions that serve them.
     ServiceId(u32);
+    /// A pool: addresses in one region that are checked one by one.
+    PoolId(u32);
 }
 
 /// The number of a published routing table. It grows by one with each table and never goes back,

@@ -137,6 +137,15 @@ pub(super) fn log(event: &Event) {
         Event::Overridden { region, kind: override_kind, owner, reason, expires } => {
             warn!(target: LOG_TARGET, event = kind, %region, word = %override_kind, %owner, %expires, "{region}: {override_kind} by {owner} until {expires}: {reason}");
         }
+        Event::PartDrained { target, owner, reason, expires } => {
+            warn!(target: LOG_TARGET, event = kind, part = target.as_str(), %owner, %expires, "{target}: drained by {owner} until {expires}: {reason}");
+        }
+        Event::PartReleased { target, owner, reason } => {
+            info!(target: LOG_TARGET, event = kind, part = target.as_str(), owner, "{target}: released: {reason}");
+        }
+        Event::Pool { pool, description } => {
+            warn!(target: LOG_TARGET, event = kind, %pool, "pool {pool}: {description}")
+        }
         Event::Released { region, kind: override_kind, owner, reason } => {
             let owner = owner.as_deref().unwrap_or("time");
             let override_kind = override_kind.as_deref().unwrap_or("held places");

@@ -82,6 +82,16 @@ impl Planner<'_> {
             OrderKind::Override { region, .. } | OrderKind::Release { region } => {
                 Ok(Reach::of_region(region))
             }
+            OrderKind::DrainPart { target, .. } | OrderKind::ReleasePart { target } => {
+                let config = &self.situation.setup.config;
+                let mut reach = Reach::NOTHING;
+                for (service, region) in pointsman_routing::places_of(config, target) {
+                    reach.services.add(config.services.name(service));
+                    reach.regions.add(config.regions.name(region));
+                }
+                // The leader's configuration may have a target that this site lacks.
+                Ok(if reach == Reach::NOTHING { Reach::EVERYTHING } else { reach })
+            }
             OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
                 let mut reach = Reach::NOTHING;
                 self.situation.add_service_to(&mut reach, service);

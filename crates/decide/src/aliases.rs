@@ -27,7 +27,7 @@ use pointsman_config::{Service, TtlBounds};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_routing::{Setup, Traffic};
 use pointsman_table::Image;
-use pointsman_wire::{Name, RecordType};
+use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -337,12 +337,7 @@ impl Aliases {
             let Some(target) = self.targets.get(target) else { continue };
             let given = plain.answers.get(region).filter(|_| target.is_known());
             let mut records = given.cloned().unwrap_or_default();
-            for address in target.addresses.iter().flatten() {
-                match address {
-                    IpAddr::V4(address) => records.add(RecordType::A, &address.octets()),
-                    IpAddr::V6(address) => records.add(RecordType::AAAA, &address.octets()),
-                };
-            }
+            target.addresses.iter().flatten().for_each(|address| records.add_address(*address));
             filled.answers.insert(*region, records);
         }
         self.changed.insert(id);

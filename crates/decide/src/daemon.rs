@@ -47,6 +47,7 @@ use pointsman_base::{Generation, Mono, Named, Now, RegionId, ServiceId, Timestam
 use pointsman_declared::DeclaredView;
 use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
+use pointsman_region::DrainTarget;
 use pointsman_region::{Duty, Known, Override};
 use pointsman_routing::{
     HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
@@ -231,7 +232,7 @@ impl Daemon {
         };
         state.retain(|key, _| !StateKey::parse(key).is_update() && !pointsman_stored::is_copy_key(key));
         let storeless = storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_hint));
-        let senses = HealthTracker::new(
+        let mut senses = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
             |group| value(&state, StateKey::Group(group)),
@@ -244,6 +245,14 @@ impl Daemon {
         let mut traffic = Traffic::new(config, overrides.collect(), |service| {
             value::<ServiceMemory>(&state, StateKey::Service(service))
         });
+        senses.restore_pools(config, |pool| value(&state, StateKey::Pool(pool)));
+        for key in state.keys().map(|key| StateKey::parse(key)) {
+            if let StateKey::Drain(target) = key
+                && let Some(target) = DrainTarget::parse(target)
+            {
+                traffic.set_drain(&target, value(&state, key));
+            }
+        }
         let balancer = Balancer::restored(&state);
         traffic.set_allowances(balancer.allowances(config));
         let (nodes, notices) = (Nodes::new(&state), Notices::new(&state));
@@ -364,6 +373,9 @@ impl Daemon {
             |region| value(parked, StateKey::Override(region)),
             |service| value(parked, StateKey::Service(service)),
         );
+        for pool in old.pools.names().chain(new.pools.names()) {
+            self.storage.keep_pool(&self.senses, pool);
+        }
         self.balancer.reconfigured();
         self.homes.reconfigured();
         self.outside.staying.clear();

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_cluster::{Evidence, Standing};
 use pointsman_health::Verdict;
+use pointsman_region::DrainTarget;
 use pointsman_region::{Duty, Portion, Why};
 use serde::{Deserialize, Serialize};
 
@@ -219,6 +220,33 @@ pub enum Event {
         /// Reason that the operator gave, or that the order expired.
         reason: String,
     },
+    /// An operator has drained an address, or a region for one service.
+    PartDrained {
+        /// What is drained.
+        target: DrainTarget,
+        /// Who gave the order.
+        owner: String,
+        /// Why.
+        reason: String,
+        /// When the drain ends.
+        expires: Timestamp,
+    },
+    /// Such a drain has ended.
+    PartReleased {
+        /// What was drained.
+        target: DrainTarget,
+        /// `None` if the drain has expired.
+        owner: Option<String>,
+        /// Why.
+        reason: String,
+    },
+    /// Addresses of a pool have failed or recovered.
+    Pool {
+        /// The pool's name.
+        pool: String,
+        /// Which addresses, and why.
+        description: String,
+    },
     /// Automation was switched off or on.
     Automation {
         /// Workflows may start and continue.
@@ -407,6 +435,9 @@ impl Event {
             Self::DialReleased { .. } => "service.dial_released",
             Self::Overridden { .. } => "region.overridden",
             Self::Released { .. } => "region.released",
+            Self::PartDrained { .. } => "part.drained",
+            Self::PartReleased { .. } => "part.released",
+            Self::Pool { .. } => "pool.changed",
             Self::Automation { .. } => "automation",
             Self::Adopted { .. } => "store.adopted",
             Self::Database { what, .. } => what.kind(),

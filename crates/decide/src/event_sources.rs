@@ -23,8 +23,11 @@ impl Situation<'_> {
         now: Now,
     ) {
         // Each step of a ramp or of spill would otherwise report thousands of services.
-        let mut services: IdSet<ServiceId> =
-            moved.answers.iter().filter(|id| !moved.portions.contains(*id)).collect();
+        let mut services: IdSet<ServiceId> = moved
+            .answers
+            .iter()
+            .filter(|id| !moved.portions.contains(*id) && !moved.addresses.contains(*id))
+            .collect();
         services.extend(&moved.picks);
         if services.is_empty() {
             return;
@@ -63,6 +66,8 @@ pub(crate) fn report_changes(
     let config = &setup.config;
     for change in changes {
         events.push(match change {
+            // The pool reports its addresses together.
+            Change::Verdict { check, .. } if config.checks[check].pool.is_some() => continue,
             Change::Verdict { check, from, to } => Event::Verdict {
                 check: config.checks.name(check).to_string(),
                 from,

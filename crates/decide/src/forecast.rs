@@ -52,6 +52,7 @@ impl Planner<'_> {
         let order = &request.order;
         match order.what {
             OrderKind::Override { .. } | OrderKind::Release { .. } => {}
+            OrderKind::DrainPart { .. } | OrderKind::ReleasePart { .. } => {}
             OrderKind::Dial { .. } | OrderKind::ReleaseDial { .. } => {}
             OrderKind::Steer { verb, .. } if verb.answers_a_question() => {}
             OrderKind::AutomationOff { .. }
@@ -117,6 +118,7 @@ impl Planner<'_> {
         let choices =
             |id| Some((id, [self.situation.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
         moved.picks.extend(&moved.portions);
+        moved.picks.extend(&moved.addresses);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
     }
 }
@@ -175,6 +177,23 @@ impl Situation<'_> {
                         "ends the cooldown, so workflows may move back to {region} automatically"
                     ));
                 }
+            }
+            OrderKind::DrainPart { target, expires, .. } => {
+                let Order { owner, reason, .. } = order.clone();
+                traffic.set_drain(
+                    target,
+                    Some(Override {
+                        kind: OverrideKind::Drain,
+                        owner,
+                        reason,
+                        since: now.wall,
+                        expires: (*expires).into(),
+                    }),
+                );
+            }
+            OrderKind::ReleasePart { target } => {
+                traffic.set_drain(target, None);
+                traffic.release_target(&self.setup.config, target);
             }
             OrderKind::Dial { service, shares, .. } => self.dial_copy(traffic, service, shares, now),
             OrderKind::ReleaseDial { service } => self.dial_copy(traffic, service, &BTreeMap::new(), now),

@@ -92,9 +92,19 @@ impl Situation<'_> {
             OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
                 self.against_draining(region, now)
             }
+            OrderKind::DrainPart { target, .. } => {
+                let why = self.traffic.against_drain(
+                    &self.setup.config,
+                    &self.setup.audiences,
+                    self.senses,
+                    target,
+                );
+                Vec::from_iter(why.map(|why| Objection::new(Obstacle::Guard(Guard::Empty), why)))
+            }
             OrderKind::Dial { service, shares, .. } => self.against_dial(service, shares, now),
             OrderKind::Steer { of, verb, .. } => self.against_steering(of, *verb, now),
             OrderKind::Override { .. }
+            | OrderKind::ReleasePart { .. }
             | OrderKind::Release { .. }
             | OrderKind::ReleaseDial { .. }
             | OrderKind::AutomationOff { .. }

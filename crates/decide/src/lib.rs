@@ -16,6 +16,7 @@ mod access;
 mod admit;
 mod event_sources;
 mod parked;
+mod part_drains;
 mod planner;
 mod storage;
 mod traffic_editor;

@@ -97,7 +97,10 @@ impl MemberState {
 impl Situation<'_> {
     pub(crate) fn conditions(&self, homes: &Homes) -> TrafficConditions {
         let homes = self.traffic.stepped().map(|now| homes.conditions(*self, now));
-        TrafficConditions { homes: homes.unwrap_or_default(), ..self.traffic.conditions(&self.setup.config) }
+        TrafficConditions {
+            homes: homes.unwrap_or_default(),
+            ..self.traffic.conditions(&self.setup.config, self.senses)
+        }
     }
 
     /// The stored state from which a simulated daemon resumes.
@@ -133,6 +136,14 @@ impl Situation<'_> {
                 put(StateKey::Service(config.services.name(id)), json!(memory));
             }
         }
+        self.traffic
+            .drains()
+            .iter()
+            .for_each(|(target, order)| put(StateKey::Drain(target.as_str()), json!(order)));
+        self.senses
+            .pools
+            .iter()
+            .for_each(|(id, it)| put(StateKey::Pool(config.pools.name(id)), json!(it.failed)));
         if let Some(balance) = balancer.state() {
             put(StateKey::Other(super::steering::KEY), balance);
         }

@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pointsman_base::IdSet;
 use pointsman_base::{Generation, Index, Now, ServiceId};
 use pointsman_region::{Choice, Pick};
 use pointsman_routing::{Moved, Setup, Traffic};
 use pointsman_sign::ZoneKeys;
 use pointsman_stored::CEILING;
+use pointsman_table::PoolSigner;
 use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
@@ -85,6 +87,7 @@ pub struct Publisher {
     /// By service: signatures over records of several regions that serve together.
     united: Vec<Option<Arc<Part>>>,
     unions: Unions,
+    pools: PoolSigner,
 }
 
 impl Publisher {
@@ -116,6 +119,7 @@ impl Publisher {
             signatures_changed: false,
             united: Vec::new(),
             unions: Unions::default(),
+            pools: PoolSigner::default(),
         }
     }
 
@@ -197,7 +201,6 @@ impl Publisher {
         events: &mut Vec<Event>,
     ) -> Option<Arc<Table>> {
         let Decided { setup, traffic, aliases, moved, lacks_orders } = *decided;
-        let changed = &moved.answers;
         let services = setup.config.services.len();
         // The services after those of the configuration answer for ALIAS records.
         let image = Arc::clone(&self.image);
@@ -209,6 +212,7 @@ impl Publisher {
         let is_served = Arc::ptr_eq(&self.served.0, &image) && self.served.1 == withheld;
         self.zones.withhold_shared(lacks_orders);
         let signatures_changed = std::mem::take(&mut self.signatures_changed);
+        let changed = self.sign_pools(decided, recompile_all || signatures_changed);
         let is_same = changed.is_empty()
             && moved.notes.is_empty()
             && !recompile_all
@@ -218,7 +222,10 @@ impl Publisher {
             return None;
         }
         let mut compiled = |id: ServiceId| {
-            let Given { service, audience, choice } = decided.given(id);
+            let Given { service, audience, mut choice } = decided.given(id);
+            if self.signed.is_some() && !service.pools.is_empty() {
+                choice.to_mut().addresses = self.pools.addresses(id, &choice.addresses).clone();
+            }
             self.compiler.answers(service, audience, &choice)
         };
         let next = self.generation.next();
@@ -229,7 +236,7 @@ impl Publisher {
                 self.answers[id.position()] = compiled(id);
             }
         }
-        self.unite(decided, recompile_all || signatures_changed);
+        self.unite(decided, &changed, recompile_all || signatures_changed);
         if next.0 > self.ceiling {
             self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
             let ceiling = Ceiling { epoch: self.epoch, number: self.ceiling };
@@ -245,12 +252,15 @@ impl Publisher {
         // would stay away long after they are back. They also get a constant TTL, so that probes do not create new
         // versions of the zone.
         let given = |id: ServiceId| {
-            let Given { service, audience, .. } = decided.given(id);
+            let Given { service, audience, choice } = decided.given(id);
             let last_resort = if id.position() < services { traffic.last_resort(id) } else { &[] };
             let answers = match last_resort {
                 [] => answers.get(id.position())?.clone(),
                 regions => {
-                    let all = Choice::of(Pick::All(regions.to_vec()), 0);
+                    let all = Choice {
+                        addresses: choice.addresses.clone(),
+                        ..Choice::of(Pick::All(regions.to_vec()), 0)
+                    };
                     Answers::compile(service, audience, &all)
                 }
             };
@@ -268,9 +278,34 @@ impl Publisher {
         Some(table)
     }
 
+    /// Signs some of the pools' new addresses, unless a flip waits. Returns all services whose answers must be compiled.
+    fn sign_pools(&mut self, decided: &Decided<'_>, is_new: bool) -> IdSet<ServiceId> {
+        let services = &decided.setup.config.services;
+        let mut changed = decided.moved.answers.clone();
+        if is_new {
+            self.pools.restart(&mut self.unions, self.signed.as_deref(), services);
+            services.iter().filter(|(_, it)| !it.pools.is_empty()).for_each(|(id, _)| changed.insert(id));
+        } else if let Some(signed) = self.signed.as_ref().filter(|_| decided.moved.picks.is_empty()) {
+            let wanted = |id| {
+                let Given { service, choice, .. } = decided.given(id);
+                (service, choice.addresses.clone())
+            };
+            self.pools
+                .sign_slice(&mut self.unions, &self.image, signed, wanted)
+                .into_iter()
+                .for_each(|id| changed.insert(id));
+        }
+        changed
+    }
+
+    /// Whether new addresses of pools wait for their signatures.
+    pub fn is_signing(&self) -> bool {
+        self.signed.is_some() && self.pools.has_work()
+    }
+
     /// Signs records for which no signature was made with the zone: those of regions that serve together, and those
     /// of services with alias targets.
-    fn unite(&mut self, decided: &Decided<'_>, recompile_all: bool) {
+    fn unite(&mut self, decided: &Decided<'_>, changed: &IdSet<ServiceId>, recompile_all: bool) {
         let Some(signed) = self.signed.as_ref() else {
             self.united = Vec::new();
             return;
@@ -289,7 +324,7 @@ impl Publisher {
         if recompile_all || self.united.len() != answers.len() {
             self.united = (0..answers.len()).map(ServiceId::from_position).map(united).collect();
         } else {
-            for id in decided.moved.answers.iter() {
+            for id in changed.iter() {
                 self.united[id.position()] = united(id);
             }
         }

@@ -29,6 +29,14 @@ pub struct Storage {
 }
 
 impl Storage {
+    /// Stores the failed addresses of a pool, for the next start.
+    pub(crate) fn keep_pool(&mut self, senses: &pointsman_routing::HealthTracker, pool: &str) {
+        self.outbox.set(
+            StateKey::Pool(pool),
+            senses.pools.get(pool).map(|it| &it.failed).filter(|it| !it.is_empty()),
+        );
+    }
+
     /// Whether the sites share a store.
     pub fn is_shared(&self) -> bool {
         self.sites.is_some()

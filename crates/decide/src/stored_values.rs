@@ -24,7 +24,7 @@ pub(super) fn check_value(key: StateKey<'_>, text: &str, is_shared: bool) -> Res
     }
     match key {
         StateKey::Health(_) => is::<Known>(text),
-        StateKey::Override(_) => is::<Override>(text),
+        StateKey::Override(_) | StateKey::Drain(_) => is::<Override>(text),
         StateKey::Service(_) => is::<ServiceMemory>(text),
         StateKey::Dial(_) => is::<StoredDial>(text),
         StateKey::Home(_) => is::<StoredHome>(text),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Now, RegionId, ServiceId, Token, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{Off, Order, Refused};
+use pointsman_region::DrainTarget;
 use pointsman_region::{Dial, Override};
 use pointsman_routing::{DialBook, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable};
 use pointsman_stored::StateKey;
@@ -77,6 +78,12 @@ impl TrafficEditor<'_> {
             let service = self.setup.config.services.name(service).to_string();
             let reason = format!("expired: {}", dial.reason);
             self.events.push(Event::DialReleased { service, by: None, reason });
+        }
+        let clock = |target: &DrainTarget| {
+            clock_of(self.storage.sites.as_ref(), StateKey::Drain(target.as_str()), now)
+        };
+        for (target, reason) in self.traffic.expired_drains(clock) {
+            self.release_part(target, None, format!("expired: {reason}"), false);
         }
         let clock = || clock_of(self.storage.sites.as_ref(), StateKey::Automation, now);
         if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {

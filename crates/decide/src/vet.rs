@@ -46,6 +46,18 @@ impl Situation<'_> {
                 }
                 pass()
             }
+            OrderKind::DrainPart { target, expires, .. } => {
+                self.check_drain_target(target)?;
+                expiry(*expires, now)?;
+                pass()
+            }
+            OrderKind::ReleasePart { target } => {
+                self.traffic
+                    .drains()
+                    .get(target)
+                    .ok_or_else(|| format!("nothing to release: {target} is not drained"))?;
+                pass()
+            }
             OrderKind::Dial { service, shares, expires, .. } => {
                 let switched_by = self.switched_by(service)?;
                 if let Some(expires) = expires {

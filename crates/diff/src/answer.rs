@@ -4,6 +4,7 @@ use std::fmt;
 
 use pointsman_base::{RegionId, mix, stable_hash};
 use pointsman_config::{Config, Service};
+use pointsman_region::PoolAddresses;
 use pointsman_region::{Offer, Pick, Sticky};
 use pointsman_table::{Found, Image};
 use pointsman_transfer::Records;
@@ -50,7 +51,12 @@ pub struct Variant {
 
 impl Answer {
     /// The answer of a service that has made this pick.
-    pub(crate) fn of_pick(config: &Config, service: &Service, pick: &Pick) -> Self {
+    pub(crate) fn of_pick(
+        config: &Config,
+        service: &Service,
+        addresses: &PoolAddresses,
+        pick: &Pick,
+    ) -> Self {
         // Alias targets are not resolved here.
         let offer =
             |id| if service.aliases.contains_key(&id) { Offer::Records } else { Offer::of(service, id) };
@@ -60,8 +66,8 @@ impl Answer {
             Pick::Servfail => return Self::Servfail,
             _ => {}
         }
-        let variants = variants(config, service, pick);
-        let binding = binding(config, service, pick).filter(|_| variants.len() > 1);
+        let variants = variants(config, service, addresses, pick);
+        let binding = binding(config, service, addresses, pick).filter(|_| variants.len() > 1);
         Self::Records { variants, binding: binding.map(|hash| format!("{hash:016x}")) }
     }
 
@@ -123,9 +129,14 @@ impl Answer {
 }
 
 /// The records that a region gives for a service, sorted.
-pub(crate) fn records_of(config: &Config, service: &Service, region: RegionId) -> Vec<String> {
-    let sets = service.answers.get(&region).into_iter().flat_map(|records| records.sets());
-    let written = sets.flat_map(|(rtype, set)| set.iter().map(move |rdata| record(rtype, rdata)));
+pub(crate) fn records_of(
+    config: &Config,
+    service: &Service,
+    addresses: &PoolAddresses,
+    region: RegionId,
+) -> Vec<String> {
+    let answered = addresses.records(service, region);
+    let written = answered.sets().flat_map(|(rtype, set)| set.iter().map(move |rdata| record(rtype, rdata)));
     let alias =
         service.aliases.get(&region).map(|(target, _)| format!("ALIAS {}", config.describe_target(target)));
     let mut records: Vec<_> = written.chain(alias).collect();
@@ -137,10 +148,11 @@ fn record(rtype: RecordType, rdata: &[u8]) -> String {
     format!("{rtype} {}", ShowRdata { rtype, rdata })
 }
 
-fn variants(config: &Config, service: &Service, pick: &Pick) -> Vec<Variant> {
+fn variants(config: &Config, service: &Service, addresses: &PoolAddresses, pick: &Pick) -> Vec<Variant> {
     let mut variants: Vec<Variant> = Vec::new();
     for (regions, share) in pick.variants() {
-        let mut records: Vec<_> = regions.iter().flat_map(|id| records_of(config, service, *id)).collect();
+        let mut records: Vec<_> =
+            regions.iter().flat_map(|id| records_of(config, service, addresses, *id)).collect();
         records.sort();
         records.dedup();
         let regions = regions.iter().map(|id| config.regions.name(*id).to_string()).collect();
@@ -154,15 +166,16 @@ fn variants(config: &Config, service: &Service, pick: &Pick) -> Vec<Variant> {
 }
 
 /// A hash of everything that decides which client a `sticky` policy binds to which records.
-fn binding(config: &Config, service: &Service, pick: &Pick) -> Option<u64> {
+fn binding(config: &Config, service: &Service, addresses: &PoolAddresses, pick: &Pick) -> Option<u64> {
     match pick {
-        Pick::Weighted(parts) => {
-            parts.iter().filter_map(|(part, _)| binding(config, service, part)).reduce(u64::wrapping_add)
-        }
+        Pick::Weighted(parts) => parts
+            .iter()
+            .filter_map(|(part, _)| binding(config, service, addresses, part))
+            .reduce(u64::wrapping_add),
         Pick::Sticky(Sticky { among, prefix, salt }) => {
             let total: f64 = among.iter().map(|(_, weight, _)| f64::from(*weight)).sum();
             let parts = among.iter().map(|(label, weight, part)| {
-                let answer = Answer::of_pick(config, service, part);
+                let answer = Answer::of_pick(config, service, addresses, part);
                 let records: Vec<_> = answer.variants().iter().map(|variant| &variant.records).collect();
                 let share = f64::from(*weight) / total;
                 stable_hash(format!("{label} {share:.9} {records:?} {:?}", answer.binding()).as_bytes())
@@ -170,9 +183,10 @@ fn binding(config: &Config, service: &Service, pick: &Pick) -> Option<u64> {
             let prefix = u64::from(u16::from_be_bytes([prefix.ipv4, prefix.ipv6]));
             Some(parts.fold(mix(salt ^ mix(prefix)), u64::wrapping_add))
         }
-        Pick::Ranked(parts) => {
-            parts.iter().filter_map(|(_, part)| binding(config, service, part)).reduce(u64::wrapping_add)
-        }
+        Pick::Ranked(parts) => parts
+            .iter()
+            .filter_map(|(_, part)| binding(config, service, addresses, part))
+            .reduce(u64::wrapping_add),
         Pick::One(_) | Pick::All(_) | Pick::Nodata | Pick::Servfail => None,
     }
 }

@@ -58,7 +58,8 @@ impl Answers {
     }
 
     pub(crate) fn of_choice(config: &Config, service: &Service, choice: Choice) -> Self {
-        let distinct = choice.outcomes.iter().map(|it| Answer::of_pick(config, service, &it.pick));
+        let distinct =
+            choice.outcomes.iter().map(|it| Answer::of_pick(config, service, &choice.addresses, &it.pick));
         Self { distinct: distinct.collect(), classes: choice.classes }
     }
 

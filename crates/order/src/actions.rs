@@ -12,7 +12,8 @@ impl OrderKind {
         let mut actions = match self {
             Self::Override { kind: OverrideKind::Drain | OverrideKind::Hold, .. } => vec![Action::Drain],
             Self::Override { kind: OverrideKind::Force, .. } => vec![Action::Force],
-            Self::Release { .. } => vec![Action::Release],
+            Self::DrainPart { .. } => vec![Action::Drain],
+            Self::ReleasePart { .. } | Self::Release { .. } => vec![Action::Release],
             Self::Dial { .. } | Self::ReleaseDial { .. } => vec![Action::Dial],
             Self::AutomationOff { .. } | Self::AutomationOn => vec![Action::Automation],
             Self::DrainSite { .. } | Self::ReleaseSite { .. } => vec![Action::DrainSite],

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, show_span};
+use pointsman_region::DrainTarget;
 use pointsman_workflow::{OrderVerb, Subject, quoted};
 
 use super::{Guard, OrderKind};
@@ -18,6 +19,10 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::Override { region, kind, expires, .. } => {
             format!("region {} {} --expires {}", kind.as_str(), q(region), span(*expires, now))
         }
+        OrderKind::DrainPart { target, expires, .. } => {
+            format!("{} --expires {}", for_part("drain", target), span(*expires, now))
+        }
+        OrderKind::ReleasePart { target } => for_part("release", target),
         OrderKind::Release { region } => format!("region release {}", q(region)),
         OrderKind::Dial { service, shares, expires, .. } => {
             let shares: String =
@@ -38,7 +43,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
         OrderKind::RollWithout { site } => format!("keys continue --without {}", q(site)),
         OrderKind::Update { zone, .. } => format!("zone export {}", q(zone)),
         OrderKind::ResetUpdates { zone, name, rtype } => {
-            let of = name.iter().chain(rtype).map(|verb| format!(" {}", q(verb)));
+            let of = name.iter().chain(rtype).map(|part| format!(" {}", q(part)));
             format!("zone reset {}{}", q(zone), of.collect::<String>())
         }
         OrderKind::ShareKeys { zone, .. } => format!("keys status {}", q(zone)),
@@ -79,6 +84,13 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
     let given = Guard::ALL.into_iter().filter(|guard| what.overrides(*guard));
     let flags: String = given.map(|guard| format!(" {}", guard.flag())).collect();
     format!("pointsman {order}{flags}")
+}
+
+fn for_part(verb: &str, target: &DrainTarget) -> String {
+    match target.place() {
+        Some((service, region)) => format!("region {verb} {} --service {}", quoted(region), quoted(service)),
+        None => format!("address {verb} {target}"),
+    }
 }
 
 /// The command for an order that Pointsman suggests, with a placeholder for the reason.

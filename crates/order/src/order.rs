@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Timestamp};
+use pointsman_region::DrainTarget;
 use pointsman_region::OverrideKind;
 use pointsman_sign::SharedKeys;
 use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, QuestionId, Subject};
@@ -55,6 +56,21 @@ pub enum OrderKind {
     Release {
         /// Name of the region.
         region: String,
+    },
+    /// Keeps clients off one address, or off one region for one service.
+    DrainPart {
+        /// What to drain.
+        target: DrainTarget,
+        /// When the drain ends.
+        expires: Timestamp,
+        /// Drains even if too few addresses or no fit region would be left.
+        #[serde(default)]
+        even_if_empty: bool,
+    },
+    /// Ends such a drain.
+    ReleasePart {
+        /// What was drained.
+        target: DrainTarget,
     },
     /// Sets the shares of a service.
     Dial {
@@ -290,7 +306,9 @@ impl OrderKind {
     /// The order's flag for a guard; `None` if the guard never applies to it.
     fn flag(&mut self, guard: Guard) -> Option<&mut bool> {
         match (self, guard) {
-            (Self::Override { even_if_empty, .. }, Guard::Empty) => Some(even_if_empty),
+            (Self::Override { even_if_empty, .. } | Self::DrainPart { even_if_empty, .. }, Guard::Empty) => {
+                Some(even_if_empty)
+            }
             (Self::DrainSite { even_if_last, .. }, Guard::Last) => Some(even_if_last),
             (
                 Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. },

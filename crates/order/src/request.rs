@@ -86,6 +86,8 @@ impl OrderKind {
             | Self::ResetUpdates { .. }
             | Self::ShareKeys { .. } => false,
             Self::Override { .. }
+            | Self::DrainPart { .. }
+            | Self::ReleasePart { .. }
             | Self::Release { .. }
             | Self::Dial { .. }
             | Self::ReleaseDial { .. }

@@ -307,6 +307,7 @@ mod tests {
             for letter in letters.chars() {
                 let address = HostPort { host: "a".to_owned(), port: 1 };
                 let check = Check {
+                    pool: None,
                     region: Some(pointsman_base::RegionId(0)),
                     layer: *layer,
                     monitoring_only: false,

@@ -14,6 +14,8 @@ pub struct Choice {
     pub classes: Vec<u16>,
     /// For how long a cache may keep the answer, in seconds.
     pub ttl: u32,
+    /// The addresses that regions with a pool answer with.
+    pub addresses: crate::PoolAddresses,
 }
 
 /// The answer to some classes of clients, and the rule that led to it.
@@ -60,12 +62,18 @@ pub struct Sticky {
 impl Choice {
     /// The same pick for all clients, by the policy.
     pub fn of(pick: Pick, ttl: u32) -> Self {
-        Self { outcomes: vec![Outcome { pick, rule: Rule::POLICY }], classes: Vec::new(), ttl }
+        Self {
+            outcomes: vec![Outcome { pick, rule: Rule::POLICY }],
+            classes: Vec::new(),
+            ttl,
+            addresses: Default::default(),
+        }
     }
 
     /// Whether both give all clients the same answers, even if the rules differ.
     pub fn answers_like(&self, other: &Self) -> bool {
         self.ttl == other.ttl
+            && self.addresses == other.addresses
             && self.classes == other.classes
             && self.outcomes.len() == other.outcomes.len()
             && self.outcomes.iter().zip(&other.outcomes).all(|(mine, theirs)| mine.pick == theirs.pick)

@@ -102,7 +102,7 @@ pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
     if outcomes.len() == 1 {
         classes.clear();
     }
-    let mut choice = Choice { outcomes, classes, ttl: 0 };
+    let mut choice = Choice { outcomes, classes, ttl: 0, addresses: Default::default() };
     choice.ttl = ttl(service, scene, &choice);
     choice
 }
@@ -402,6 +402,7 @@ mod tests {
 
     fn service(policy: Policy, switched_by: SwitchedBy) -> Service {
         Service {
+            pools: BTreeMap::new(),
             names: Vec::new(),
             answers: [A, B, C].map(|region| (region, Records::default())).into(),
             aliases: BTreeMap::new(),

@@ -14,5 +14,5 @@ pub use setup::returns::return_triggers;
 pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};
 pub use traffic::{
     Absence, HomeCondition, Moved, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,
-    ServiceMemory, Shortcoming, Shortcomings, Traffic, TrafficConditions,
+    ServiceMemory, Shortcoming, Shortcomings, Traffic, TrafficConditions, places_of,
 };

@@ -3,6 +3,7 @@
 mod early_probes;
 mod hint_state;
 mod hints;
+mod pools;
 mod probe_queue;
 #[cfg(test)]
 mod tests;
@@ -11,12 +12,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pointsman_base::PoolId;
 use pointsman_base::{CheckId, GroupId, Health, IdSet, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_cluster::{
     Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, judge, lags, reports_lag,
 };
+use pointsman_config::PoolMember;
 use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, SilentMeans};
 use pointsman_health::{Dates, Finding, Sample, Target, Verdict};
+use pointsman_region::PoolHealth;
 use pointsman_region::{
     Assessment, CheckState, Fault, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why,
     assess, breaks_in, recovers_in,
@@ -40,6 +44,10 @@ pub struct HealthTracker {
     dates: Dates,
     /// For each service with layers of its own in a region, the health that these give the region.
     pub places: BTreeMap<(ServiceId, RegionId), RegionState>,
+    /// The health of the addresses in each pool.
+    pub pools: Named<PoolId, PoolHealth>,
+    /// Checks with new results since their pools were last assessed.
+    sampled: IdSet<CheckId>,
     /// The region that each check belongs to.
     owners: Named<CheckId, Option<RegionId>>,
     /// Regions with new results since they were last assessed.
@@ -82,6 +90,8 @@ pub struct Turns {
     pub regions: Vec<Flip>,
     /// Changes of a region's health for one service, by that service's own layers.
     pub places: Vec<(ServiceId, Flip)>,
+    /// The addresses of pools that have failed or recovered.
+    pub pools: Vec<(PoolId, Vec<PoolMember>)>,
 }
 
 /// The message if the members of a group respond, but the quorum probe gives no result.
@@ -165,6 +175,8 @@ impl HealthTracker {
         let mut senses = Self {
             self_check: SelfCheckState::new(ProbeTargets::of(config), |region| config.regions.name(region)),
             dates: Dates::default(),
+            pools: config.pools.map(|_, _| PoolHealth::default()),
+            sampled: config.checks.ids().collect(),
             owners: config.checks.map(|_, check| check.region),
             stale: config.regions.ids().collect(),
             news: true,
@@ -253,6 +265,8 @@ impl HealthTracker {
                     )),
                 }),
             dates: self.dates.clone(),
+            pools: self.pools_under(old, new),
+            sampled: new.checks.ids().collect(),
             owners: new.checks.map(|_, check| check.region),
             stale: new.regions.ids().collect(),
             news: true,
@@ -270,6 +284,7 @@ impl HealthTracker {
             }),
         };
         senses.presume(new);
+        senses.presume_pools(new);
         senses
     }
 
@@ -306,6 +321,7 @@ impl HealthTracker {
         let check = &mut self.checks[sample.check];
         let before = check.bearing();
         check.sample(sample, at);
+        self.sampled.insert(sample.check);
         self.news |= check.bearing() != before;
         if let Some(gap) = check.again_in() {
             self.again.want(Target::Check(sample.check), self.hints.retry(sample.check, at + gap));
@@ -337,6 +353,7 @@ impl HealthTracker {
         let turned = self.self_check.update_blindness(now);
         if turned {
             self.stale = self.regions.ids().collect();
+            self.sampled = self.checks.ids().collect();
         }
         let mut changes = Vec::new();
         let decided = self.self_check.decide(now);
@@ -463,7 +480,7 @@ impl HealthTracker {
     pub fn turns(&mut self, config: &Config, now: Now) -> Turns {
         let stale = std::mem::take(&mut self.stale);
         self.news = false;
-        let mut turns = Turns::default();
+        let mut turns = Turns { pools: self.assess_pools(config), ..Turns::default() };
         let blinded = self.blinded();
         for region in stale.iter() {
             let layers = &config.regions[region].layers;

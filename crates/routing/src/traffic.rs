@@ -2,6 +2,8 @@
 
 mod conditions;
 mod outlook;
+mod parts;
+mod verdicts;
 mod places;
 mod service;
 
@@ -10,6 +12,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
+use pointsman_region::DrainTarget;
 use pointsman_region::{
     Allowance, Audience, Choice, Dial, Duty, Eligibility, Fault, Home, Membership, Note, OutageState,
     Override, OverrideKind, Progress, Readiness, Reason, Rule, Scene, Steer, describe_rule, last_resort,
@@ -20,10 +23,12 @@ pub use self::conditions::{
     Absence, HomeCondition, PlaceCondition, RegionCondition, ServiceCondition, TrafficConditions,
 };
 pub use self::outlook::Outlook;
+pub use self::parts::places_of;
 use self::places::own_eligibility;
 pub use self::places::{Shortcoming, Shortcomings};
 pub use self::service::ServiceMemory;
 use self::service::{Inputs, ServiceState};
+use self::verdicts::Verdicts;
 use super::HealthTracker;
 use super::dial_book::names_of;
 
@@ -36,6 +41,8 @@ pub struct Traffic {
     /// Like `eligibility`, for each service that has its own layers.
     own_eligibility: BTreeMap<ServiceId, Named<RegionId, Eligibility>>,
     shortcomings: Shortcomings,
+    drains: BTreeMap<DrainTarget, Override>,
+    verdicts: Verdicts,
     /// The time of the last step.
     stepped: Option<Now>,
     /// At least one dial has an expiry.
@@ -65,6 +72,8 @@ pub struct Moved {
     pub picks: IdSet<ServiceId>,
     /// Only the portions of a ramp or of spill have changed. They are in `answers` too, but not in `picks`.
     pub portions: IdSet<ServiceId>,
+    /// The addresses of their pools have changed. They are in `answers` too.
+    pub addresses: IdSet<ServiceId>,
     /// What is unusual about them has changed, though their answers may be the same.
     pub notes: IdSet<ServiceId>,
     /// A region was withdrawn from them or has returned, or another part of their stored state has changed.
@@ -77,6 +86,7 @@ impl Moved {
         self.answers.extend(&later.answers);
         self.picks.extend(&later.picks);
         self.portions.extend(&later.portions);
+        self.addresses.extend(&later.addresses);
         self.notes.extend(&later.notes);
         self.places.extend(&later.places);
     }
@@ -122,6 +132,8 @@ impl Traffic {
             eligibility: Named::default(),
             own_eligibility: BTreeMap::new(),
             shortcomings: BTreeMap::new(),
+            drains: BTreeMap::new(),
+            verdicts: Verdicts::default(),
             stepped: None,
             touched: true,
             ordered: true,
@@ -163,7 +175,7 @@ impl Traffic {
             };
             Some((id, order?))
         });
-        Self::of(new, services, overrides.collect())
+        Self { drains: self.drains.clone(), ..Self::of(new, services, overrides.collect()) }
     }
 
     /// Like [`Self::reconfigured`], for a configuration with the same regions. A service with the same policy keeps its
@@ -217,7 +229,14 @@ impl Traffic {
         now: Now,
     ) -> Moved {
         let eligibility = config.regions.map(|region, _| self.eligibility(config, senses, outside, region));
-        let own = own_eligibility(config, senses, &outside.nameless, &self.shortcomings, &eligibility);
+        let mut own = own_eligibility(config, senses, &outside.nameless, &self.shortcomings, &eligibility);
+        let verdicts = Verdicts::new(config, |id| &senses.pools[id], self.drains.keys());
+        for (service, region) in verdicts.places(config) {
+            let regions = own.entry(service).or_insert_with(|| eligibility.clone());
+            verdicts.apply(config, service, region, &mut regions[region]);
+        }
+        self.touched |= self.verdicts != verdicts;
+        self.verdicts = verdicts;
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
             old.len() == new.len() && old.values().eq(new.values())
         };
@@ -249,7 +268,15 @@ impl Traffic {
             state.lacks_orders = outside.lacks_orders;
             let eligibility = self.own_eligibility.get(&id).unwrap_or(&self.eligibility);
             let trees = audiences[id.position()].trees();
-            let inputs = Inputs { config, service, trees, eligibility, allowances: &self.allowances, now };
+            let inputs = Inputs {
+                config,
+                service,
+                trees,
+                eligibility,
+                verdicts: &self.verdicts,
+                allowances: &self.allowances,
+                now,
+            };
             let (chosen, is_stored) = state.decide(&inputs);
             if is_stored || progress == Progress::Stored {
                 moved.places.insert(id);
@@ -257,6 +284,9 @@ impl Traffic {
             let before = state.chosen.as_ref();
             if !before.is_some_and(|before| before.answers_like(&chosen)) {
                 moved.answers.insert(id);
+            }
+            if before.is_some_and(|before| before.addresses != chosen.addresses) {
+                moved.addresses.insert(id);
             }
             let same =
                 |before: &Choice| (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes);
@@ -624,7 +654,9 @@ impl Traffic {
         let stays = |service: ServiceId, other: RegionId| {
             let eligibility = self.eligibility_in(service);
             let is_known = (other.0 as usize) < eligibility.len();
-            other != region && !drained(other) && is_known && eligibility[other].fit()
+            let own = || DrainTarget::of_place(config.services.name(service), config.regions.name(other));
+            let has_own_drain = !self.drains.is_empty() && self.drains.contains_key(&own());
+            other != region && !drained(other) && !has_own_drain && is_known && eligibility[other].fit()
         };
         let emptied = config.services.iter().filter(|(id, service)| {
             service.switched_by == SwitchedBy::Health

@@ -18,6 +18,10 @@ pub enum StateKey<'a> {
     Health(&'a str),
     /// A drain, force or hold.
     Override(&'a str),
+    /// The drain of an address, or of a region for one service.
+    Drain(&'a str),
+    /// The failed addresses of a pool, as this site has measured them.
+    Pool(&'a str),
     /// When a region was last released.
     Release(&'a str),
     /// A service's dial and withdrawn regions at this site.
@@ -67,6 +71,8 @@ impl<'a> StateKey<'a> {
             Some(("group", name)) => Self::Group(name),
             Some(("health", name)) => Self::Health(name),
             Some(("override", name)) => Self::Override(name),
+            Some(("part-drain", target)) => Self::Drain(target),
+            Some(("pool", name)) => Self::Pool(name),
             Some(("release", name)) => Self::Release(name),
             Some(("service", name)) => Self::Service(name),
             Some(("dial", name)) => Self::Dial(name),
@@ -108,6 +114,8 @@ impl fmt::Display for StateKey<'_> {
             Self::Group(name) => ("group/", name),
             Self::Health(name) => ("health/", name),
             Self::Override(name) => ("override/", name),
+            Self::Drain(target) => ("part-drain/", target),
+            Self::Pool(name) => ("pool/", name),
             Self::Release(name) => ("release/", name),
             Self::Service(name) => ("service/", name),
             Self::Dial(name) => ("dial/", name),

@@ -329,6 +329,7 @@ pub(super) fn type_bit(rtype: RecordType) -> u32 {
         RecordType::TXT => 8,
         RecordType::SRV => 16,
         RecordType::HTTPS => 32,
+        RecordType::SVCB => 64,
         _ => 0,
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::RegionId;
 use pointsman_config::{Records, Service};
+use pointsman_region::PoolAddresses;
 use pointsman_region::{Audience, Choice, Offer, Pick, Portion, Sticky};
 use pointsman_wire::RecordType;
 
@@ -53,7 +54,7 @@ impl Compiler {
     /// Encodes what a service answers by this choice, which was made for this audience.
     /// [`Pick::answerable`] has the rules.
     pub fn answers(&mut self, service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
-        let octets = Encoding::new(self, service, choice.ttl).encode(choice);
+        let octets = Encoding::new(self, service, choice).encode(choice);
         Answers::new(octets, audience.narrows(choice).then(|| Arc::clone(audience)))
     }
 }
@@ -70,16 +71,17 @@ struct Encoding<'s> {
     buckets: &'s mut Buckets,
     scratch: &'s mut Scratch,
     service: &'s Service,
+    addresses: &'s PoolAddresses,
     ttl: u32,
     next_union: u32,
 }
 
 impl<'s> Encoding<'s> {
-    fn new(compiler: &'s mut Compiler, service: &'s Service, ttl: u32) -> Self {
+    fn new(compiler: &'s mut Compiler, service: &'s Service, choice: &'s Choice) -> Self {
         let next_union = service.answers.values().map(|records| records.sets().len() as u32).sum();
         let Compiler { buckets, scratch } = compiler;
         scratch.clear();
-        Self { buckets, scratch, service, ttl, next_union }
+        Self { buckets, scratch, service, addresses: &choice.addresses, ttl: choice.ttl, next_union }
     }
 
     fn encode(mut self, choice: &Choice) -> Arc<[u8]> {
@@ -182,6 +184,20 @@ impl<'s> Encoding<'s> {
         if let Some((_, there)) = variants.iter().find(|(those, _)| known[those.clone()] == *regions) {
             return *there;
         }
+        let decision = match regions.iter().any(|region| self.service.pools.contains_key(region)) {
+            true => self.weighted(&self.addresses.subsets(self.service, regions), |this, records| {
+                this.subset(records, regions)
+            }),
+            false => self.fixed(regions),
+        };
+        let from = self.scratch.regions.len();
+        self.scratch.regions.extend_from_slice(regions);
+        self.scratch.variants.push((from..self.scratch.regions.len(), decision));
+        decision
+    }
+
+    /// The variant of regions without pools.
+    fn fixed(&mut self, regions: &[RegionId]) -> Decision {
         let first = self.scratch.entries.len() / ENTRY;
         match regions {
             [region] => {
@@ -208,11 +224,18 @@ impl<'s> Encoding<'s> {
             }
         }
         let count = self.scratch.entries.len() / ENTRY - first;
-        let decision = Decision::variant(first, count);
-        let from = self.scratch.regions.len();
-        self.scratch.regions.extend_from_slice(regions);
-        self.scratch.variants.push((from..self.scratch.regions.len(), decision));
-        decision
+        Decision::variant(first, count)
+    }
+
+    /// One of the variants of regions with pools. Its sets are numbered like those that combine regions.
+    fn subset(&mut self, records: &Records, regions: &[RegionId]) -> Decision {
+        let first = self.scratch.entries.len() / ENTRY;
+        for (rtype, rdatas) in records.sets() {
+            self.set(rtype, rdatas.iter().map(|rdata| &**rdata), self.next_union);
+            self.next_union += 1;
+            self.sources(rtype, regions);
+        }
+        Decision::variant(first, records.sets().len())
     }
 
     /// Appends to the last set which of these regions have records in it. `regions` must be sorted.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use pointsman_base::{Named, ServiceId, Timestamp};
 use pointsman_config::{Records, Service};
+use pointsman_region::PoolAddresses;
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_sign::{Account, SetName, SignatureCache, Signer, Validity, ZoneKeys, push_bitmap, push_nsec};
 use pointsman_transfer::{Records as RecordList, Serial, soa_with_serial};
@@ -22,11 +23,9 @@ use super::image::Image;
 use super::node::{Flags, Node};
 use super::set::Set;
 use super::signed::{BlockWriter, FileSignatures, Kind, Part, SetDigest, Signed, SignedZone};
+use super::union::likely_answers;
 use super::union::{UnionSigner, original_ttl, unions};
 use super::zone::Changed;
-
-/// Up to this number of regions, each combination of all regions but one is signed in advance.
-const BUT_ONE_MAX: usize = 8;
 
 const ADDRESSES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
 
@@ -373,9 +372,8 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Signs a service's possible answers region by region, so that a flip does not wait for a signature. There are
-    /// too many combinations of regions to sign them all. This signs the combination of all regions and, with up to
-    /// [`BUT_ONE_MAX`] regions, each combination of all but one. Services with alias targets are signed once the
+    /// Signs a service's possible answers region by region, so that a flip does not wait for a signature. It also signs
+    /// the [`likely_answers`]. Services with alias targets are signed once the
     /// addresses are known (see `union`).
     fn service(&mut self, zone: &SignedZone, node: &Node<'_>, service: &Service) {
         if !service.aliases.is_empty() {
@@ -384,7 +382,7 @@ impl<'a> Work<'a> {
         let regions: Vec<_> = service.answers.keys().copied().collect();
         let ttl = original_ttl(service);
         let audience = Audience::unlocated(service);
-        for region in &regions {
+        for region in regions.iter().filter(|region| !service.pools.contains_key(region)) {
             let answers = Answers::compile(service, &audience, &Choice::of(Pick::certain(*region), ttl));
             for (id, set) in answers.sets() {
                 let Ok(id) = u16::try_from(id.0) else { continue };
@@ -398,13 +396,14 @@ impl<'a> Work<'a> {
                 });
             }
         }
-        let but_one = regions.iter().filter(|_| (3..=BUT_ONE_MAX).contains(&regions.len()));
-        let but_one = but_one.map(|out| regions.iter().copied().filter(|region| region != out).collect());
-        for together in but_one.chain([regions.clone()]) {
-            let answers = Answers::compile(service, &audience, &Choice::of(Pick::All(together), ttl));
+        let mut seen = BTreeSet::new();
+        for answers in likely_answers(service, &PoolAddresses::default()) {
             for (_, set) in unions(service, &answers) {
                 let Tools { union, .. } = &mut self.tools;
                 let digest = union.take(node.name(), ttl, &set);
+                if !seen.insert(digest) {
+                    continue;
+                }
                 let records = union.sign(zone, node.name(), ttl, set.rtype);
                 self.unions.push((digest, records));
             }

@@ -9,7 +9,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use pointsman_base::RegionId;
 use pointsman_config::{Records, Service};
+use pointsman_region::{Audience, Choice, Pick, PoolAddresses};
 use pointsman_sign::{Account, SetName, SignatureCache, Signer};
 use pointsman_wire::RecordType;
 use ring::digest::{Context, SHA256};
@@ -24,10 +26,15 @@ use super::signed::{BlockWriter, Kind, Part, SetDigest, Signed, SignedZone};
 /// more, all are forgotten, and signed again when they are needed.
 const MADE_MAX: usize = 100_000;
 
+/// Up to this number of regions, each combination of all regions but one is signed in advance.
+const BUT_ONE_MAX: usize = 8;
+
 /// Makes and remembers signatures over sets that combine regions.
 #[derive(Debug, Default)]
 pub struct Unions {
-    made: HashMap<SetDigest, Box<[u8]>>,
+    made: Signatures,
+    /// For pools that lack addresses, by [`Service::salt`], which a reload does not change.
+    pub(super) of_pools: HashMap<u64, Signatures>,
     /// The [`Signed::epoch`] that the remembered signatures belong to.
     epoch: u64,
     signer: UnionSigner,
@@ -58,9 +65,15 @@ impl Unions {
                 let Ok(id) = u16::try_from(id.0) else { continue };
                 let digest = self.signer.take(name, ttl, &set);
                 let signer = &mut self.signer;
-                let records = zone.file.unions.get(&digest).map(|records| &**records).unwrap_or_else(|| {
-                    self.made.entry(digest).or_insert_with(|| signer.sign(zone, name, ttl, set.rtype))
-                });
+                let records = zone
+                    .file
+                    .unions
+                    .get(&digest)
+                    .or_else(|| self.of_pools.get(&service.salt)?.get(&digest))
+                    .map(|records| &**records)
+                    .unwrap_or_else(|| {
+                        self.made.entry(digest).or_insert_with(|| signer.sign(zone, name, ttl, set.rtype))
+                    });
                 block.entry(Kind::Drawn, id, records, zone.keys.zone_signers().len() as u16);
             }
             part.push(nth as u32, &block);
@@ -68,6 +81,25 @@ impl Unions {
         (!part.is_empty()).then(|| Arc::new(part))
     }
 }
+
+/// The answers with pools or several regions that are signed before a flip needs them: each pool, all regions together
+/// and, with up to [`BUT_ONE_MAX`] regions, all but one. There are too many combinations to sign them all.
+pub(super) fn likely_answers(service: &Service, addresses: &PoolAddresses) -> Vec<Answers> {
+    let regions: Vec<RegionId> = service.answers.keys().copied().collect();
+    let but_one = regions.iter().filter(|_| (3..=BUT_ONE_MAX).contains(&regions.len()));
+    let but_one = but_one.map(|out| regions.iter().copied().filter(|region| region != out).collect());
+    let picks = but_one
+        .chain([regions.clone()])
+        .map(Pick::All)
+        .chain(service.pools.keys().map(|it| Pick::certain(*it)));
+    let audience = Audience::unlocated(service);
+    let choices =
+        picks.map(|pick| Choice { addresses: addresses.clone(), ..Choice::of(pick, original_ttl(service)) });
+    choices.map(|choice| Answers::compile(service, &audience, &choice)).collect()
+}
+
+/// RRSIG records, by the set that they cover.
+pub(super) type Signatures = HashMap<SetDigest, Box<[u8]>>;
 
 /// The TTL that is signed for a service's sets: the highest that the service ever uses.
 pub(super) fn original_ttl(service: &Service) -> u32 {

@@ -413,6 +413,9 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         | Event::Dialled { .. }
         | Event::Overridden { .. }
         | Event::DialReleased { .. }
+        | Event::PartDrained { .. }
+        | Event::PartReleased { .. }
         | Event::Released { .. } => return None,
+        Event::Pool { pool, description } => ("pool", format!("{pool}: {description}")),
     })
 }

@@ -200,6 +200,9 @@ pub enum Command {
     /// Sets or releases an override on a region: drain, force or hold.
     #[command(subcommand)]
     Region(Region),
+    /// Drains or releases one address of a pool.
+    #[command(subcommand)]
+    Address(Address),
     /// Sets what share of a service's traffic each region gets.
     Dial {
         /// The service.
@@ -385,6 +388,9 @@ pub enum Region {
     Drain {
         #[command(flatten)]
         target: RegionOverride,
+        /// Drains the region only for this service.
+        #[arg(long, conflicts_with_all = ["moves", "wait", "even_if_overloaded"])]
+        service: Option<String>,
         /// First runs the workflows that move database writers and their services out of the region.
         #[arg(long = "move", conflicts_with_all = ["dry_run", "idempotency_key"])]
         moves: bool,
@@ -402,6 +408,37 @@ pub enum Region {
     Release {
         /// The region.
         region: String,
+        /// Ends only the drain for this service.
+        #[arg(long)]
+        service: Option<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
+        #[command(flatten)]
+        why: Why,
+    },
+}
+
+#[derive(Subcommand, Debug)]
+pub enum Address {
+    /// Takes the address out of the answers of all pools that have it.
+    Drain {
+        /// The IP address.
+        address: std::net::IpAddr,
+        /// How long the override lasts, at most 72h.
+        #[arg(long, value_parser = parse_span, value_name = "DURATION")]
+        expires: Duration,
+        /// Drains even if a pool would fall below its minimum.
+        #[arg(long)]
+        even_if_empty: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
+        #[command(flatten)]
+        why: Why,
+    },
+    /// Ends the drain.
+    Release {
+        /// The IP address.
+        address: std::net::IpAddr,
         #[command(flatten)]
         dry_run: DryRun,
         #[command(flatten)]

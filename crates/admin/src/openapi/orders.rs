@@ -9,6 +9,7 @@ use std::fmt;
 
 use pointsman_base::Timestamp;
 use pointsman_decide::{EvenIf, OrderKind};
+use pointsman_region::DrainTarget;
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, QuestionId, Subject};
 use serde::de::value::StrDeserializer;
@@ -28,6 +29,8 @@ fn samples() -> Vec<OrderKind> {
             even_if_overloaded: true,
         },
         OrderKind::Release { region: text() },
+        OrderKind::DrainPart { target: DrainTarget::of_place("", ""), expires, even_if_empty: true },
+        OrderKind::ReleasePart { target: DrainTarget::of_place("", "") },
         OrderKind::Dial {
             service: text(),
             shares: BTreeMap::from([(text(), 1)]),

@@ -123,6 +123,7 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
             salt: 0,
             switched_by: SwitchedBy::Health,
             aliases: BTreeMap::new(),
+            pools: Default::default(),
             layers: BTreeMap::new(),
             ttl: binder.ttl(spec.ttl.as_ref()),
             all_down: AllDown::ServeAll,

@@ -19,6 +19,7 @@ mod layers;
 mod listen;
 mod load;
 mod policies;
+mod pools;
 mod records;
 mod confirm;
 mod salvage;
@@ -54,6 +55,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_base::PoolId;
 use pointsman_base::{
     CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan,
     SourceText, nearest,
@@ -69,6 +71,7 @@ use super::model::{
 use super::read::{Entries, Placed, read};
 use super::spec;
 use super::yaml::{self, Node, Value};
+use crate::model::Pool;
 
 /// Reads a configuration file that includes no directories.
 ///
@@ -157,6 +160,9 @@ struct Binder<'a> {
     regions: Named<RegionId, Region>,
     checks: Named<CheckId, Check>,
     services: Named<ServiceId, Service>,
+    pools: Named<PoolId, Arc<Pool>>,
+    /// The pools that no service has used yet.
+    unused_pools: BTreeMap<String, Placed<spec::Pool>>,
     alertmanagers: BTreeMap<String, Alertmanager>,
     /// The references to secrets that were found so far.
     secrets: RefCell<Vec<SecretRef>>,
@@ -169,7 +175,7 @@ struct Binder<'a> {
 impl<'a> Binder<'a> {
     fn new(tree: &Node, environment: &'a Environment, diagnostics: &'a mut Diagnostics) -> Self {
         let mut declared = HashSet::new();
-        for section in ["clusters", "regions", "services", "keys", "alertmanagers"] {
+        for section in ["clusters", "regions", "services", "pools", "keys", "alertmanagers"] {
             for key in tree.get(section).into_iter().flat_map(Node::keys) {
                 declared.insert((section, key.text.clone()));
             }
@@ -195,6 +201,8 @@ impl<'a> Binder<'a> {
             regions: Named::default(),
             checks: Named::default(),
             services: Named::default(),
+            pools: Named::default(),
+            unused_pools: BTreeMap::new(),
             alertmanagers: BTreeMap::new(),
             secrets: RefCell::default(),
             zones_without_dynamic_names: Vec::new(),
@@ -235,7 +243,9 @@ impl<'a> Binder<'a> {
         self.region_layers(file.regions);
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         let reload_guard = self.reload_guard(&file.reload_guard);
+        self.declare_pools(file.pools);
         self.services(file.services, &zones);
+        self.warn_of_unused_pools();
         let global_services = file.global_services.map(|spec| self.global_services(&spec, &zones));
         self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();
@@ -279,6 +289,7 @@ impl<'a> Binder<'a> {
             follow: file.follow,
             reload_guard,
             services: std::mem::take(&mut self.services),
+            pools: std::mem::take(&mut self.pools),
             global_services,
             workflows,
             agents,

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use pointsman_base::{RegionId, SourceSpan};
 use pointsman_wire::{Name, RecordType};
 use pointsman_zone as zone;
 
 use super::Binder;
+use crate::model::Pool;
 use crate::model::{Exposed, ExposedKind, Records, ZoneFile};
 use crate::read::{Entries, Placed};
 use crate::spec;
@@ -24,6 +26,7 @@ impl Binder<'_> {
     pub(super) fn answers(
         &mut self,
         answers: &Entries<spec::Records>,
+        pools: &BTreeMap<RegionId, Arc<Pool>>,
         names: &[Placed<Name>],
         zones: &[ZoneFile],
     ) -> BTreeMap<RegionId, Records> {
@@ -31,7 +34,12 @@ impl Binder<'_> {
         let mut bound = BTreeMap::new();
         for (name, records) in answers.iter() {
             let Some(region) = self.region(name) else { continue };
-            let given = self.records(records, &name.place, &origins);
+            let mut given = self.records(records, &name.place, &origins);
+            pools
+                .get(&region)
+                .iter()
+                .flat_map(|pool| &pool.members)
+                .for_each(|member| given.add_address(member.address));
             if given.is_empty() && has_no_records(records) {
                 self.diagnostics
                     .error(&name.place, format!("region `{}` gives no records", name.value))
@@ -183,6 +191,7 @@ impl Binder<'_> {
             (RecordType::CNAME, records.cname.as_slice()),
             (RecordType::SRV, &records.srv),
             (RecordType::HTTPS, &records.https),
+            (RecordType::SVCB, &records.svcb),
         ] {
             self.values(texts, place, |text| {
                 given_once(&mut given, rtype, text, &rdata(rtype, text, origins)?)
@@ -219,11 +228,12 @@ fn alias_place(records: &spec::Records) -> Option<(&'static str, &SourceSpan)> {
 }
 
 fn has_no_records(records: &spec::Records) -> bool {
-    let spec::Records { a, aaaa, alias, kubernetes, cname, srv, https, txt } = records;
+    let spec::Records { a, aaaa, alias, kubernetes, cname, pool, srv, https, svcb, txt } = records;
     alias.is_none()
         && kubernetes.is_none()
         && cname.is_none()
-        && [a, aaaa, srv, https, txt].into_iter().all(Vec::is_empty)
+        && pool.is_none()
+        && [a, aaaa, srv, https, svcb, txt].into_iter().all(Vec::is_empty)
 }
 
 fn given_once(given: &mut Records, rtype: RecordType, text: &str, rdata: &[u8]) -> Result<(), String> {

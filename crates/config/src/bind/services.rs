@@ -77,7 +77,8 @@ impl Binder<'_> {
                 .error(&service.policy.place, "a service switched by a workflow cannot use `fastest`")
                 .help("a new latency map would move its clients without the workflow: write `failover`");
         }
-        let answers = self.answers(&service.answers, &service.names, zones);
+        let pools = self.pools_of(&service);
+        let answers = self.answers(&service.answers, &pools, &service.names, zones);
         let aliases = self.alias_targets(&service.answers);
         for region in &regions {
             if !answers.contains_key(region) {
@@ -157,6 +158,7 @@ impl Binder<'_> {
             switched_by,
             answers,
             aliases,
+            pools,
             layers,
             ttl,
             all_down: service.all_down,

@@ -143,6 +143,8 @@ impl Source {
 pub struct Check {
     /// The region that the check belongs to; `None` for an anchor.
     pub region: Option<RegionId>,
+    /// The pool that it checks one address of. Such a check is in no layer.
+    pub pool: Option<pointsman_base::PoolId>,
     /// The layer that it belongs to.
     pub layer: Layer,
     /// The check is measured and shown, but decides nothing.

@@ -68,6 +68,8 @@ pub struct Config {
     pub reload_guard: ReloadGuard,
     /// Services: dynamic names and the regions that serve them.
     pub services: Named<ServiceId, Service>,
+    /// The pools that services use.
+    pub pools: Named<pointsman_base::PoolId, std::sync::Arc<super::Pool>>,
     /// Which services may be declared in Kubernetes; `None`: no cluster is watched.
     pub global_services: Option<GlobalServices>,
     /// Workflow files and their triggers.

@@ -1,11 +1,14 @@
 //! Services: dynamic names, their records, and their behaviour after a failure.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{RegionId, SourceSpan, SourceText};
 use pointsman_wire::{Name, RecordType};
 
+use super::Pool;
 use super::{Layers, Steering};
 use crate::policy::{Policy, Who};
 
@@ -33,6 +36,8 @@ pub struct Service {
     pub answers: BTreeMap<RegionId, Records>,
     /// The alias targets: names whose addresses regions answer with, and where the configuration names them.
     pub aliases: BTreeMap<RegionId, (Name, SourceSpan)>,
+    /// The regions whose addresses in `answers` are those of a pool.
+    pub pools: BTreeMap<RegionId, Arc<Pool>>,
     /// Checks of the service's own, by region. Where they fail, only this service leaves the region.
     pub layers: BTreeMap<RegionId, Layers>,
     /// Bounds of the answers' TTL.
@@ -66,6 +71,7 @@ impl Service {
             switched_by: SwitchedBy::Health,
             answers: BTreeMap::from([(region, Records::default())]),
             aliases: BTreeMap::from([(region, (target, place.clone()))]),
+            pools: Default::default(),
             layers: BTreeMap::new(),
             ttl,
             all_down: AllDown::ServeAll,
@@ -109,6 +115,14 @@ impl Records {
             rdatas.push(rdata.into());
         }
         is_new
+    }
+
+    /// Adds an A or AAAA record.
+    pub fn add_address(&mut self, address: IpAddr) {
+        match address {
+            IpAddr::V4(address) => self.add(RecordType::A, &address.octets()),
+            IpAddr::V6(address) => self.add(RecordType::AAAA, &address.octets()),
+        };
     }
 
     /// The records of one type.

@@ -88,7 +88,11 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
     Some(match (owner, key) {
         ("File", "sites") => Shape::Either(vec![list(Shape::Text), Shape::Map(Box::new(site()))]),
         ("Layers", _) => Shape::Named("layer"),
-        ("Layer", _) | ("SelfCheck", "anchors") => Shape::Named("check"),
+        ("Layer", _) | ("SelfCheck", "anchors") | ("Pool", "check") => Shape::Named("check"),
+        ("Pool", "addresses") => Shape::Either(vec![Shape::OneOrMore(Box::new(Shape::Text)), weights()]),
+        ("Pool", "at_least") => {
+            quotable("integer", r"^\d+((\.\d+)?\s*%)?$", "a count such as 2, or a share such as 50%")
+        }
         ("Schedule" | "Frame", "jitter") => Shape::Either(vec![
             Shape::matching(r"^\s*\d+(\.\d)?\s*%\s*$", "a share such as 10%, or a duration such as 250ms"),
             duration(),

@@ -57,6 +57,8 @@ pub struct File {
     pub _include: Vec<PathBuf>,
     #[serde(default)]
     pub services: Entries<Service>,
+    #[serde(default)]
+    pub pools: Entries<super::Pool>,
     #[serde(default, deserialize_with = "not_empty")]
     pub global_services: Option<Placed<GlobalServices>>,
     #[serde(default)]

@@ -98,10 +98,13 @@ pub struct Records {
     pub alias: Option<Placed<Name>>,
     pub kubernetes: Option<Placed<Exposed>>,
     pub cname: Option<Placed<String>>,
+    pub pool: Option<Placed<String>>,
     #[serde(default)]
     pub srv: Vec<Placed<String>>,
     #[serde(default)]
     pub https: Vec<Placed<String>>,
+    #[serde(default)]
+    pub svcb: Vec<Placed<String>>,
     #[serde(default)]
     pub txt: Vec<Placed<String>>,
 }

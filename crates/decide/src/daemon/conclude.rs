@@ -132,6 +132,14 @@ impl Daemon {
                 why: flip.why,
             });
         }
+        for (id, members) in turns.pools {
+            let pool = config.pools.name(id).to_string();
+            self.storage.keep_pool(&self.senses, &pool);
+            self.events.push(Event::Pool {
+                pool,
+                description: self.senses.describe_pool_change(&config, id, &members),
+            });
+        }
         for (service, flip) in turns.places {
             self.events.push(Event::Place {
                 service: config.services.name(service).to_string(),
@@ -269,7 +277,12 @@ impl Daemon {
         let triggers = due.map(|due| now.mono + due);
         let notices = self.notices.wake().filter(|_| !self.stopping);
         let engine = self.engine.wake().filter(|_| self.storage.sites.as_ref().is_none_or(Sites::leads));
-        triggers.chain(engine).chain(self.storage.outbox.retry_at()).chain(notices).min()
+        triggers
+            .chain(engine)
+            .chain(self.storage.outbox.retry_at())
+            .chain(notices)
+            .chain(self.publisher.is_signing().then_some(now.mono))
+            .min()
     }
 
     /// Ends the wait after each dial step that has lost one of its two regions. Returns whether there were any.

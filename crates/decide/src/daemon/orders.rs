@@ -127,6 +127,23 @@ impl Daemon {
                 let id = self.situation().region(&region)?;
                 Ok(done(self.traffic_editor().release(id, order, now)))
             }
+            OrderKind::DrainPart { target, expires, .. } => {
+                let drain = Override {
+                    kind: OverrideKind::Drain,
+                    owner: order.owner,
+                    reason,
+                    since: now.wall,
+                    expires: expires.into(),
+                };
+                let message = format!("{target}: {drain}");
+                self.traffic_editor().drain_part(target, drain);
+                Ok(done(message))
+            }
+            OrderKind::ReleasePart { target } => {
+                let message = format!("{target} is released");
+                self.traffic_editor().release_part(target, Some(order.owner), reason, true);
+                Ok(done(message))
+            }
             OrderKind::Dial { service, shares, expires, even_if: _ } => {
                 let switched_by = self.situation().switched_by(&service)?;
                 let token = self.storage.order_token();

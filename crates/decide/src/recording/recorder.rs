@@ -172,7 +172,7 @@ impl Recorder {
         // The ids after those of the configuration belong to ALIAS records.
         for id in changed.iter().take_while(|id| id.position() < services.len()) {
             let recorded = &mut self.services[id.position()];
-            if is_all || !services[id].aliases.is_empty() {
+            if is_all || !services[id].aliases.is_empty() || !services[id].pools.is_empty() {
                 let definition = definition(from, id, &mut maps);
                 if is_news(&mut recorded.definition, hash(&definition)) {
                     body.defined.push((recorded.number, definition));
@@ -216,10 +216,10 @@ fn condition(known: &Known) -> Condition {
 
 fn definition(from: Sources<'_>, id: ServiceId, maps: &mut Maps) -> Definition {
     let (config, image) = (&from.setup.config, &from.setup.image);
-    let service = from.aliases.given(from.setup, from.traffic, id).service;
+    let crate::aliases::Given { service, choice, .. } = from.aliases.given(from.setup, from.traffic, id);
     let records = service.regions.iter().map(|region| {
-        let sets = service.answers.get(region).into_iter().flat_map(|records| records.sets());
-        let records = sets.flat_map(|(rtype, rdatas)| {
+        let answered = choice.addresses.records(service, *region);
+        let records = answered.sets().flat_map(|(rtype, rdatas)| {
             rdatas.iter().map(move |rdata| format!("{rtype} {}", ShowRdata { rtype, rdata }))
         });
         (region.position(), records.collect())

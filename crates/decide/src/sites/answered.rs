@@ -49,6 +49,8 @@ pub(crate) fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
         }
         OrderKind::RollWithout { site } => Some(StateKey::Exempt(site)),
         OrderKind::Override { .. }
+        | OrderKind::DrainPart { .. }
+        | OrderKind::ReleasePart { .. }
         | OrderKind::Release { .. }
         | OrderKind::Dial { .. }
         | OrderKind::ReleaseDial { .. }

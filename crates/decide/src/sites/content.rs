@@ -47,6 +47,7 @@ impl Content {
                 StateKey::Region(region) => StateKey::Health(region),
                 StateKey::Service(service) if value.get("dial").is_some() => StateKey::Dial(service),
                 key @ (StateKey::Override(_)
+                | StateKey::Drain(_)
                 | StateKey::Automation
                 | StateKey::SiteDrain(_)
                 | StateKey::Update(_)

@@ -139,6 +139,9 @@ impl Sites {
             for (service, regions) in report.iter().flat_map(|report| &report.unable) {
                 differs.push(format!("it cannot follow the dial of {service} to {}", listed(regions)));
             }
+            if report.is_some_and(|it| !it.reads_part_drains) && self.stored_drains().next().is_some() {
+                differs.push("its release ignores the drains of addresses and single services".to_owned());
+            }
             if let Some(report) = report.filter(|_| !here) {
                 for (service, answers) in &report.answers {
                     if own.answers.get(service).is_some_and(|here| here != answers) {

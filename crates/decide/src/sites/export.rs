@@ -217,10 +217,11 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
                 .then(|| (local_key, json!(ServiceMemory { dial, left, names, ..own }).to_string()))
         }
         StateKey::Zone(_) => serial_above(key, text, local)?.map(|value| (key.to_owned(), value)),
-        // The automation switch and homes are in the embedded state, and DNSSEC keys are in files. The rest
+        // The automation switch, drains and homes are in the embedded state, and DNSSEC keys are in files. The rest
         // coordinates sites.
         StateKey::Automation
         | StateKey::Home(_)
+        | StateKey::Drain(_)
         | StateKey::Keys(_)
         | StateKey::Release(_)
         | StateKey::Ordered(_)

@@ -131,7 +131,9 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
             let dial = read::<StoredDial>(text)?.dial.filter(|dial| !dial.shares.is_empty())?;
             Some(format!("{service} dialled to {}", describe_shares(&dial.shares)))
         }
-        StateKey::Override(region) => Some(format!("{} of {region}", read::<Override>(text)?.kind.as_str())),
+        StateKey::Override(region) | StateKey::Drain(region) => {
+            Some(format!("{} of {region}", read::<Override>(text)?.kind.as_str()))
+        }
         StateKey::Automation => Some("automation off".to_owned()),
         StateKey::Update(zone) => {
             Some(format!("{zone} updated to serial {}", read::<ZoneHead>(text)?.serial))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Generation, Now, ServiceId, Timestamp, Token};
 use pointsman_config::Config;
 use pointsman_order::Off;
+use pointsman_region::DrainTarget;
 use pointsman_region::Override;
 use pointsman_routing::{HealthTracker, Setup, StoredDial, is_unusable, missing_regions};
 use pointsman_stored::{Changes, Key, Leader, SharedEvent, StateKey};
@@ -131,6 +132,9 @@ impl TrafficEditor<'_> {
         let config = &*self.setup.config;
         let Some(sites) = self.storage.sites.as_mut().filter(|sites| sites.head().is_some()) else { return };
         sites.reread_dials();
+        for target in sites.stored_drains().chain(self.traffic.drains().keys().cloned()).collect::<Vec<_>>() {
+            self.take_over(oversight, publisher, StateKey::Drain(target.as_str()), now);
+        }
         for region in config.regions.names() {
             self.take_over(oversight, publisher, StateKey::Override(region), now);
             self.take_over(oversight, publisher, StateKey::Health(region), now);
@@ -177,6 +181,23 @@ impl TrafficEditor<'_> {
                 let by_name = names.filter_map(|name| self.setup.service_of(&Name::parse(name).ok()?));
                 let services: BTreeSet<ServiceId> = by_name.chain(config.services.id(service)).collect();
                 services.into_iter().for_each(|service| self.take_over_dial(service));
+            }
+            StateKey::Drain(target) => {
+                let Some(target) = DrainTarget::parse(target) else { return };
+                match text.and_then(read) {
+                    stored if stored.as_ref() == self.traffic.drains().get(&target) => {}
+                    Some(stored) => self.drain_part(target, stored),
+                    None => {
+                        let stamp: Option<Stamp> = sites.current().get(StateKey::Ordered(&key.to_string()));
+                        let (owner, reason) = self.storage.ended_by(key, None);
+                        self.release_part(
+                            target,
+                            owner,
+                            reason,
+                            stamp.is_some_and(|it| it.ended_because.is_some()),
+                        );
+                    }
+                }
             }
             StateKey::Release(region) => {
                 if let Some(region) = config.regions.id(region).filter(|_| text.is_some()) {
@@ -277,6 +298,13 @@ impl TrafficEditor<'_> {
 }
 
 impl Sites {
+    pub(super) fn stored_drains(&self) -> impl Iterator<Item = DrainTarget> {
+        let prefix = StateKey::Drain("").shared();
+        self.current()
+            .below(prefix.clone())
+            .filter_map(move |(key, _)| DrainTarget::parse(key.strip_prefix(&prefix)?))
+    }
+
     /// Applies changes to the copy and to what is derived from it.
     pub(super) fn keep(&mut self, changes: &Changes) {
         self.copy.apply(changes);

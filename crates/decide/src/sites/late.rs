@@ -22,6 +22,9 @@ pub(crate) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         OrderKind::Override { region, .. } | OrderKind::Release { region } => {
             Some(StateKey::Override(region))
         }
+        OrderKind::DrainPart { target, .. } | OrderKind::ReleasePart { target } => {
+            Some(StateKey::Drain(target.as_str()))
+        }
         OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => Some(StateKey::Dial(service)),
         OrderKind::AutomationOff { .. } | OrderKind::AutomationOn => Some(StateKey::Automation),
         OrderKind::Run { .. }

@@ -156,6 +156,9 @@ impl Storage {
         for region in config.regions.ids() {
             sites.share(StateKey::Override(config.regions.name(region)), traffic.override_of(region));
         }
+        for target in sites.stored_drains().chain(traffic.drains().keys().cloned()).collect::<Vec<_>>() {
+            sites.share(StateKey::Drain(target.as_str()), traffic.drains().get(&target));
+        }
         for service in config.services.ids() {
             let (name, (dial, left)) = (config.services.name(service), traffic.ordered(service));
             let stored = sites.dials.applying_to(config, service);

@@ -241,7 +241,9 @@ fn take_where<V>(map: &mut BTreeMap<String, V>, is_taken: impl Fn(&str, &V) -> b
 
 pub(crate) fn expiry_mut(what: &mut OrderKind) -> Option<&mut Timestamp> {
     match what {
-        OrderKind::Override { expires, .. } | OrderKind::AutomationOff { expires } => Some(expires),
+        OrderKind::Override { expires, .. }
+        | OrderKind::DrainPart { expires, .. }
+        | OrderKind::AutomationOff { expires } => Some(expires),
         OrderKind::Dial { expires, .. } => expires.as_mut(),
         _ => None,
     }

@@ -77,6 +77,7 @@ impl SiteReporter<'_> {
             reads_parallel_returns: true,
             reads_strict_orders: true,
             reports_keys: true,
+            reads_part_drains: true,
             anycast: Some(self.anycast.current.cause),
             eligible: self.is_eligible() && !self.is_retiring(),
             due: self.contested_triggers(),

@@ -71,6 +71,16 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
             }
         }
     }
+    for (name, service) in old.services.names().zip(old.services.values()) {
+        let Some(now) = new.services.get(name) else { continue };
+        let is_unchecked = |id| now.regions.contains(&id) && !now.pools.contains_key(&id);
+        let regions = service.pools.keys().map(|region| old.regions.name(*region));
+        lost.extend(
+            regions
+                .filter(|it| new.regions.id(it).is_some_and(is_unchecked))
+                .map(|it| format!("the addresses of {name}/{it}")),
+        );
+    }
     lost.extend((old.self_check.is_some() && new.self_check.is_none()).then(|| "self_check".to_owned()));
     lost
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 
 use pointsman_base::{ClusterId, RegionId, show_span};
+use pointsman_config::Pool;
 use pointsman_config::{
     AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
     HostPort, HttpCheck, Layers, Load, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
@@ -29,6 +30,8 @@ pub enum Section {
     Region,
     /// A cluster.
     Cluster,
+    /// A pool.
+    Pool,
     /// A service.
     Service,
     /// A check.
@@ -46,6 +49,7 @@ impl Section {
             Self::Zone => "zone",
             Self::Region => "region",
             Self::Cluster => "cluster",
+            Self::Pool => "pool",
             Self::Service => "service",
             Self::Check => "check",
             Self::Workflow => "workflow",
@@ -101,6 +105,7 @@ impl<'a> Inventory<'a> {
         config.zones.iter().for_each(|zone| all.zone(zone));
         config.regions.iter().for_each(|(id, region)| all.region(config.regions.name(id), region));
         config.clusters.iter().for_each(|(id, cluster)| all.cluster(config.clusters.name(id), cluster));
+        config.pools.values().for_each(|pool| all.pool(pool));
         config.services.iter().for_each(|(id, service)| all.service(config.services.name(id), service));
         config.checks.iter().for_each(|(id, check)| all.check(config.checks.name(id), check));
         setup
@@ -154,6 +159,7 @@ impl<'a> Inventory<'a> {
             zones: _,
             clusters: _,
             groups: _,
+            pools: _,
             regions: _,
             checks: _,
             services: _,
@@ -346,6 +352,7 @@ impl<'a> Inventory<'a> {
             salt: _,
             answers: _,
             aliases: _,
+            pools,
             // These only locate warnings.
             rules: _,
             nearest: _,
@@ -377,15 +384,32 @@ impl<'a> Inventory<'a> {
             optional("failback forgive", forgive.map(show_span)),
             optional("serve_at_least", floor.map(|percent| format!("{percent}%"))),
             shown("spill", spill),
+            shown(
+                "pools",
+                format!(
+                    "[{}]",
+                    Vec::from_iter(pools.values().map(|it| &**self.config.pools.name(it.id))).join(", ")
+                ),
+            ),
             optional("rto", objectives.rto.map(show_span)),
         ];
         fields.extend(regions.iter().map(|region| Field {
             label: format!("records of {}:", self.name(*region)),
-            value: records_of(self.config, service, *region).join(", "),
+            value: records_of(self.config, service, &Default::default(), *region).join(", "),
             shown: Shown::Records(self.name(*region).to_owned()),
             origin: None,
         }));
         self.add(Section::Service, name, fields);
+    }
+
+    fn pool(&mut self, Pool { id, region, members, at_least, answer_at_most }: &Pool) {
+        let mut fields = vec![
+            shown("region", self.name(*region)),
+            shown("at_least", at_least),
+            shown("answer_at_most", answer_at_most),
+        ];
+        fields.extend(members.iter().map(|it| shown(&format!("weight of {}", it.address), it.weight)));
+        self.add(Section::Pool, self.config.pools.name(*id), fields);
     }
 
     fn policy(&self, policy: &Policy) -> String {
@@ -417,7 +441,7 @@ impl<'a> Inventory<'a> {
 
     fn check(&mut self, name: &str, check: &Check) {
         // The name says which region and layer it belongs to.
-        let Check { region: _, layer: _, monitoring_only, kind, schedule } = check;
+        let Check { region: _, pool: _, layer: _, monitoring_only, kind, schedule } = check;
         let mut options = kind.clone();
         let target = take_target(&mut options, self.config);
         let mut fields = vec![

@@ -6,10 +6,12 @@ use std::time::Duration;
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{Allowance, Dial, Eligibility, Fault, Home, Membership, Portion, Readiness};
+use pointsman_region::{DrainTarget, PoolHealth};
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceState;
 use super::{ServiceMemory, Traffic};
+use crate::HealthTracker;
 use crate::Setup;
 use crate::dial_book::displaced;
 
@@ -28,6 +30,12 @@ pub struct TrafficConditions {
     /// By DNS name: the services that a changed policy cannot move freely.
     #[serde(skip_serializing_if = "is_usual")]
     pub homes: BTreeMap<String, HomeCondition>,
+    /// By the pool's name.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub pools: BTreeMap<String, PoolHealth>,
+    /// The drained addresses, and the regions that are drained for one service.
+    #[serde(skip_serializing_if = "is_usual")]
+    pub drains: Vec<DrainTarget>,
     /// The keep of each region that spills.
     #[serde(skip_serializing_if = "is_usual")]
     pub keeps: BTreeMap<String, Portion>,
@@ -191,9 +199,12 @@ impl TrafficConditions {
 
 impl Traffic {
     /// The conditions as of the last step.
-    pub fn conditions(&self, config: &Config) -> TrafficConditions {
+    pub fn conditions(&self, config: &Config, senses: &HealthTracker) -> TrafficConditions {
         let mut conditions = TrafficConditions::default();
         let Some(now) = self.stepped else { return conditions };
+        let pools = senses.pools.iter().filter(|(_, it)| !it.failed.is_empty() || !it.unknown.is_empty());
+        conditions.pools = pools.map(|(id, it)| (config.pools.name(id).to_string(), it.clone())).collect();
+        conditions.drains = self.drains.keys().cloned().collect();
         for (id, region) in self.eligibility.iter() {
             let name = || config.regions.name(id).to_string();
             let Eligibility { known, drained, forced, quarantined, held, unmeasured, fault, .. } = *region;

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
+use pointsman_region::PoolHealth;
 use pointsman_region::{Allowance, Choice, Dial, Eligibility, Fault, Home, Tree, has_records};
 
 use super::service::Inputs;
+use super::verdicts::Verdicts;
 use super::{HomeCondition, RegionCondition, TrafficConditions};
 
 /// The present on a clock that is older than any wait.
@@ -20,6 +22,7 @@ pub struct Outlook<'a> {
     conditions: &'a TrafficConditions,
     eligibility: Named<RegionId, Eligibility>,
     allowances: Vec<Allowance>,
+    verdicts: Verdicts,
 }
 
 impl<'a> Outlook<'a> {
@@ -44,7 +47,12 @@ impl<'a> Outlook<'a> {
                 ..Eligibility::HEALTHY
             }
         });
-        Self { config, conditions, eligibility, allowances: conditions.allowances(config) }
+        let pools = config.pools.map(|id, pool| match lost == Some(config.regions.name(pool.region)) {
+            true => PoolHealth::with_failed(pool.members.iter().map(|member| member.address).collect()),
+            false => conditions.pools.get(&**config.pools.name(id)).cloned().unwrap_or_default(),
+        });
+        let verdicts = Verdicts::new(config, |id| &pools[id], conditions.drains.iter());
+        Self { config, conditions, verdicts, eligibility, allowances: conditions.allowances(config) }
     }
 
     /// What decides for each region whether it may serve a service.
@@ -66,6 +74,7 @@ impl<'a> Outlook<'a> {
             if !has_records(service, region) {
                 own = own.without_address();
             }
+            self.verdicts.apply(self.config, id, region, &mut own);
             if own != all[region] {
                 all.to_mut()[region] = own;
             }
@@ -95,7 +104,15 @@ impl<'a> Outlook<'a> {
         state.stays_in = self.stays_in(id, trees).cloned();
         state.roster.advance(service, now.wall);
         state
-            .decide(&Inputs { config, service, trees, eligibility: &self.eligibility(id), allowances, now })
+            .decide(&Inputs {
+                config,
+                service,
+                trees,
+                eligibility: &self.eligibility(id),
+                verdicts: &self.verdicts,
+                allowances,
+                now,
+            })
             .0
     }
 }

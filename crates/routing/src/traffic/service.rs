@@ -1,5 +1,6 @@
 //! The state of one service, and its stored form.
 
+use super::verdicts::Verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId, Timestamp};
@@ -70,6 +71,7 @@ pub(super) struct Inputs<'a> {
     pub service: &'a Service,
     pub trees: &'a [Tree],
     pub eligibility: &'a Named<RegionId, Eligibility>,
+    pub verdicts: &'a Verdicts,
     pub allowances: &'a [Allowance],
     pub now: Now,
 }
@@ -156,7 +158,7 @@ impl ServiceState {
     /// Applies the evidence, and chooses. The daemon, previews and `diff` all decide here. Also returns whether the
     /// stored state has changed.
     pub fn decide(&mut self, inputs: &Inputs<'_>) -> (Choice, bool) {
-        let Inputs { config, service, trees, eligibility, allowances, now } = *inputs;
+        let Inputs { config, service, trees, eligibility, verdicts, allowances, now } = *inputs;
         let serving = self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice);
         let has_changed =
             self.roster.step(service, &Evidence { regions: &config.regions, eligibility, serving, now });
@@ -181,6 +183,7 @@ impl ServiceState {
         let homes = |(home, _): &(Option<RegionId>, &[RegionId])| home.is_some();
         let has_moved = !placement.iter().eq(self.placement.iter().filter(homes));
         self.placement = placement;
+        choice.addresses = verdicts.addresses(service, eligibility);
         (choice, has_changed || has_moved)
     }
 

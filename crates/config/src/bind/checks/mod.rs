@@ -96,7 +96,7 @@ impl Binder<'_> {
         }
         bound.hold =
             self.hold(schedule.hold_connection.as_ref(), &bound, Holding::of_check(&kind), kind.as_str());
-        Some((Check { region, layer, monitoring_only, kind, schedule: bound }, part))
+        Some((Check { region, pool: None, layer, monitoring_only, kind, schedule: bound }, part))
     }
 
     fn inside(&mut self, region: Option<RegionId>, place: &SourceSpan) -> Option<RegionId> {
@@ -137,6 +137,7 @@ impl Binder<'_> {
         }
         Some(Check {
             region: Some(region),
+            pool: None,
             layer,
             monitoring_only,
             kind: CheckKind::Cluster(cluster),

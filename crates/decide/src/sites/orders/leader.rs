@@ -57,7 +57,10 @@ impl Storage {
         let token = service.and_then(|service| traffic.ordered(service).0).map(|dial| dial.token);
         let ends = matches!(
             order.what,
-            OrderKind::Release { .. } | OrderKind::ReleaseDial { .. } | OrderKind::AutomationOn
+            OrderKind::Release { .. }
+                | OrderKind::ReleasePart { .. }
+                | OrderKind::ReleaseDial { .. }
+                | OrderKind::AutomationOn
         );
         let ended_because = ends.then(|| order.reason.clone());
         let stamp = Stamp { owner: order.owner.clone(), site: site.to_owned(), at, token, ended_because };

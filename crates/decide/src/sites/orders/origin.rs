@@ -65,6 +65,9 @@ impl Storage {
                 "the leader site {leader} runs a release that is too old to drain or release sites, so nothing was done: upgrade {leader}"
             )));
         }
+        if let OrderKind::DrainPart { .. } = order.what {
+            sites.check_all_read_part_drains()?;
+        }
         match (sites.cut_off(), sites.alone()) {
 _ if order.what == OrderKind::StartEmpty => Ok(false),
             (Some(_), _) if may_be_owed(&order.what) => Ok(false),
@@ -242,6 +245,17 @@ pub(crate) fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -
 }
 
 impl Sites {
+    pub(crate) fn check_all_read_part_drains(&self) -> Result<(), Refused> {
+        let Some((site, _)) =
+            self.peers.reports.iter().find(|(site, it)| !it.reads_part_drains && **site != self.name)
+        else {
+            return Ok(());
+        };
+        Err(RefusedKind::Unavailable.because(format!(
+            "{site} runs a release that would ignore this drain, so nothing was done: upgrade {site}"
+        )))
+    }
+
     /// Hands an order to the leader. Returns its key.
     fn ask(&mut self, handed: Handed, now: Mono) -> String {
         self.orders.asked += 1;

@@ -1,0 +1,14 @@
+//! `pools`.
+
+use crate::read::Placed;
+use crate::yaml::Node;
+use serde::Deserialize;
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Pool {
+    pub addresses: Node,
+    pub check: Node,
+    pub at_least: Option<Node>,
+    pub answer_at_most: Option<Placed<usize>>,
+}
