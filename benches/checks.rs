@@ -6,7 +6,7 @@
 //! scheduler counted for the daemon's threads, including time in the kernel; memory is the proportional set
 //! size.
 //!
-//! `cargo bench --bench checks -- [tcp] [http] [--rounds N] [--seconds S] [--install]`
+//! `cargo bench --bench checks -- [tcp] [pools] [http] [--rounds N] [--seconds S] [--install]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
 #![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
 
@@ -55,10 +55,15 @@ fn main() {
     let leg = Duration::from_secs_f64(number("--seconds").unwrap_or(4.0));
     pin_to_client_core();
     let target = Target::start();
-    if named("tcp") || !named("http") {
-        tcp(&target, rounds.min(3));
+    let all = !["tcp", "pools", "http"].into_iter().any(named);
+    if named("tcp") || all {
+        let check = |n| format!("{{tcp: {{address: '{}:{}'}}}}", address(n), target.port);
+        tcp(&target, Checker::pointsman("tcp", TCP_CHECKS, TCP_INTERVAL, check), "regions", rounds.min(3));
     }
-    if named("http") || !named("tcp") {
+    if named("pools") || all {
+        tcp(&target, Checker::pools(target.port), "pools of 30", rounds.min(3));
+    }
+    if named("http") || all {
         http(&target, rounds, leg);
     }
 }
@@ -172,10 +177,7 @@ impl Checker {
     }
 
     fn pointsman(kind: &str, checks: usize, interval: u32, check: impl Fn(usize) -> String) -> Self {
-        let mut text = String::from(
-            "version: 1\nmode: observe\nsite: {name: bench}\nlisten: {dns: [], control: control.sock}\n\
-             store: {embedded: {path: state}}\nregions:\n",
-        );
+        let mut text = "regions:\n".to_owned();
         for region in 0..checks.div_ceil(PER_REGION) {
             let _ = write!(text, "  r{region}: {{layers: {{reach: [");
             for n in (region * PER_REGION..checks).take(PER_REGION) {
@@ -183,9 +185,38 @@ impl Checker {
             }
             text.push_str("]}}\n");
         }
+        Self::configured(kind, &text, interval)
+    }
+
+    /// One service for each pool.
+    fn pools(port: u16) -> Self {
+        let mut text = "regions: {r: {}}\nzones: [{name: test, file: zone}]\npools:\n".to_owned();
+        let pools = 0..TCP_CHECKS / 30;
+        for pool in pools.clone() {
+            let addresses: Vec<_> = (0..30).map(|n| address(pool * 30 + n)).collect();
+            let _ = writeln!(
+                text,
+                "  p{pool}: {{addresses: {addresses:?}, check: {{tcp: '${{address}}:{port}'}}}}"
+            );
+        }
+        text += "services:\n";
+        text.extend(
+            pools.map(|n| {
+                format!("  s{n}: {{names: [s{n}.test], policy: r, answers: {{r: {{pool: p{n}}}}}}}\n")
+            }),
+        );
+        Self::configured("pools", &text, TCP_INTERVAL)
+    }
+
+    fn configured(kind: &str, sections: &str, interval: u32) -> Self {
+        let zone = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 127.0.0.1\n".to_owned();
+        let mut text = format!(
+            "version: 1\nmode: observe\nsite: {{name: bench}}\nlisten: {{dns: [], control: control.sock}}\n\
+             store: {{embedded: {{path: state}}}}\n{sections}",
+        );
         let _ = writeln!(text, "defaults: {{check: {{interval: {interval}s, timeout: 1s}}}}");
         let args = ["serve", "--config", "pointsman.yaml"];
-        Self::start(kind, env!("CARGO_BIN_EXE_pointsman"), &args, &[("pointsman.yaml", text)])
+        Self::start(kind, env!("CARGO_BIN_EXE_pointsman"), &args, &[("pointsman.yaml", text), ("zone", zone)])
     }
 
     fn gdnsd(port: u16) -> Self {
@@ -245,12 +276,8 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-fn tcp(target: &Target, rounds: usize) {
+fn tcp(target: &Target, checker: Checker, owners: &str, rounds: usize) {
     let interval = Duration::from_secs(TCP_INTERVAL.into());
-    let port = target.port;
-    let checker = Checker::pointsman("tcp", TCP_CHECKS, TCP_INTERVAL, |n| {
-        format!("{{tcp: {{address: '{}:{port}'}}}}", address(n))
-    });
     // Wait out the first round, in which all checks begin at once and reach their first verdicts.
     std::thread::sleep(interval * 2);
     let (mut shares, mut made) = (Vec::new(), Vec::new());
@@ -262,7 +289,7 @@ fn tcp(target: &Target, rounds: usize) {
     }
     let ((share, wide), (made, _)) = (spread(shares), spread(made));
     let memory = pss(&checker.processes()) as f64 / 1e6;
-    println!("\n## {TCP_CHECKS} TCP checks every {interval:?} ({rounds} rounds)\n");
+    println!("\n## {TCP_CHECKS} TCP checks in {owners} every {interval:?} ({rounds} rounds)\n");
     println!("{share:.1} ± {wide:.1} % of a core, {memory:.0} MB, {made:.0} connections in each round");
     // The accept backlog takes a while to fill; after that no connection is answered.
     target.signal(Signal::STOP);

@@ -7,7 +7,7 @@
 //! machine can only add to them. For flips, which clients wait for, the median and the 99th percentile are
 //! shown too.
 //!
-//! `cargo bench --bench table [-- [records] [services] [flips] [--rounds N]]`
+//! `cargo bench --bench table [-- [records] [services] [flips] [pools] [--rounds N]]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 
@@ -45,12 +45,13 @@ fn main() {
     let args: Vec<_> = std::env::args().collect();
     let mut after = args.iter().skip_while(|arg| *arg != "--rounds").skip(1);
     let rounds = after.next().map_or(5, |rounds| rounds.parse().expect("--rounds takes a number"));
-    const PARTS: [&str; 3] = ["records", "services", "flips"];
+    const PARTS: [&str; 4] = ["records", "services", "flips", "pools"];
     let all = !PARTS.iter().any(|part| args.iter().any(|arg| arg == part));
     for part in PARTS.into_iter().filter(|part| all || args.iter().any(|arg| arg == part)) {
         match part {
             "records" => million_records(rounds),
             "services" => ten_thousand_services(rounds),
+            "pools" => [8, 2].into_iter().for_each(|at_most| an_address_fails(rounds, at_most)),
             _ => {
                 for policy in ["failover: [eu, us]", "weighted: {eu: 3, us: 1}"] {
                     a_region_fails(rounds, policy, false);
@@ -169,26 +170,8 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
              aaaa: ['2001:db8::{n:x}']}}, us: {{a: [10.1.{high}.{low}]}}}}}}"
         );
     }
-    let config = Arc::new(zoo::config(&text));
-    let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config)
-        .unwrap_or_else(|wrong| panic!("{wrong}"));
-    let keys = signed.then(|| {
-        let key =
-            SigningKey::generate(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint, &SystemRandom::new());
-        let apex = Name::parse("example.com").expect("it is a name");
-        let (key, _) = key.expect("the system gives random numbers");
-        Arc::new(ZoneKeys::one(apex, Arc::new(key), 300, SignatureTimes::default()))
-    });
-    let keys: Vec<_> = keys.into_iter().collect();
-    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), keys.clone(), pointsman_rfc2136::evaluate);
-    let signatures = control::sign(&setup, &keys);
-    let finds = |check: CheckId, fails: bool| {
-        let finding = match fails {
-            true => Finding::Fail("connection refused".to_owned()),
-            false => Finding::Pass("connected".to_owned()),
-        };
-        Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false }
-    };
+    let (setup, signatures) = load(&text, signed);
+    let config = &setup.config;
     let mut times = Vec::new();
     for _ in 0..rounds.max(FLIPS) {
         let storeless = Some("a bench writes nothing".to_owned());
@@ -215,6 +198,79 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
         "  a region fails under {SERVICES} services (`{policy}`, {zone}): verdict to live table {}",
         percentiles(times)
     );
+}
+
+fn load(text: &str, signed: bool) -> (Arc<Setup>, Option<Arc<pointsman_table::Signed>>) {
+    let config = Arc::new(zoo::config(text));
+    let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config)
+        .unwrap_or_else(|wrong| panic!("{wrong}"));
+    let keys = signed.then(|| {
+        let key =
+            SigningKey::generate(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint, &SystemRandom::new());
+        let apex = Name::parse("example.com").expect("it is a name");
+        let (key, _) = key.expect("the system gives random numbers");
+        Arc::new(ZoneKeys::one(apex, Arc::new(key), 300, SignatureTimes::default()))
+    });
+    let keys: Vec<_> = keys.into_iter().collect();
+    let setup = Setup::new(Arc::clone(&config), image, Vec::new(), keys.clone(), pointsman_rfc2136::evaluate);
+    let signatures = control::sign(&setup, &keys);
+    (setup, signatures)
+}
+
+fn finds(check: CheckId, fails: bool) -> Sample {
+    let finding = match fails {
+        true => Finding::Fail("connection refused".to_owned()),
+        false => Finding::Pass("connected".to_owned()),
+    };
+    Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false }
+}
+
+/// All services share a pool of eight addresses in each of two regions, in a signed zone.
+fn an_address_fails(rounds: usize, at_most: usize) {
+    let mut text = zoo::CONFIG.split("regions:").next().unwrap_or_default().to_owned();
+    text += "regions: {eu: {layers: {reach: [{tcp: {address: 'localhost:1', fall: 1}}]}}, us: {}}\npools:\n";
+    for (nth, region) in ["eu", "us"].into_iter().enumerate() {
+        let addresses: Vec<_> = (1..=8).map(|last| format!("127.0.{nth}.{last}")).collect();
+        let check = "{tcp: {address: '${address}:1', fall: 1}}";
+        let _ = writeln!(
+            text,
+            "  {region}: {{addresses: {addresses:?}, check: {check}, answer_at_most: {at_most}}}"
+        );
+    }
+    text += "services:\n";
+    let keys = "policy: {failover: [eu, us]}, answers: {eu: {pool: eu}, us: {pool: us}}";
+    text.extend((0..SERVICES).map(|n| format!("  s{n}: {{names: [s{n}.example.com], {keys}}}\n")));
+    let (setup, signatures) = load(&text, true);
+    let [mut delays, mut slices, mut flips] = [(); 3].map(|()| Vec::new());
+    for _ in 0..rounds {
+        let mut daemon =
+            Daemon::new(Arc::clone(&setup), Restored::nothing(), None, fastrand::Rng::with_seed(1));
+        daemon.sign(signatures.clone());
+        let now = Clock.now();
+        let conclude = |daemon: &mut Daemon| {
+            let started = Instant::now();
+            drop(daemon.conclude(now));
+            started.elapsed()
+        };
+        setup.config.checks.ids().for_each(|check| daemon.sample(&finds(check, false), now));
+        conclude(&mut daemon);
+        conclude(&mut daemon);
+        drop(daemon.aftermath(now));
+        let started = Instant::now();
+        daemon.sample(&finds(CheckId(1), true), now);
+        conclude(&mut daemon);
+        while daemon.publisher().is_signing() {
+            drop(daemon.aftermath(now));
+            slices.push(conclude(&mut daemon));
+        }
+        delays.push(started.elapsed());
+        daemon.sample(&finds(CheckId(0), true), now);
+        flips.push(conclude(&mut daemon));
+    }
+    println!("  an address fails under {SERVICES} signed names, {at_most} of 8 in an answer:");
+    for (what, times) in [("all names changed", delays), ("one slice", slices), ("a flip", flips)] {
+        println!("    {what}: {}", percentiles(times));
+    }
 }
 
 /// Proportional set size of this process in MB.

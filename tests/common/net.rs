@@ -28,6 +28,11 @@ impl Host {
         Self { address: "127.0.0.1".to_owned(), namespace: None }
     }
 
+    /// Another address of the loopback.
+    pub fn loopback(last: u8) -> Self {
+        Self { address: format!("127.0.0.{last}"), namespace: None }
+    }
+
     /// Moves this thread to the host permanently.
     pub fn enter(&self) {
         self.namespace.iter().for_each(|namespace| enter(namespace));

@@ -23,6 +23,7 @@ mod oracle;
 mod orders;
 mod oversight;
 mod policy;
+mod pools;
 mod promotions;
 mod readme;
 mod redeclare;

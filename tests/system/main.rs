@@ -56,6 +56,7 @@ mod load;
 mod octodns;
 mod operations;
 mod orders;
+mod pools;
 mod output;
 mod package;
 mod page;

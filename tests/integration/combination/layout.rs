@@ -1,5 +1,6 @@
 //! Random configurations.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -149,6 +150,8 @@ pub struct Layout {
     pub app: Option<Keys>,
     /// `web` has checks of its own.
     pub own_checks: bool,
+    /// Those checks are the ones of pools, which `db` uses too; see [`Self::has_pools`].
+    pub pools: bool,
     /// `web` answers with CNAME records.
     pub cnames: bool,
     /// The clients of 10/8 have a view with other records for `web`.
@@ -166,10 +169,11 @@ impl Layout {
         Self {
             sites: [1, 1, 1, 2, 3][rng.usize(..5)],
             app: rng.bool().then_some(app),
-            own_checks: rng.u8(..4) == 0,
+            own_checks: rng.u8(..3) == 0,
             cnames: rng.bool() && !web.iter().any(combines),
             web,
             view: rng.bool(),
+            pools: rng.u8(..3) > 0,
             regions,
         }
     }
@@ -180,6 +184,7 @@ impl Layout {
             Self { sites: (self.sites - 1).max(1), ..self.clone() },
             Self { app: None, ..self.clone() },
             Self { own_checks: false, ..self.clone() },
+            Self { pools: false, ..self.clone() },
             Self { cnames: false, view: false, ..self.clone() },
         ];
         all.extend(first.simpler().map(|it| Self { web: [it, second.clone()], ..self.clone() }));
@@ -187,6 +192,10 @@ impl Layout {
         all.extend(self.app.iter().flat_map(Keys::simpler).map(|it| Self { app: Some(it), ..self.clone() }));
         all.retain(|layout| layout != self);
         all
+    }
+
+    pub fn has_pools(&self) -> bool {
+        self.pools && self.own_checks && !self.cnames
     }
 
     /// The failover list of `db`.
@@ -198,13 +207,22 @@ impl Layout {
         let each = |value: &dyn Fn(Region) -> String| {
             self.regions.iter().map(|it| format!("{it}: {}", value(*it))).collect::<Vec<_>>().join(", ")
         };
-        let addresses = each(&address);
+        let addresses = each(&|it| if self.has_pools() { format!("{{pool: {it}}}") } else { address(it) });
+        let pools = each(&|it| {
+            let addresses = MEMBERS.map(|nth| member(it, nth));
+            let check = "{http: {url: 'http://${address}/own', connect: '127.0.0.1:9'}}";
+            format!(
+                "{{addresses: {addresses:?}, check: {check}, at_least: 2, answer_at_most: {}}}",
+                1 + version * 2
+            )
+        });
         let answers =
             if self.cnames { each(&|it| format!("{{cname: {it}.cdn.test.}}")) } else { addresses.clone() };
         let own = each(&|it| format!("{{service: [{{http: 'http://127.0.0.{}:9/own'}}]}}", it as u8));
-        let layers = if self.own_checks { format!("layers: {{{own}}}, ") } else { String::new() };
+        let layers =
+            if self.own_checks && !self.has_pools() { format!("layers: {{{own}}}, ") } else { String::new() };
         format!(
-            "services:\n  web: {{names: [web.x.test], answers: {{{answers}}}, {layers}{}}}\n  \
+            "pools: {{{pools}}}\nservices:\n  web: {{names: [web.x.test], answers: {{{answers}}}, {layers}{}}}\n  \
              db: {{names: [db.x.test], answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
             self.web[version].text(),
             self.db_order(version),
@@ -254,4 +272,13 @@ impl Layout {
 
 pub fn address(region: Region) -> String {
     format!("192.0.2.{}", region as u8)
+}
+
+/// The members of a pool.
+pub const MEMBERS: [u8; 4] = [0, 1, 2, 3];
+/// The member that orders drain.
+pub const DRAINED: u8 = 1;
+
+pub fn member(region: Region, nth: u8) -> IpAddr {
+    [127, 0, nth, region as u8].into()
 }

@@ -12,7 +12,7 @@ use pointsman_region::OverrideKind;
 use super::agreement::{Listing, Resolver, Variants, WhatIf, check_explain};
 use super::clusters::Clusters;
 use super::history::{History, Known};
-use super::layout::{CLIENTS, Clients, Failback, Layout, Service};
+use super::layout::{CLIENTS, Clients, DRAINED, Failback, Layout, MEMBERS, Service, member};
 use super::policy::{Region, Shares, are_equal};
 use super::rules::{Breach, Oracle, Rule, Verdict, dialled};
 use super::scenario::{Api, Event, Order, Scenario, State};
@@ -51,6 +51,8 @@ struct Run<'a> {
     oracles: BTreeMap<(usize, Service), Oracle>,
     /// The orders in force.
     overrides: BTreeMap<Region, OverrideKind>,
+    drained_addresses: BTreeSet<Region>,
+    drained_for_web: BTreeSet<Region>,
     dials: BTreeMap<Service, Vec<(Region, u32)>>,
     /// Where `db` is without a dial; `None` once the sites may have judged a change of its policy differently.
     db_home: Option<Region>,
@@ -84,6 +86,8 @@ impl<'a> Run<'a> {
             resolver: Resolver::new(),
             oracles: oracles.collect(),
             overrides: BTreeMap::new(),
+            drained_addresses: BTreeSet::new(),
+            drained_for_web: BTreeSet::new(),
             dials: BTreeMap::new(),
             db_home: Some('a'),
             verdict: Verdict::default(),
@@ -270,14 +274,23 @@ impl<'a> Run<'a> {
         match *order {
             Order::Override(region, kind) => {
                 self.overrides.insert(region, kind);
-                self.histories(region).for_each(|it| it.2.facts.order = Some(kind));
+                self.note_overrides(region);
             }
             Order::Release(region) => {
                 self.overrides.remove(&region);
-                for (.., history) in self.histories(region) {
-                    history.facts.order = None;
-                    history.released();
-                }
+                self.note_overrides(region);
+                self.histories(region).for_each(|it| it.2.released());
+            }
+            Order::Address(region, true) => drop(self.drained_addresses.insert(region)),
+            Order::Address(region, false) => drop(self.drained_addresses.remove(&region)),
+            Order::Place(region, true) => {
+                self.drained_for_web.insert(region);
+                self.note_overrides(region);
+            }
+            Order::Place(region, false) => {
+                self.drained_for_web.remove(&region);
+                self.note_overrides(region);
+                self.histories(region).filter(|it| it.1 == Service::Web).for_each(|it| it.2.released());
             }
             Order::Dial(service, ref shares) => {
                 self.dials.insert(service, shares.clone());
@@ -290,6 +303,35 @@ impl<'a> Run<'a> {
                 }
             }
         }
+    }
+
+    fn note_overrides(&mut self, region: Region) {
+        let general = self.overrides.get(&region).copied();
+        let own = self.drained_for_web.contains(&region).then_some(OverrideKind::Drain);
+        for (_, service, history) in self.histories(region) {
+            history.facts.order = own.filter(|_| service == Service::Web).or(general);
+        }
+    }
+
+    /// Compares the addresses in a site's table with those that its pools should give.
+    fn check_pools(&mut self, at: usize, service: Service) {
+        let site = &self.sites.all[at];
+        let regions = CLIENTS.into_iter().flat_map(|clients| site.shares(service, clients).into_keys());
+        let expected = regions.flat_map(|region| {
+            let facts = self.oracles[&(at, Service::Web)].regions[&region].facts;
+            let undrained = MEMBERS
+                .into_iter()
+                .filter(|nth| *nth != DRAINED || !self.drained_addresses.contains(&region));
+            let healthy: Vec<_> = undrained.clone().filter(|nth| !facts.state.fails(*nth)).collect();
+            let needed = if service == Service::Db || facts.is(OverrideKind::Force) { 1 } else { 2 };
+            let members = if healthy.len() >= needed { healthy } else { undrained.collect() };
+            members.into_iter().map(move |nth| member(region, nth))
+        });
+        let expected: BTreeSet<_> = expected.collect();
+        let got = crate::pools::answered(&site.daemon, site.id(service).unwrap());
+        self.verdict.check(Rule::Pool, got == expected, || {
+            format!("{service:?} has {got:?} instead of {expected:?}")
+        });
     }
 
     fn reload(&mut self, version: usize) {
@@ -355,6 +397,9 @@ impl<'a> Run<'a> {
         self.reconnect();
         for &region in &self.layout.regions {
             self.apply(&Event::Load(region, Some(LOW_LOAD)));
+            if self.drained_for_web.contains(&region) {
+                self.order(&Order::Place(region, false));
+            }
             if self.sites.all.iter().any(|site| site.states[&region] != State::Healthy) {
                 self.turn(None, region, State::Healthy);
             }
@@ -408,10 +453,15 @@ impl<'a> Run<'a> {
         let is_calm = |it: &History| it.is_whole(self.sites.seconds()) && it.facts.state == State::Healthy;
         self.sites.all[site].is_connected
             && self.overrides.is_empty()
+            && self.drained_for_web.is_empty()
             && self.oracles[&(site, Service::Web)].regions.values().all(is_calm)
     }
 
     fn check(&mut self) {
+        for site in (0..self.layout.sites).filter(|_| self.layout.has_pools()) {
+            self.check_pools(site, Service::Web);
+            self.check_pools(site, Service::Db);
+        }
         for (&(site, service), oracle) in &mut self.oracles {
             let site = &self.sites.all[site];
             let answers = CLIENTS.map(|clients| (clients, site.shares(service, clients))).into();

@@ -35,6 +35,8 @@ pub enum Rule {
     FreshStart,
     /// An emptied site answers what follows health, and a switched service only once it has the shared state.
     Emptied,
+    /// A pool gives its healthy addresses; below its minimum, those that are not drained.
+    Pool,
     Dns,
     View,
     Explain,
@@ -45,7 +47,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::AllDown,
         Self::BestGrade,
         Self::Floor,
@@ -58,6 +60,7 @@ impl Rule {
         Self::Switched,
         Self::FreshStart,
         Self::Emptied,
+        Self::Pool,
         Self::Dns,
         Self::View,
         Self::Explain,

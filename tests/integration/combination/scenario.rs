@@ -22,6 +22,18 @@ pub enum State {
     Unknown,
 }
 
+impl State {
+    /// Whether a member of the region's pool fails.
+    pub fn fails(self, member: u8) -> bool {
+        match self {
+            Self::Dead | Self::Errors => true,
+            Self::WebDead => member < 3,
+            Self::Degraded => member == 0,
+            Self::Healthy | Self::NoQuorum | Self::Unknown => false,
+        }
+    }
+}
+
 /// What a region's Kubernetes API says about `app`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Api {
@@ -36,6 +48,10 @@ pub enum Api {
 pub enum Order {
     Override(Region, OverrideKind),
     Release(Region),
+    /// Drains or releases one address of a region's pool.
+    Address(Region, bool),
+    /// Drains or releases a region for `web`.
+    Place(Region, bool),
     /// Without shares, it releases the dial.
     Dial(Service, Vec<(Region, u32)>),
 }
@@ -128,6 +144,10 @@ fn event(layout: &Layout, repairs: &mut Vec<Event>, rng: &mut Rng) -> Event {
         80..85 => return Event::Restart(site),
         85..88 if layout.sites > 1 => (Event::CutOff(site), Event::Reconnect),
         88 | 89 => return Event::WhatIf(region),
+        90..93 if layout.has_pools() => {
+            [true, false].map(|on| Event::Order(Order::Address(region, on))).into()
+        }
+        93 | 94 => [true, false].map(|on| Event::Order(Order::Place(region, on))).into(),
         _ => return Event::Wait(rng.choice([2, 10, 20, 30, 60, 60, 90, 300]).unwrap()),
     };
     repairs.push(repair);
@@ -138,6 +158,7 @@ impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Layout { sites, web, app, own_checks, cnames, view, .. } = &self.layout;
         writeln!(f, "sites: {sites}, own checks: {own_checks}, CNAME records: {cnames}, view: {view}")?;
+        writeln!(f, "pools: {}", self.layout.has_pools())?;
         writeln!(f, "web: {}", web[0].text())?;
         if self.events.contains(&Event::Reload { version: 1 }) {
             writeln!(f, "web, version 1: {}", web[1].text())?;

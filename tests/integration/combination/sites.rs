@@ -9,13 +9,14 @@ use pointsman_base::{Index as _, Mono, Now, Prefix, ServiceId, Timestamp};
 use pointsman_config::{CheckKind, Layer};
 use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
+use pointsman_region::DrainTarget;
 use pointsman_sim::SimulatedStore;
 use pointsman_stored::frame::Frame;
 use pointsman_stored::{Changes, SharedEvent};
 use pointsman_wire::Name;
 use serde_json::json;
 
-use super::layout::{Clients, Layout, SITES, Service};
+use super::layout::{Clients, DRAINED, Layout, SITES, Service, member};
 use super::policy::{Region, Shares};
 use super::scenario::{Order, State};
 
@@ -81,8 +82,12 @@ impl Site {
         for (check, about) in config.checks.iter() {
             let state = self.states[&region(config.regions.name(about.region.unwrap()))];
             let is_own = matches!(&about.kind, CheckKind::Http(http) if http.url.path() == "/own");
+            let member =
+                about.pool.and_then(|id| config.pools[id].members.iter().position(|it| it.check == check));
             let finding = match (state, about.layer) {
                 (State::Unknown, _) => Finding::Unknown,
+                _ if member.is_some_and(|nth| state.fails(nth as u8)) => Finding::Fail,
+                _ if member.is_some() => Finding::Pass,
                 (State::WebDead, _) if is_own => Finding::Fail,
                 (State::Dead | State::Errors, Layer::Service)
                 | (State::NoQuorum, Layer::Quorum)
@@ -244,7 +249,17 @@ impl Sites {
 
     /// The request for an order, with the flags of all guards; `None` if its service does not exist.
     pub fn request(&self, order: &Order) -> Option<OrderRequest> {
+        let part = |target, is_drained: &bool| match is_drained {
+            true => OrderKind::DrainPart {
+                target,
+                expires: self.now.wall + Duration::from_secs(48 * 3600),
+                even_if_empty: true,
+            },
+            false => OrderKind::ReleasePart { target },
+        };
         let what = match order {
+            Order::Address(region, on) => part(DrainTarget::of_address(member(*region, DRAINED)), on),
+            Order::Place(region, on) => part(DrainTarget::of_place("web", &region.to_string()), on),
             Order::Override(region, kind) => OrderKind::Override {
                 region: region.to_string(),
                 kind: *kind,

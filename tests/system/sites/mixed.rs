@@ -94,3 +94,17 @@ fn exercise(trio: &Trio, step: usize) {
         assert_eq!(trio.program_runs(), run + 1);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: part of `make test-long`"]
+async fn a_drain_that_an_earlier_release_would_ignore_is_refused() {
+    let Some((old, mut trio)) = release("c53c162f").zip(Trio::running()) else { return };
+    trio.sites[2].stop();
+    trio.sites[2].start_by(command_of(&old));
+    trio.until_connected();
+    for site in &trio.sites[..2] {
+        let drain =
+            site.cli(&["region", "drain", "eu", "--service", "www", "--expires", "1h", "--reason", "test"]);
+        assert!(drain.code == Some(1) && drain.err.contains("nyc1"), "{drain}");
+    }
+}

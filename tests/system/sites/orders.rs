@@ -181,3 +181,28 @@ async fn only_the_leader_lets_a_changed_policy_move_a_service() {
     assert!(trio.sites[leader].cli(&["reload"]).succeeded());
     trio.until_answer("shop", US);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_drain_of_one_service_reaches_all_sites_from_an_isolated_one() {
+    let Some(trio) = Trio::running() else { return };
+    let switched = trio.sites[0].cli(&[
+        "region",
+        "drain",
+        "eu",
+        "--service",
+        "shop",
+        "--expires",
+        "1h",
+        "--reason",
+        "test",
+    ]);
+    assert_eq!(switched.code, Some(1));
+    trio.links[2].set(LinkState::Cut);
+    until("the site to be alone", PATIENCE, || leader_at(&trio.sites[2]).is_none());
+    trio.order(2, "region drain eu --service www --expires 1h");
+    trio.links[2].set(LinkState::Open);
+    trio.until_answer("www", US);
+    trio.until_in_step();
+    trio.order(1, "region release eu --service www");
+    trio.until_answer("www", EU);
+}

@@ -1,0 +1,192 @@
+//! The subsets, the signatures and the configuration of pools. `combination` tests them with the other features.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Index as _, Mono, Now, RegionId, ServiceId, SourceText, Timestamp};
+use pointsman_config::Environment;
+use pointsman_decide::{Daemon, Restored, Setup};
+use pointsman_health::{Finding, Sample};
+use pointsman_region::PoolAddresses;
+use pointsman_sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
+use pointsman_table::{Image, Signing};
+use pointsman_wire::{Name, RecordType};
+use ring::rand::SystemRandom;
+
+use crate::zoo;
+
+const NOW: Now = Now { mono: Mono(Duration::from_secs(1000)), wall: Timestamp::constant(1_800_000_000, 0) };
+const CHECK: &str = "check: {tcp: '${address}:9'}";
+
+/// All addresses that the table has for a service.
+pub fn answered(daemon: &Daemon, service: ServiceId) -> BTreeSet<IpAddr> {
+    let sets = daemon.table().unwrap().answers(service).unwrap().sets();
+    let addresses = sets.flat_map(|(_, set)| {
+        let records = set.records.chunks(set.records.len() / usize::from(set.count));
+        records.map(move |record| match set.rtype {
+            RecordType::A => IpAddr::from(*record.last_chunk::<4>().unwrap()),
+            _ => IpAddr::from(*record.last_chunk::<16>().unwrap()),
+        })
+    });
+    addresses.collect()
+}
+
+fn text(pool: &str, services: usize) -> String {
+    let service = |n| {
+        format!(
+            "  s{n}: {{names: [s{n}.example.com], policy: {{failover: [eu, us]}}, answers: {{eu: {{pool: web}}, us: 10.9.9.9}}}}\n"
+        )
+    };
+    format!(
+        "version: 1\nmode: answer\nsite: {{name: x}}\nlisten: {{dns: ['127.0.0.1:0']}}\n\
+         zones: [{{name: example.com, file: zone}}]\ndefaults: {{check: {{fall: 1, rise: 1}}}}\n\
+         regions: {{eu: {{layers: {{reach: [{{tcp: '127.0.0.1:9'}}]}}}}, us: {{}}}}\npools: {{web: {{{pool}}}}}\nservices:\n{}",
+        String::from_iter((0..services).map(service))
+    )
+}
+
+fn setup(text: &str) -> Arc<Setup> {
+    let config = Arc::new(zoo::config(text));
+    let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
+    Setup::new(config, image, Vec::new(), Vec::new(), pointsman_rfc2136::evaluate)
+}
+
+fn start(text: &str) -> Daemon {
+    let mut daemon = Daemon::new(setup(text), Restored::nothing(), None, fastrand::Rng::with_seed(1));
+    find(&mut daemon, "", Finding::Pass);
+    daemon
+}
+
+/// Gives a result to the checks whose names contain a text, and returns the addresses of the first service.
+fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> String {
+    let config = Arc::clone(&daemon.setup().config);
+    for check in config.checks.ids().filter(|id| config.checks.name(*id).contains(name)) {
+        let finding = finding(String::new());
+        daemon.sample(
+            &Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO },
+            NOW,
+        );
+    }
+    daemon.conclude(NOW);
+    format!("{:?}", answered(daemon, ServiceId(0)))
+}
+
+#[test]
+fn subsets_are_few_and_follow_the_weights() {
+    for seed in 0..200 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let heaviest = rng.choice([1, 5, 1 << 20]).unwrap();
+        let weights: Vec<u32> = (0..rng.usize(1..=128)).map(|_| rng.u32(1..=heaviest)).collect();
+        let most = rng.usize(1..=40);
+        let addresses =
+            String::from_iter(weights.iter().enumerate().map(|(n, it)| format!("10.0.0.{n}: {it}, ")));
+        let config =
+            zoo::config(&text(&format!("addresses: {{{addresses}}}, answer_at_most: {most}, {CHECK}"), 1));
+        let subsets = PoolAddresses::default().subsets(&config.services[ServiceId(0)], &[RegionId(0)]);
+        assert!(subsets.len() <= weights.len(), "seed {seed}");
+        let total: f64 = subsets.iter().map(|it| f64::from(it.1)).sum();
+        let mut shares = vec![0.0; weights.len()];
+        for (records, weight) in &subsets {
+            let set = records.set(RecordType::A).unwrap();
+            assert_eq!(set.len(), most.min(weights.len()), "seed {seed}");
+            set.iter().for_each(|address| shares[usize::from(address[3])] += f64::from(*weight) / total);
+        }
+        let partial = shares.iter().zip(&weights).filter(|(share, _)| **share < 1.0).max_by_key(|it| it.1);
+        let factor = partial.map_or(1.0, |(share, weight)| share / f64::from(*weight));
+        for (share, weight) in shares.iter().zip(&weights) {
+            assert!((share - (factor * f64::from(*weight)).min(1.0)).abs() < 1e-6, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn each_family_needs_its_minimum() {
+    let mut daemon = start(&text(
+        &format!("addresses: [10.0.0.1, 10.0.0.2, 'fd::1', 'fd::2'], at_least: 50%, {CHECK}"),
+        1,
+    ));
+    find(&mut daemon, "10.0.0.1", Finding::Fail);
+    assert_eq!(find(&mut daemon, "fd::1", Finding::Fail), "{10.0.0.2, fd::2}");
+    assert_eq!(find(&mut daemon, "pools/", Finding::Unknown), "{10.0.0.2, fd::2}");
+    assert_eq!(find(&mut daemon, "fd::2", Finding::Fail), "{10.9.9.9}");
+    assert!(daemon.senses().regions[RegionId(0)].health().serves());
+}
+
+#[test]
+fn a_blind_site_keeps_its_addresses() {
+    let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], {CHECK}"), 1);
+    let mut daemon = start(&(config + "self_check: {anchors: [{tcp: '10.8.8.8:9'}]}\n"));
+    (0..3).for_each(|_| drop(find(&mut daemon, "self_check", Finding::Fail)));
+    assert!(daemon.senses().self_check.blind().is_some());
+    assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Fail), "{10.0.0.1, 10.0.0.2}");
+}
+
+#[test]
+fn a_reload_answers_no_failed_or_untested_address() {
+    let config = text(&format!("addresses: [10.0.0.2, 10.0.0.3], {CHECK}"), 1);
+    let mut daemon = start(&config);
+    find(&mut daemon, "10.0.0.2", Finding::Fail);
+    let renamed = config.replace("web", "www");
+    for config in [&renamed, &renamed.replace("[10.0.0.2", "[10.0.0.1, 10.0.0.2")] {
+        daemon.reconfigure(setup(config), String::new());
+        assert_eq!(find(&mut daemon, "eu/", Finding::Pass), "{10.0.0.3}");
+    }
+    assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Pass), "{10.0.0.1, 10.0.0.3}");
+}
+
+#[test]
+fn old_addresses_stay_until_the_new_ones_are_signed_and_a_flip_does_not_wait() {
+    const SERVICES: usize = 600;
+    let mut daemon = start(&text(&format!("addresses: [10.0.0.1, 10.0.0.2, 10.0.0.3], {CHECK}"), SERVICES));
+    let (key, _) =
+        SigningKey::generate(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint, &SystemRandom::new())
+            .unwrap();
+    let keys =
+        ZoneKeys::one(Name::parse("example.com").unwrap(), Arc::new(key), 300, SignatureTimes::default());
+    let setup = Arc::clone(daemon.setup());
+    let signing = Signing::new(&setup.image, &setup.config.services, &[Arc::new(keys)], NOW.wall).unwrap();
+    let shares = vec![signing.part(0, 1)];
+    daemon.sign(Some(Arc::new(signing.finish(shares))));
+    (0..2).for_each(|_| drop(daemon.conclude(NOW)));
+    let having = |daemon: &Daemon, count| {
+        (0..SERVICES).filter(|n| answered(daemon, ServiceId::from_position(*n)).len() == count).count()
+    };
+
+    find(&mut daemon, "10.0.0.1", Finding::Fail);
+    daemon.conclude(NOW);
+    assert!((1..SERVICES).contains(&having(&daemon, 2)));
+    assert_eq!(daemon.aftermath(NOW).wake, Some(NOW.mono));
+    find(&mut daemon, "eu/", Finding::Fail);
+    assert!(having(&daemon, 1) == SERVICES && daemon.publisher().is_signing());
+    (0..8).for_each(|_| drop(find(&mut daemon, "eu/", Finding::Pass)));
+    assert!(having(&daemon, 2) == SERVICES && !daemon.publisher().is_signing());
+}
+
+#[test]
+fn each_error_is_reported_once_at_its_place() {
+    let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], {CHECK}"), 1);
+    let environment =
+        Environment { directory: "/etc".into(), state: None, runtime: None, processors: 1, site: None };
+    for (old, new, place) in [
+        ("10.0.0.2", "10.0.0.1", "10.0.0.1"),
+        ("10.0.0.2", "host", "host"),
+        ("[10.0.0.1, 10.0.0.2]", "[]", "["),
+        ("[10.0.0.1, 10.0.0.2]", "{10.0.0.1: 0}", "10.0.0.1"),
+        ("addresses", "at_least: 3, addresses", "3"),
+        ("addresses", "at_least: 0%, addresses", "0%"),
+        ("${address}:9", "10.0.0.1:9", "{"),
+        ("${address}:9", "${address}:x", ":x"),
+        ("pool: web", "pool: wbe", "wbe"),
+        ("pool: web", "pool: web, a: 10.1.1.1", "web"),
+        ("us: 10.9.9.9", "us: {pool: web}", "web"),
+    ] {
+        let found =
+            pointsman_config::parse(&SourceText::new("p.yaml", config.replace(old, new)), &environment)
+                .unwrap_err();
+        let errors: Vec<_> = found.iter().filter(|it| it.is_error()).collect();
+        assert!(errors.len() == 1 && errors[0].place.text().contains(place), "{new}: {found}");
+    }
+}
