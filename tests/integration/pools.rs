@@ -64,9 +64,10 @@ fn start(text: &str) -> Daemon {
 fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> String {
     let config = Arc::clone(&daemon.setup().config);
     for check in config.checks.ids().filter(|id| config.checks.name(*id).contains(name)) {
+        let heard = name != "self_check";
         let finding = finding(String::new());
         daemon.sample(
-            &Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO },
+            &Sample { check, finding, heard, dated: false, replied: false, took: Duration::ZERO },
             NOW,
         );
     }

@@ -30,7 +30,7 @@ services:
     policy: {{failover: [eu, us]}}
     ttl: {{min: 1s, max: 1s}}
     answers:
-      eu: {{pool: web, https: '1 . alpn=h2 ipv4hint=127.0.0.1', svcb: '1 . port=8 ipv4hint=127.0.0.1'}}
+      eu: {{pool: web, https: ['1 . alpn=h2 ipv4hint=127.0.0.1'], svcb: ['1 . port=8 ipv4hint=127.0.0.1']}}
       us: 127.0.0.99
 ",
         Vec::from_iter((1..=servers).map(|last| Host::loopback(last).address))
