@@ -291,6 +291,125 @@ fn a_converted_configuration_answers_like_gdnsd() {
     pair.daemon.stop();
 }
 
+/// Of five addresses. Some subsets have exactly half of the total, which is the default `up_thresh`.
+const WEIGHTS: [usize; 5] = [2, 3, 3, 4, 4];
+/// The second datacenter, which is always up.
+const STANDBY: &str = "127.0.0.50";
+
+/// There are two rows of five servers. Bit N of a combination selects the row of its address N, so that the failure
+/// of one row produces all 32 combinations at once.
+fn member(combination: usize, position: usize) -> String {
+    format!("127.0.0.{}", 30 + 10 * (combination >> position & 1) + position)
+}
+
+/// The configuration and the zone with the names `PLUGIN-COMBINATION` and `nested-PLUGIN-COMBINATION`.
+fn all_combinations(port: u16) -> (String, String) {
+    let mut zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n".to_owned();
+    let (mut plugins, mut nested) = (String::new(), String::new());
+    for plugin in ["multifo", "weighted"] {
+        plugins += &format!("{plugin} => {{ service_types => web\n");
+        for combination in 0..32 {
+            let name = format!("{plugin}-{combination}");
+            let members = WEIGHTS.iter().enumerate().map(|(position, weight)| match plugin {
+                "multifo" => format!("{position} => {}", member(combination, position)),
+                _ => format!("{position} => [ {}, {weight} ]", member(combination, position)),
+            });
+            plugins += &format!("{name} => {{ {} }}\n", members.collect::<Vec<_>>().join(", "));
+            nested += &format!(
+                "nested-{name} => {{ datacenters => [ a, b ], dcmap => {{ a => %{plugin}!{name}, b => {STANDBY} }} }}\n"
+            );
+            zone += &format!("{name} 60 DYNA {plugin}!{name}\nnested-{name} 60 DYNA metafo!nested-{name}\n");
+        }
+        plugins += "}\n";
+    }
+    let config = format!(
+        "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}
+         service_types => {{ web => {{ plugin => http_status, port => {port}, {PACE} }} }}
+         plugins => {{ {plugins} metafo => {{ resources => {{ {nested} }} }} }}"
+    );
+    (config, zone)
+}
+
+/// The answers that gdnsd's manual promises. Without them, two servers could agree because neither has probed yet.
+fn expected_answers(kind: &str, combination: usize, healthy_row: usize) -> BTreeSet<Option<String>> {
+    let is_weighted = kind.ends_with("weighted");
+    let weight = |position: usize| if is_weighted { WEIGHTS[position] } else { 1 };
+    let is_healthy = |position: &usize| combination >> position & 1 == healthy_row;
+    let is_up = 2 * (0..5).filter(is_healthy).map(weight).sum::<usize>() >= (0..5).map(weight).sum();
+    let answered = (0..5).filter(|position| !is_up || is_healthy(position));
+    let mut addresses: Vec<_> = answered.map(|position| member(combination, position)).collect();
+    addresses.sort();
+    if !is_up && kind.starts_with("nested") {
+        addresses = vec![STANDBY.to_owned()];
+    }
+    let answers = addresses.chunks(if is_weighted { 1 } else { 5 });
+    answers.map(|addresses| Some(format!("NOERROR A {}", addresses.join(", A ")))).collect()
+}
+
+#[test]
+fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
+    let (scratch, port) = (Scratch::new("gdnsd-pools"), ports::free());
+    let rows = [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));
+    let _standby = Web::start(STANDBY, port);
+    let (config, zone) = all_combinations(port);
+    let Some(mut pair) = Pair::start(&scratch, &[("config", &config), ("zones/example.com", &zone)]) else {
+        return;
+    };
+    assert_eq!(std::fs::read_to_string(pair.daemon.config()).unwrap().matches("{pool: ").count(), 4 * 32);
+    // In the second round, every failed address recovers and every other address fails.
+    for healthy_row in [0, 1] {
+        for (row, webs) in rows.iter().enumerate() {
+            webs.iter().for_each(|web| web.works.store(row == healthy_row, Ordering::Relaxed));
+        }
+        for kind in ["multifo", "weighted", "nested-multifo", "nested-weighted"] {
+            let draws = if kind.ends_with("weighted") { 2 * DRAWS } else { 2 };
+            for combination in 0..32 {
+                let name = format!("{kind}-{combination}");
+                let expected = expected_answers(kind, combination, healthy_row);
+                for (who, server) in [("gdnsd", pair.theirs), ("Pointsman", pair.daemon.dns())] {
+                    let start = now();
+                    loop {
+                        let seen: BTreeSet<_> =
+                            (0..draws).map(|_| answer(server, &name, RecordType::A, None)).collect();
+                        if seen == expected {
+                            break;
+                        }
+                        assert!(now() - start < PATIENCE, "{name}: {who} answers {seen:?}, not {expected:?}");
+                        std::thread::sleep(Duration::from_millis(100));
+                    }
+                }
+            }
+        }
+    }
+    pair.daemon.stop();
+}
+
+#[test]
+fn forty_addresses_need_forty_checks_and_are_all_answered() {
+    let (scratch, port) = (Scratch::new("gdnsd-forty"), ports::free());
+    let addresses: Vec<_> = (101..=140).map(|number| format!("127.0.0.{number}")).collect();
+    let _webs: Vec<_> = addresses[1..].iter().map(|address| Web::start(address, port)).collect();
+    let config = format!(
+        "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}
+         service_types => {{ port => {{ plugin => tcp_connect, port => {port}, {PACE} }} }}
+         plugins => {{ multifo => {{ service_types => port, www => [ {} ] }} }}",
+        addresses.join(", ")
+    );
+    let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\nwww 60 DYNA multifo!www\n";
+    let Some(mut pair) = Pair::start(&scratch, &[("config", &config), ("zones/example.com", zone)]) else {
+        return;
+    };
+    let checked = pointsman(&pair.daemon.config(), &["check"]);
+    assert!(checked.to_string().contains(" 40 checks"), "{checked}");
+    let expected = Some(format!("NOERROR A {}", addresses[1..].join(", A ")));
+    for server in [pair.theirs, pair.daemon.dns()] {
+        until(&format!("{server} to answer with the 39 healthy addresses"), PATIENCE, || {
+            answer(server, "www", RecordType::A, None) == expected
+        });
+    }
+    pair.daemon.stop();
+}
+
 #[test]
 fn clients_are_routed_by_location_as_in_gdnsd() {
     let scratch = Scratch::new("gdnsd-world");
@@ -344,15 +463,19 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
 fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
     let scratch = Scratch::new("gdnsd-admin-state");
     let config = "options => { listen => DNS, run_dir => HOME/run, state_dir => HOME/state }
+        service_types => { pass => { plugin => extmon, cmd => [ /bin/true, %%ITEM%% ], interval => 2 } }
         plugins => {
-            multifo => { all => [ 192.0.2.1, 192.0.2.2, 192.0.2.3 ] }
+            multifo => {
+                all => [ 192.0.2.1, 192.0.2.2, 192.0.2.3 ]
+                pool => { service_types => pass, a => 192.0.2.1, b => 192.0.2.2 }
+            }
             metafo => { resources => {
                 www => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
                 api => { datacenters => [ eu, us ], dcmap => { eu => 192.0.2.4, us => 192.0.2.5 } }
             } }
         }";
     let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n\
-                all 60 DYNA multifo!all\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
+                all 60 DYNA multifo!all\npool 60 DYNA multifo!pool\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
     let state = "192.0.2.2/* => DOWN\n*/eu => DOWN\nmetafo/api/eu => UP\n";
     let files = [("config", config), ("zones/example.com", zone), ("state/admin_state", state)];
     let Some(mut pair) = Pair::start(&scratch, &files) else { return };
@@ -363,9 +486,12 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
     script.arg(pair.daemon.directory().join("admin_state.sh")).arg("-c").arg(pair.daemon.config());
     let output: CommandOutput = script.env("PATH", path).output().unwrap().into();
     assert!(output.succeeded(), "{output}");
-    for (name, records) in
-        [("all", "A 192.0.2.1, A 192.0.2.3"), ("www", "A 192.0.2.5"), ("api", "A 192.0.2.4")]
-    {
+    for (name, records) in [
+        ("all", "A 192.0.2.1, A 192.0.2.3"),
+        ("pool", "A 192.0.2.1"),
+        ("www", "A 192.0.2.5"),
+        ("api", "A 192.0.2.4"),
+    ] {
         for server in [pair.theirs, pair.daemon.dns()] {
             until(&format!("{server} to answer {name} with {records}"), PATIENCE, || {
                 answer(server, name, RecordType::A, None) == Some(format!("NOERROR {records}"))
@@ -443,6 +569,9 @@ plugins => { geoip => {
     cdn => { map => listed, dcmap => { us => us.example.net., de => de.example.net., sg => sg.example.net. } }
     auto => { map => near, service_types => www, dcmap => { us => 192.0.2.1, de => 192.0.2.2, sg => 192.0.2.3 } }
     many => { map => near, service_types => www, dcmap => { us => [ 192.0.2.1, 192.0.2.4 ], de => 192.0.2.2, sg => 192.0.2.3 } }
+    pairs => { map => near, service_types => www, dcmap => {
+      us => { plugin => simplefo, primary => 192.0.2.1, secondary => 192.0.2.4 }, de => 192.0.2.2, sg => 192.0.2.3
+    } }
   }
 }
 metafo => { resources => { nested => {
@@ -458,6 +587,7 @@ de 60 DYNA geoip!www/de
 cdn 60 DYNC geoip!cdn
 auto 60 DYNA geoip!auto
 many 60 DYNA geoip!many
+pairs 60 DYNA geoip!pairs
 nested 60 DYNA metafo!nested
 ";
 

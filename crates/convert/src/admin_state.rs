@@ -1,16 +1,17 @@
 //! gdnsd's `admin_state` file, which forces addresses and datacenters UP or DOWN.
 //!
 //! In Pointsman an override is an order to the running daemon, not a part of the configuration. The file therefore
-//! becomes a script of `pointsman region drain` and `pointsman region force` commands.
+//! becomes a script of `region drain`, `region force` and `address drain` commands.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 
 use pointsman_base::{Diagnostics, SourceSpan};
 
 use super::error::{Read, invalid};
 use super::files::Files;
-use super::plan::Override;
 use super::vscf::{self, Value};
 
 /// The name of the script among the new files.
@@ -23,6 +24,14 @@ status=0
 ";
 /// 72 hours is the longest override that the daemon accepts.
 const FLAGS: &str = "--expires 72h --reason 'gdnsd admin_state'";
+
+/// A state that gdnsd's `admin_state` forces.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Override {
+    /// The index of the entry in that file.
+    pub entry: usize,
+    pub is_down: bool,
+}
 
 /// The entries of the file, in its order.
 #[derive(Default)]
@@ -91,27 +100,40 @@ impl AdminState {
         self.entries[up.entry].is_partly_ignored.set(true);
     }
 
-    /// Returns a warning for each entry, and the script if any region needs a command.
-    pub fn convert(&self, regions: &[(&str, Override)]) -> (Diagnostics, Option<String>) {
+    /// Returns a warning for each entry, and the script if any region or address of a pool needs a command.
+    pub fn convert(
+        &self,
+        regions: &[(&str, Override)],
+        addresses: &BTreeSet<(IpAddr, Override)>,
+    ) -> (Diagnostics, Option<String>) {
         let (mut notes, mut script) = (Diagnostics::default(), String::new());
         for (number, entry) in self.entries.iter().enumerate() {
             let (state, order) = if entry.is_down { ("DOWN", "drain") } else { ("UP", "force") };
             let subject = format!("`{}` is forced {state} in gdnsd", entry.pattern);
             let own = regions.iter().filter(|(_, forced)| forced.entry == number);
-            let commands: Vec<_> = own.map(|(name, _)| format!("region {order} {name} {FLAGS}")).collect();
+            let mut commands: Vec<_> =
+                own.map(|(name, _)| format!("region {order} {name} {FLAGS}")).collect();
+            let has_regions = !commands.is_empty();
+            let drained = addresses.iter().filter(|(_, forced)| forced.entry == number);
+            commands.extend(drained.clone().map(|(address, _)| format!("address drain {address} {FLAGS}")));
             script.extend(commands.iter().map(|command| format!("pointsman \"$@\" {command} || status=1\n")));
             if !commands.is_empty() {
                 let listed: Vec<_> =
                     commands.iter().map(|command| format!("`pointsman {command}`")).collect();
-                let differences = "a Pointsman override expires after 72h, sets no TTL, and does not count \
-                                   towards the `up_thresh` of other regions";
+                let mut differences = "a Pointsman override expires after 72h and sets no TTL".to_owned();
+                if has_regions {
+                    differences += "; it does not count towards the `up_thresh` of other regions";
+                }
+                if drained.count() > 0 {
+                    differences += "; an address is drained in all pools, whatever their service type";
+                }
                 notes
                     .warn(&entry.place, format!("{subject}; {differences}"))
                     .help(format!("before you delegate the zone, run {SCRIPT}, or: {}", listed.join(", ")));
             }
             if entry.is_partly_ignored.get() {
-                let message = "but only for some checks of a region, or for a datacenter of several regions; \
-                               Pointsman follows the checks there";
+                let message = "but only for some checks of a region, for an address of a pool, or for a \
+                               datacenter of several regions; Pointsman follows the checks there";
                 notes
                     .warn(&entry.place, format!("{subject}, {message}"))
                     .help("set `monitoring_only: true` on the checks to ignore, or run `pointsman region force` for the regions that must serve");

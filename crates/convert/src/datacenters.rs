@@ -51,8 +51,16 @@ struct Choice<'c> {
     name: &'c str,
     value: &'c Value,
     dcmap: &'c Map,
-    settings: Settings<'c>,
+    /// The hashes of the plugin and of the resource, whose settings the datacenters inherit.
+    outer: [&'c Map; 2],
     plugin: Option<&'c Value>,
+}
+
+impl<'c> Choice<'c> {
+    /// The settings of its datacenters, on top of the defaults in a hash.
+    fn settings(&self, defaults: Option<&'c Map>) -> Read<Settings<'c>> {
+        defaults.into_iter().chain(self.outer).try_fold(Settings::default(), Settings::within)
+    }
 }
 
 impl<'c> Resources<'c> {
@@ -125,7 +133,7 @@ impl<'c> Resources<'c> {
             name: &resources.map()?.entries.iter().find(|entry| entry.key == name).expect("it was found").key,
             value,
             dcmap: dcmap.map()?,
-            settings: Settings::default().within(config)?.within(map)?,
+            outer: [config, map],
             plugin: map.get("plugin").or(config.get("plugin")),
         };
         if let Some(only) = only {
@@ -238,15 +246,16 @@ impl<'c> Resources<'c> {
             return no_counterpart(&value.place, message, "write the service by hand, with a `geo` policy");
         }
         let places = parts.into_iter().map(|part| match part {
-            Plan::Place(place) => Some(place),
+            // The last resort of each datacenter must be a single region too.
+            Plan::Place(place) if place.large_or_weighted_pool().is_none() => Some(place),
             _ => None,
         });
         match places.collect::<Option<Vec<Place>>>() {
             Some(places) => Ok(Plan::Nearest(places)),
             None => no_counterpart(
                 &value.place,
-                "`nearest` chooses among single regions, and a datacenter here has several addresses that are monitored separately",
-                "write the service by hand, with one region per datacenter that returns and checks all its addresses",
+                "`nearest` chooses among single regions, and a datacenter here has weights, more than 32 addresses, or addresses that do not form a pool",
+                "write the service by hand, with one region and one pool per datacenter",
             ),
         }
     }
@@ -281,10 +290,41 @@ impl<'c> Resources<'c> {
                 let entries = map.entries.iter().filter(|entry| entry.key != "plugin").cloned();
                 let value =
                     Value { place: value.place.clone(), kind: Kind::Map(Map { entries: entries.collect() }) };
-                groups::plan(plugin, &value, choice.settings, self.types, self.admin_state, used, notes)
+                groups::plan(
+                    plugin,
+                    &value,
+                    self.inherited(plugin, choice)?,
+                    self.types,
+                    self.admin_state,
+                    used,
+                    notes,
+                )
             }
-            _ => groups::plan("multifo", value, choice.settings, self.types, self.admin_state, used, notes),
+            // gdnsd resolves a single name without `multifo`.
+            Kind::Text(_) if matches!(Target::parse(value)?, Target::Name(_)) => groups::plan(
+                "multifo",
+                value,
+                choice.settings(None)?,
+                self.types,
+                self.admin_state,
+                used,
+                notes,
+            ),
+            _ => groups::plan(
+                "multifo",
+                value,
+                self.inherited("multifo", choice)?,
+                self.types,
+                self.admin_state,
+                used,
+                notes,
+            ),
         }
+    }
+
+    /// gdnsd adds a datacenter to the resources of its plugin, so the datacenter also inherits that plugin's settings.
+    fn inherited(&self, plugin: &str, choice: &Choice<'c>) -> Read<Settings<'c>> {
+        choice.settings(self.plugins.get(plugin).map(Value::map).transpose()?)
     }
 
     /// The address or name of a resource of `static`, which needs no service; `None` for other plugins.

@@ -1,11 +1,14 @@
 //! Resources that list addresses or names: `simplefo`, `multifo`, `weighted` and `static`.
 
+use std::net::IpAddr;
+
 use pointsman_base::Diagnostics;
 
-use super::admin_state::AdminState;
+use super::admin_state::{AdminState, Override};
 use super::error::{Read, invalid, no_counterpart};
 use super::monitors::ServiceTypes;
-use super::plan::{Checks, Override, Place, Plan, Quorum, as_one};
+use super::plan::{Checks, Place, Plan, Quorum, WEIGHT_MAX, as_one};
+use super::pool::{self, Pool, PoolMember};
 use super::target::Target;
 use super::vscf::{Kind, Map, Value};
 
@@ -23,9 +26,6 @@ const SETTINGS: [&str; 4] = ["service_types", "up_thresh", "ignore_health", "mul
 /// The share of addresses, or of their weights, that must be up by default.
 const UP_THRESH: f64 = 0.5;
 
-/// The highest weight in a policy of Pointsman.
-const WEIGHT_MAX: u64 = 1_000_000;
-
 /// How a resource chooses among its members.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pick {
@@ -40,6 +40,10 @@ struct Family {
     members: Vec<Member>,
     /// The minimum total weight of the members that are up. Below it, gdnsd answers as if all members were up.
     needed: u64,
+    /// `up_thresh`, from which `needed` follows.
+    share: f64,
+    /// The check that a pool of these members would have.
+    pool_check: Option<String>,
     ignore_health: bool,
 }
 
@@ -75,9 +79,9 @@ impl<'c> Settings<'c> {
         })
     }
 
-    /// The smallest sum of weights with which a resource counts as up.
-    fn needed(&self, total: u64) -> Read<u64> {
-        let share = match self.up_thresh {
+    /// The smallest share of the weights with which a resource counts as up.
+    fn share(&self) -> Read<f64> {
+        Ok(match self.up_thresh {
             None => UP_THRESH,
             Some(value) => match value.text()?.parse::<f64>() {
                 Ok(share) if share > 0.0 && share <= 1.0 => share,
@@ -89,8 +93,7 @@ impl<'c> Settings<'c> {
                     );
                 }
             },
-        };
-        Ok((share * total as f64).ceil() as u64)
+        })
     }
 }
 
@@ -118,6 +121,27 @@ pub fn plan<'c>(
         }
         _ => vec![one(value, settings)?],
     };
+    if families.iter().any(Family::needs_pool) {
+        match as_pool(&families, admin_state) {
+            Ok(pool) => {
+                return Ok(Plan::Place(Place {
+                    name: used.name.to_owned(),
+                    group: used.name.to_owned(),
+                    resource: used.resource.unwrap_or_default().to_owned(),
+                    checks: Checks::default(),
+                    location: None,
+                    answers: pool.members.iter().map(|member| Target::Address(member.address)).collect(),
+                    pool: Some(Box::new(pool)),
+                    forced: None,
+                }));
+            }
+            Err(why) => {
+                notes
+                    .warn(&value.place, format!("each address becomes a region, because {why}"))
+                    .help("a pool needs fewer checks: if possible, change this in a copy and convert again");
+            }
+        }
+    }
     if families.len() > 1
         && families.iter().any(|family| family.pick == Pick::Weighted && family.members.len() > 1)
     {
@@ -128,6 +152,52 @@ pub fn plan<'c>(
         );
     }
     Ok(together(&families, value, admin_state, used, notes))
+}
+
+/// The pool that answers as these families do, or the reason why there is none.
+fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'static str> {
+    const FAMILIES_DIFFER: &str = "a pool has the same settings for IPv4 and IPv6";
+    let all = || families.iter().flat_map(|family| &family.members);
+    // `multi` and `up_thresh` have no effect on a family with one address.
+    let mut larger = families.iter().filter(|family| family.members.len() > 1);
+    let first = larger.next().unwrap_or(&families[0]);
+    let is_weighted = first.pick == Pick::Weighted;
+    if all().any(|member| member.checks.len() > 1) {
+        return Err("a pool has only one service type");
+    }
+    if families.iter().any(|family| family.ignore_health) {
+        return Err("a pool has no `ignore_health`");
+    }
+    if is_weighted && all().any(|member| member.group.is_some()) {
+        return Err("a pool has no groups");
+    }
+    if all().count() > pool::MEMBERS_MAX {
+        return Err("a pool has at most 128 addresses");
+    }
+    if larger.any(|family| family.pick != first.pick)
+        || families.iter().any(|family| family.pool_check != first.pool_check)
+    {
+        return Err(FAMILIES_DIFFER);
+    }
+    let check = first.pool_check.clone().ok_or("a pool cannot pass its addresses to this service type")?;
+    let thresholds = families.iter().map(|family| match is_weighted {
+        true => (family.needed, family.members.iter().map(|member| member.weight).sum()),
+        // The weights are equal, and the pool has none.
+        false => (family.needed.div_ceil(family.members[0].weight), family.members.len() as u64),
+    });
+    let at_least = pool::percentage(first.share, &thresholds.collect::<Vec<_>>()).ok_or(FAMILIES_DIFFER)?;
+    let mut members: Vec<PoolMember> = Vec::new();
+    for member in all() {
+        let Target::Address(address) = member.target else { return Err("a pool has no names") };
+        if members.iter().any(|other| other.address == address) {
+            return Err("a pool has each address only once");
+        }
+        let drained = admin_state.combine(&member.forced).filter(|forced| forced.is_down);
+        members.push(PoolMember { address, weight: member.weight, drained });
+    }
+    let forced = all().filter_map(|member| admin_state.combine(&member.forced));
+    forced.filter(|forced| !forced.is_down).for_each(|up| admin_state.ignore(up));
+    Ok(Pool { members, is_weighted, check, at_least })
 }
 
 /// Reads the members of one family.
@@ -208,12 +278,12 @@ fn family<'c>(
         };
         members.push(Member { label, target, weight, checks, group, forced });
     }
-    let total = members.iter().map(|member| member.weight).sum();
+    let total: u64 = members.iter().map(|member| member.weight).sum();
     let Some(first) = members.first() else {
         return invalid(&value.place, "this resource lists no addresses", "add some, or remove it");
     };
     let is_name = matches!(first.target, Target::Name(_));
-    let (pick, needed) = match plugin {
+    let (pick, share) = match plugin {
         "simplefo" => {
             if !["primary", "secondary"]
                 .iter()
@@ -226,14 +296,17 @@ fn family<'c>(
                 );
             }
             members.sort_by(|one, other| one.label.cmp(&other.label));
-            (Pick::First, 1)
+            (Pick::First, 0.0)
         }
         "weighted" => {
-            (pick_weighted(&mut members, settings.multi && !is_name, value, notes), settings.needed(total)?)
+            (pick_weighted(&mut members, settings.multi && !is_name, value, notes), settings.share()?)
         }
-        _ => (Pick::All, settings.needed(total)?),
+        _ => (Pick::All, settings.share()?),
     };
-    Ok(Family { pick, members, needed, ignore_health: settings.ignore_health })
+    let needed = ((share * total as f64).ceil() as u64).max(1);
+    let has_ipv6 = members.iter().any(|member| matches!(member.target, Target::Address(IpAddr::V6(_))));
+    let pool_check = settings.service_types.and_then(|names| types.pool_check(names, has_ipv6));
+    Ok(Family { pick, members, needed, share, pool_check, ignore_health: settings.ignore_health })
 }
 
 /// Combines the families of a resource into one plan.
@@ -255,6 +328,7 @@ fn together(
                 checks,
                 location: None,
                 answers,
+                pool: None,
                 forced,
             })
         };
@@ -338,12 +412,10 @@ fn weighted(members: &[Member], plans: impl Iterator<Item = Plan>) -> Plan {
             _ => parts.push((member.weight, vec![plan])),
         }
     }
-    // The total weight of a group can exceed the limit.
-    let divisor = parts.iter().map(|(weight, _)| weight.div_ceil(WEIGHT_MAX)).max().unwrap_or(1);
-    let parts = parts.into_iter().map(|(weight, mut plans)| {
-        (weight.div_ceil(divisor), if plans.len() == 1 { plans.remove(0) } else { as_one(plans) })
-    });
-    Plan::Weighted(parts.collect())
+    let parts = parts
+        .into_iter()
+        .map(|(weight, mut plans)| (weight, if plans.len() == 1 { plans.remove(0) } else { as_one(plans) }));
+    Plan::weighted(parts.collect())
 }
 
 /// Chooses the policy that is nearest to a `weighted` resource, and warns of the differences. Where no policy is exact,
@@ -371,7 +443,7 @@ fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut
         if !is_one_group {
             warn(
                 "with `multi` and unequal weights, gdnsd answers several addresses at once; Pointsman answers one, chosen by weight",
-                "for several addresses per answer, put the `weighted` policy inside `several`",
+                "for several addresses per answer, set `answer_at_most` in the pool, or put the `weighted` policy inside `several`",
             );
         }
         members.iter_mut().for_each(|member| member.group = None);
@@ -402,6 +474,13 @@ fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut
 }
 
 impl Family {
+    /// Whether it has several monitored addresses without an order of preference.
+    fn needs_pool(&self) -> bool {
+        let is_monitored =
+            |member: &Member| matches!(member.target, Target::Address(_)) && !member.checks.is_empty();
+        self.pick != Pick::First && self.members.len() > 1 && self.members.iter().all(is_monitored)
+    }
+
     /// The condition under which the family is up; `None` if it always is. `matters` says whether the other family
     /// depends on it.
     fn quorum(&self, matters: bool, value: &Value, notes: &mut Diagnostics) -> Option<Quorum> {

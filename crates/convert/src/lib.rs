@@ -9,7 +9,7 @@
 //! admin_state ─► overrides of regions ────────────────────────────────────► admin_state.sh
 //! ```
 //!
-//! gdnsd monitors addresses, and Pointsman monitors regions; `plan` maps one to the other. Every difference in
+//! gdnsd monitors addresses, and Pointsman monitors regions and pools; `plan` maps between them. Every difference in
 //! behaviour is reported as a warning among the [`Diagnostics`] and as a comment in the new files. An error means that
 //! the input is invalid. The crate reads only through [`Files`], and writes nothing.
 
@@ -22,6 +22,7 @@ mod groups;
 mod monitors;
 mod options;
 mod plan;
+mod pool;
 mod services;
 mod target;
 mod vscf;
@@ -92,7 +93,9 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     notes.extend(services.left_out.clone());
     let regions = write::regions(&services.all);
     let forced = regions.iter().filter_map(|(place, name)| Some((name.as_str(), place.forced?)));
-    let (of_admin_state, script) = admin_state.convert(&forced.collect::<Vec<_>>());
+    let members = regions.keys().flat_map(|place| &place.pool).flat_map(|pool| &pool.members);
+    let drained = members.filter_map(|member| Some((member.address, member.drained?)));
+    let (of_admin_state, script) = admin_state.convert(&forced.collect::<Vec<_>>(), &drained.collect());
     notes.extend(of_admin_state.clone());
     let config = write::Config {
         home,

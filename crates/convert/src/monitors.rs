@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::Diagnostics;
 
 use super::error::{Read, invalid};
+use super::pool::ADDRESS;
 use super::target::Target;
 use super::vscf::{Map, Value};
 use super::yaml::{host, list, scalar};
@@ -175,16 +176,34 @@ impl ServiceTypes {
                 });
                 return invalid(&name.place, message, help);
             };
-            let ServiceType { monitor, schedule } = service_type;
-            let by_address = matches!(monitor, Monitor::Http { .. } | Monitor::Tcp { .. });
+            let by_address = matches!(service_type.monitor, Monitor::Http { .. } | Monitor::Tcp { .. });
             if by_address && matches!(target, Target::Name(_)) {
                 let message = format!("`{}` monitors addresses, and {target} is a name", name.text()?);
                 return invalid(&name.place, message, "use `extmon` for names, as gdnsd requires too");
             }
-            let check = monitor.check(target).map(|check| format!("{{{check}, {schedule}}}}}"));
+            let check = service_type.check(&target.to_string());
             checks.extend(check.filter(|check| !checks.contains(check)));
         }
         Ok(checks)
+    }
+
+    /// The check of a pool for the first of the named service types that probes anything. `None` if a pool would not
+    /// pass the address to the check as gdnsd does.
+    pub fn pool_check(&self, names: &Value, has_ipv6: bool) -> Option<String> {
+        let mut named = names.list().iter().filter_map(|name| self.types.get(name.text().ok()?));
+        let (monitor, check) = named.find_map(|it| Some((&it.monitor, it.check(ADDRESS)?)))?;
+        // A pool puts an IPv6 address in brackets in these positions, and `extmon` does not.
+        let gets_brackets = has_ipv6
+            && matches!(monitor, Monitor::Program(_))
+            && (check.contains(&format!("//{ADDRESS}")) || check.contains(&format!("{ADDRESS}:")));
+        (check.contains(ADDRESS) && !gets_brackets).then_some(check)
+    }
+}
+
+impl ServiceType {
+    /// The check of an address or a name in YAML; `None` if there is nothing to probe.
+    fn check(&self, item: &str) -> Option<String> {
+        self.monitor.check(item).map(|check| format!("{{{check}, {}}}}}", self.schedule))
     }
 }
 
@@ -197,23 +216,22 @@ fn status(code: &Value) -> Read<u32> {
 
 impl Monitor {
     /// The check in YAML, without its schedule and closing braces; `None` if there is nothing to probe.
-    fn check(&self, target: &Target) -> Option<String> {
-        let item = target.to_string();
+    fn check(&self, item: &str) -> Option<String> {
         Some(match self {
             Self::Up => return None,
             Self::Down => "exec: {argv: [/bin/false]".to_owned(),
             Self::Http { port, path, vhost, codes } => {
-                let url = scalar(&format!("http://{}:{port}{path}", host(&item)));
+                let url = scalar(&format!("http://{}:{port}{path}", host(item)));
                 let vhost = vhost
                     .as_ref()
                     .map_or(String::new(), |vhost| format!(", headers: {{host: {}}}", scalar(vhost)));
                 format!("http: {{url: {url}{vhost}, status: {}", list(codes))
             }
-            Self::Tcp { port } => format!("tcp: {{address: {}", scalar(&format!("{}:{port}", host(&item)))),
+            Self::Tcp { port } => format!("tcp: {{address: {}", scalar(&format!("{}:{port}", host(item)))),
             // gdnsd treats every non-zero exit code as a failure; Pointsman only 1.
             Self::Program(command) => {
                 let run = ["/bin/sh", "-c", "\"$@\" || exit 1", "sh"].map(str::to_owned).into_iter();
-                let command = command.iter().map(|argument| argument.replace("%%ITEM%%", &item));
+                let command = command.iter().map(|argument| argument.replace("%%ITEM%%", item));
                 format!("exec: {{argv: {}", list(run.chain(command).map(|argument| scalar(&argument))))
             }
             Self::File { path, missing } => {

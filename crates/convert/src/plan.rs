@@ -1,9 +1,11 @@
 //! What a resource of gdnsd answers, as a policy over regions.
 //!
-//! A region represents one unit of gdnsd's decisions: an address, or a datacenter with one address per family. If
-//! everything is down, gdnsd answers as if everything were up. Each policy therefore ends with a *last resort*: the
+//! A region represents one unit of gdnsd's decisions: a pool, an address, or a datacenter with one address per family.
+//! If everything is down, gdnsd answers as if everything were up. Each policy therefore ends with a *last resort*: the
 //! same regions without checks.
 
+use super::admin_state::Override;
+use super::pool::Pool;
 use super::target::Target;
 
 /// A region, and what it answers.
@@ -19,17 +21,11 @@ pub struct Place {
     /// Latitude and longitude, for policies that select by distance.
     pub location: Option<(String, String)>,
     pub answers: Vec<Target>,
+    /// The pool that checks the addresses in `answers`.
+    pub pool: Option<Box<Pool>>,
     /// The state that `admin_state` forces. Places that differ in it become separate regions, so that an override
     /// affects only the resources that it affects in gdnsd.
     pub forced: Option<Override>,
-}
-
-/// A state that gdnsd's `admin_state` forces.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Override {
-    /// The index of the entry in that file.
-    pub entry: usize,
-    pub is_down: bool,
 }
 
 /// The checks that determine a region's health.
@@ -70,12 +66,16 @@ pub enum AllDown {
     ServeAll,
 }
 
-/// How many records of one type a region can give.
-const RECORDS_MAX: usize = 32;
+/// How many records of one type a region can give, and the default `answer_at_most` of a pool.
+pub const RECORDS_MAX: usize = 32;
+/// The highest weight in a policy of Pointsman.
+pub const WEIGHT_MAX: u64 = 1_000_000;
 
 impl Place {
     fn is_always_up(&self) -> bool {
-        self.checks == Checks::default() && !self.forced.is_some_and(|forced| forced.is_down)
+        self.checks == Checks::default()
+            && self.pool.is_none()
+            && !self.forced.is_some_and(|forced| forced.is_down)
     }
 
     fn unchecked(&self) -> Self {
@@ -84,10 +84,36 @@ impl Place {
             false => Self {
                 name: format!("{}.unchecked", self.name),
                 checks: Checks::default(),
+                pool: None,
                 forced: None,
                 ..self.clone()
             },
         }
+    }
+
+    /// The pool, if a single region without checks cannot give its answers.
+    pub fn large_or_weighted_pool(&self) -> Option<&Pool> {
+        self.pool.as_deref().filter(|pool| pool.is_weighted || pool.largest_family() > RECORDS_MAX)
+    }
+
+    /// The answers of this place as if all its addresses were up.
+    fn last_resort(&self) -> Plan {
+        let Some(pool) = self.large_or_weighted_pool() else { return Plan::Place(self.unchecked()) };
+        let part = |number: usize, answers: Vec<Target>| {
+            Plan::Place(Self {
+                name: format!("{}.{number}.unchecked", self.name),
+                answers,
+                ..self.unchecked()
+            })
+        };
+        if !pool.is_weighted {
+            let chunks = (1..).zip(self.answers.chunks(RECORDS_MAX));
+            return Plan::All(chunks.map(|(number, chunk)| part(number, chunk.to_vec())).collect());
+        }
+        let parts = (1..).zip(pool.weighted_answers()).map(|(number, (weight, addresses))| {
+            (weight, part(number, addresses.into_iter().map(Target::Address).collect()))
+        });
+        Plan::weighted(parts.collect())
     }
 }
 
@@ -134,6 +160,12 @@ impl Plan {
         Some(Self::Geo(rules.collect::<Option<_>>()?, Box::new(in_place(*default)?)))
     }
 
+    /// A weighted choice, with the weights scaled down to the limit if necessary.
+    pub fn weighted(parts: Vec<(u64, Self)>) -> Self {
+        let divisor = parts.iter().map(|(weight, _)| weight.div_ceil(WEIGHT_MAX)).max().unwrap_or(1);
+        Self::Weighted(parts.into_iter().map(|(weight, part)| (weight.div_ceil(divisor), part)).collect())
+    }
+
     /// All places, some of them more than once.
     pub fn places(&self) -> Vec<&Place> {
         match self {
@@ -177,7 +209,7 @@ impl Plan {
     /// What gdnsd answers if everything is down: the first choice, as if it were up.
     pub fn last_resort(&self) -> Self {
         match self {
-            Self::Place(place) => Self::Place(place.unchecked()),
+            Self::Place(place) => place.last_resort(),
             Self::First(parts) => parts.first().map_or_else(|| self.clone(), Self::last_resort),
             Self::All(parts) => as_one(parts.iter().map(Self::last_resort).collect()),
             Self::Weighted(parts) => {

@@ -32,7 +32,8 @@ const ZONE: &str = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.1\n
 /// Converts these plugins and extra zone records, and returns one of the new files.
 fn converted(plugins: &str, records: &str, file: &str) -> String {
     let config = format!(
-        "service_types => {{ web => {{ plugin => http_status, ok_thresh => 1 }} }}\nplugins => {{ {plugins} }}"
+        "service_types => {{ web => {{ plugin => http_status, ok_thresh => 1 }}, \
+         ssh => {{ plugin => tcp_connect, port => 22, ok_thresh => 1 }} }}\nplugins => {{ {plugins} }}"
     );
     let zone = format!("{ZONE}{records}");
     let files = [
@@ -46,7 +47,7 @@ fn converted(plugins: &str, records: &str, file: &str) -> String {
 
 #[test]
 fn policies_end_with_what_gdnsd_answers_if_all_is_down() {
-    let addresses = "service_types => web, a => 192.0.2.1, b => 192.0.2.2";
+    let addresses = "service_types => [ web, ssh ], a => 192.0.2.1, b => 192.0.2.2";
     for (plugins, record, policy, all_down) in [
         (format!("multifo => {{ x => {{ {addresses} }} }}"), "multifo!x", "{all: [x.a, x.b]}", "serve_all"),
         (
@@ -74,7 +75,7 @@ fn policies_end_with_what_gdnsd_answers_if_all_is_down() {
 
 #[test]
 fn an_address_below_the_threshold_depends_on_the_others() {
-    let weights = "service_types => web, a => [ 192.0.2.1, 10 ], b => [ 192.0.2.2, 30 ]";
+    let weights = "service_types => [ web, ssh ], a => [ 192.0.2.1, 10 ], b => [ 192.0.2.2, 30 ]";
     let text = converted(
         &format!("weighted => {{ x => {{ {weights} }} }}"),
         "www DYNA weighted!x\n",
@@ -85,6 +86,85 @@ fn an_address_below_the_threshold_depends_on_the_others() {
     };
     assert!(region("x.a").contains("at_least: 20"), "{text}");
     assert!(!region("x.b").contains("at_least"), "{text}");
+}
+
+/// Converts one resource, which is monitored by `web` unless it names other service types.
+fn resource(plugin: &str, body: &str) -> String {
+    let plugins = format!("{plugin} => {{ service_types => web, x => {{ {body} }} }}");
+    converted(&plugins, &format!("www DYNA {plugin}!x\n"), "pointsman.yaml")
+}
+
+fn addresses(count: usize) -> String {
+    (1..=count).map(|n| format!("{n} => 192.0.2.{n}\n")).collect()
+}
+
+const DUAL_STACK_WEIGHTS: &str = "addrs_v4 => { a => [ 192.0.2.1, 1 ], b => [ 192.0.2.2, 3 ] }
+    addrs_v6 => { a => [ 2001:db8::1, 1 ], b => [ 2001:db8::2, 1 ] }";
+
+#[test]
+fn monitored_addresses_become_a_pool() {
+    let weights = "a => [ 192.0.2.1, 55 ], b => [ 192.0.2.2, 45 ]";
+    for (plugin, body, part) in [
+        ("multifo", addresses(32), "at_least: 50%\n\n"),
+        ("multifo", addresses(40), "at_least: 50%\n    answer_at_most: 40\n"),
+        ("multifo", addresses(3) + "up_thresh => 0.29", "at_least: 29%"),
+        ("multifo", addresses(2) + "service_types => [ up, ssh ]", "address: \"${address}:22\""),
+        ("weighted", weights.to_owned(), "192.0.2.1: 55\n"),
+        ("weighted", format!("{weights}, up_thresh => 0.55"), "at_least: 55.00000001%"),
+        ("weighted", weights.replace("55", "45") + ", multi => true", "- 192.0.2.1\n"),
+        ("weighted", DUAL_STACK_WEIGHTS.to_owned(), "\"2001:db8::2\": 1\n"),
+    ] {
+        let text = resource(plugin, &body);
+        assert!(text.contains("x: {pool: x}") && text.contains(part), "{part}: {text}");
+        assert!(!text.contains("layers") && !text.contains("# g/config"), "{text}");
+    }
+}
+
+#[test]
+fn a_resource_that_no_pool_can_express_says_why() {
+    let dual_stack =
+        |setting| format!("addrs_v4 => {{ {} {setting} }}, addrs_v6 => [ ::1, ::2 ]", addresses(2));
+    for (body, why) in [
+        (addresses(2) + "service_types => [ web, ssh ]", "only one service type"),
+        (addresses(2) + "service_types => down", "cannot pass its addresses"),
+        (addresses(2) + "ignore_health => true", "no `ignore_health`"),
+        (addresses(2) + "again => 192.0.2.1", "each address only once"),
+        (addresses(129) + "up_thresh => 0.001", "at most 128"),
+        (dual_stack("up_thresh => 1"), "same settings"),
+        (dual_stack("service_types => ssh"), "same settings"),
+    ] {
+        let text = resource("multifo", &body);
+        assert!(text.contains(why) && !text.contains("pools:"), "{why}: {text}");
+    }
+}
+
+#[test]
+fn the_last_resort_of_a_pool_keeps_its_addresses_and_weights() {
+    for (datacenter, last_resort) in [
+        (addresses(2), "d.unchecked"),
+        (addresses(40), "{all: [d.1.unchecked, d.2.unchecked]}"),
+        (
+            format!("plugin => weighted, {DUAL_STACK_WEIGHTS}"),
+            "{weighted: [{weight: 2, to: d.1.unchecked}, {weight: 2, to: d.2.unchecked}, {weight: 4, to: d.3.unchecked}]}",
+        ),
+    ] {
+        let plugins = format!(
+            "geoip => {{ maps => {{ m => {{ datacenters => [ d, e ], nets => {{ 10.0.0.0/8 => e }} }} }}
+               resources => {{ x => {{ map => m, service_types => web, dcmap => {{ d => {{ {datacenter} }}, e => ::9 }} }} }} }}"
+        );
+        let text = converted(&plugins, "www DYNA geoip!x\n", "pointsman.yaml");
+        assert!(text.contains(&format!("default: {{failover: [d, e, {last_resort}]}}")), "{text}");
+    }
+}
+
+#[test]
+fn a_datacenter_inherits_the_settings_of_its_plugin_last() {
+    let plugins = "multifo => { service_types => ssh, up_thresh => 0.1 }
+        metafo => { up_thresh => 0.7, resources => { x => {
+            datacenters => [ d, e ], dcmap => { d => [ 192.0.2.1, 192.0.2.2 ], e => sorry.example.net. }
+        } } }";
+    let text = converted(plugins, "www DYNC metafo!x\n", "pointsman.yaml");
+    assert!(["${address}:22", "at_least: 70%", "  e: {}"].iter().all(|part| text.contains(part)), "{text}");
 }
 
 #[test]
@@ -170,7 +250,7 @@ fn weighted_groups_keep_the_share_of_each_address() {
             "{weighted: [{weight: 2, to: x.g.a}, {weight: 1, to: x.g.c}]}",
             Some("in a group with unequal weights"),
         ),
-        (format!("service_types => web, g => {{ {a}, {b} }}"), "{all: [x.g.a, x.g.b]}", None),
+        (format!("service_types => web, g => {{ {a}, {b} }}"), "x", None),
         (format!("multi => true, g => {{ {a} }}, h => {{ {b} }}"), "x", None),
         (
             format!("multi => true, g => {{ {a}, {b} }}, h => {{ {a} }}"),
@@ -220,8 +300,11 @@ fn admin_state_becomes_commands_for_the_matching_regions() {
         ("\"192.0.2.[3-4]/*\" => UP, 192.0.2.4/web => DOWN", "force pair.primary, drain pair.secondary", ""),
         ("192.0.2.3/ssh => UP", "", "only for some checks"),
         ("geoip/two/eu => UP, geoip/m/eu => DOWN", "force two.eu, drain one.eu", ""),
-        ("*/one/us => DOWN", "drain us.1, drain us.2", ""),
-        ("geoip/one/us => UP", "", "a datacenter of several regions"),
+        ("*/one/us => DOWN", "drain one.us", ""),
+        ("geoip/one/us => UP", "force one.us", ""),
+        ("metafo/outer/in => UP", "", "a datacenter of several regions"),
+        ("192.0.2.6/web => DOWN", "drain 192.0.2.6", "`pointsman address drain 192.0.2.6 --expires 72h"),
+        ("192.0.2.6/web => UP", "", "an address of a pool"),
         // The regions that `geoip!two` uses directly keep serving.
         ("metafo/outer/in => DOWN", "drain two.eu-2, drain two.us-2", ""),
         ("*/nowhere => DOWN", "", "needs no command"),
@@ -230,9 +313,9 @@ fn admin_state_becomes_commands_for_the_matching_regions() {
         let converted = gdnsd(&Texts(&files), Path::new("g"), "a").unwrap_or_else(|why| panic!("{why}"));
         let script = converted.files.get(Path::new("admin_state.sh")).cloned().unwrap_or_default();
         let script = String::from_utf8(script).unwrap();
-        let found = script
-            .lines()
-            .filter_map(|line| line.strip_prefix("pointsman \"$@\" region ")?.split(" --").next());
+        let found = script.lines().filter_map(|line| {
+            line.strip_prefix("pointsman \"$@\" ")?.split_once(' ')?.1.split(" --").next()
+        });
         assert_eq!(found.collect::<Vec<_>>().join(", "), commands, "{state}");
         assert!(converted.notes.to_string().contains(note), "{state}: {}", converted.notes);
     }

@@ -10,7 +10,8 @@ use pointsman_wire::Name;
 use super::geo::GeoMap;
 use super::monitors::ServiceTypes;
 use super::options::Options;
-use super::plan::{AllDown, Place, Plan, Quorum};
+use super::plan::{AllDown, Place, Plan, Quorum, RECORDS_MAX};
+use super::pool::Pool;
 use super::services::Service;
 use super::target::Target;
 use super::yaml::{NAME_MAX, list, name, scalar};
@@ -75,6 +76,11 @@ impl Config<'_> {
                 write!(out, "\n{}{}regions:\n", comments(self.plugins, ""), comments(&self.types.notes, ""));
             let by_name: BTreeMap<_, _> = regions.iter().map(|(place, name)| (name, *place)).collect();
             by_name.iter().for_each(|(name, place)| region(name, place, &mut out));
+            let pools = by_name.iter().filter_map(|(name, place)| Some(pool(name, place.pool.as_ref()?)));
+            let pools: String = pools.collect();
+            if !pools.is_empty() {
+                let _ = write!(out, "\npools:\n{pools}");
+            }
             out.push_str("\nservices:\n");
         }
         let mut taken = BTreeSet::new();
@@ -111,7 +117,11 @@ impl Config<'_> {
         for place in policy.places() {
             let region = &regions[place];
             if written.insert(region) {
-                let _ = writeln!(out, "      {}: {{{}}}", scalar(region), answers(&place.answers, *by_alias));
+                let answers = match place.pool {
+                    Some(_) => format!("pool: {}", scalar(region)),
+                    None => answers(&place.answers, *by_alias),
+                };
+                let _ = writeln!(out, "      {}: {{{answers}}}", scalar(region));
             }
         }
         let all_down = match service.all_down {
@@ -176,6 +186,24 @@ fn region(name: &str, place: &Place, out: &mut String) {
             let _ = writeln!(out, "          - {open}, weight: {weight}}}}}");
         }
     }
+}
+
+/// A pool has the name of its region.
+fn pool(name: &str, pool: &Pool) -> String {
+    let Pool { members, is_weighted, check, at_least } = pool;
+    let mut out = format!("  {}:\n    addresses:\n", scalar(name));
+    for member in members {
+        let address = scalar(&member.address.to_string());
+        let _ = match is_weighted {
+            true => writeln!(out, "      {address}: {}", member.weight),
+            false => writeln!(out, "      - {address}"),
+        };
+    }
+    let _ = writeln!(out, "    check: {check}\n    at_least: {at_least}");
+    if !is_weighted && pool.largest_family() > RECORDS_MAX {
+        let _ = writeln!(out, "    answer_at_most: {}", pool.largest_family());
+    }
+    out
 }
 
 /// The policy of a service, with a line for each of its rules.
