@@ -990,6 +990,17 @@ self_check:                     # default: regions are compared with each other 
     - tls: {address: "203.0.113.53:853", server_name: dns.example.net}
   at_least: 2                   # anchors that must pass; default: more than half
 
+# Addresses in one region that are checked one by one (docs/reference/pools.md).
+pools:
+  downloads-eu:
+    addresses: [192.0.2.71, 192.0.2.72, 192.0.2.73]   # required; 1 to 128, or a mapping to their weights
+    check:                      # required; applied to each address. ${address} is the address, and ${host}
+                                # the first name of the first service that uses the pool
+      http: {url: "https://${host}/healthz"}
+    at_least: 50%               # with fewer usable addresses in a family, services leave the region; a count,
+                                # or a share of the weight; default: 1
+    answer_at_most: 2           # addresses of one family in an answer; default: 32, or 1 with weights
+
 # Dynamic names, and the regions that serve them.
 services:
   storefront:
@@ -1061,6 +1072,14 @@ services:
           fastest: [eu-west, us-east]        # by the measured times in `geo.latency`, otherwise like
                                 # `nearest`; not with `switched_by: workflow`
     answers: {eu-west: {a: [192.0.2.60]}, us-east: {kubernetes: {gateway: petstore/public}}}
+  downloads:
+    names: [downloads.gtm.example.com]
+    policy: {failover: [eu-west, us-east]}
+    answers:
+      eu-west:
+        pool: downloads-eu      # serves the healthy addresses of this pool instead of `a` and `aaaa`
+        svcb: ["1 . port=8443"] # as in a zone file, names relative to the zone; default: none
+      us-east: {a: [198.51.100.70], svcb: ["1 . port=8443"]}
   balanced:
     names: [balanced.gtm.example.com]
     policy: {failover: [eu-west, us-east]}

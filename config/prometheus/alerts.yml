@@ -58,6 +58,30 @@ groups:
           summary: "Check {{ $labels.check }} has had no usable result for ten intervals"
           description: "A failure of its target would go unnoticed. A rotated credential is the usual cause."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanunknowntoolong"
+      - alert: PointsmanPoolBelowMinimum
+        expr: max by (pool, region) (pointsman_pool_below_minimum) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Pool {{ $labels.pool }} in {{ $labels.region }} has too few usable addresses"
+          description: "Its clients go to another region, or to the remaining servers if they cannot leave."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpoolbelowminimum"
+      - alert: PointsmanPoolAddressesFailed
+        expr: max by (pool, region) (pointsman_pool_addresses{state="failed"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Addresses of pool {{ $labels.pool }} in {{ $labels.region }} fail their check"
+          description: "The other addresses get more clients."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesfailed"
+      - alert: PointsmanPoolAddressesUnknown
+        expr: max by (pool, region) (pointsman_pool_addresses{state="unknown"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Addresses of pool {{ $labels.pool }} in {{ $labels.region }} cannot be measured"
+          description: "They would stay in the answers if they failed."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesunknown"
       - alert: PointsmanFloorInUse
         expr: pointsman_region_readmitted_services > 0
         labels: {severity: critical}

@@ -120,8 +120,12 @@ fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
 }
 
 fn inventory(Setup { config, workflows, .. }: &Setup) -> String {
+    let pools = match config.pools.len() {
+        0 => String::new(),
+        pools => format!("{}, ", count(pools, "pool")),
+    };
     format!(
-        "{}, {}, {} with {}, {}, {}, {}",
+        "{}, {pools}{}, {} with {}, {}, {}, {}",
         count(config.regions.len(), "region"),
         count(config.checks.len(), "check"),
         count(config.clusters.len(), "cluster"),

@@ -92,6 +92,9 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         false => &["REGION", "ANSWERED", "WHY"],
     };
     out.push_str(&table(headers, &rows));
+    for pool in &service.pools {
+        out.push_str(&format!("\n{}", super::status_pools::addresses(pool)));
+    }
     if !service.aliases.is_empty() {
         out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall, true)));
     }

@@ -39,6 +39,7 @@ mod site;
 mod status;
 mod status_filter;
 mod status_load;
+mod status_pools;
 mod status_problems;
 mod status_tables;
 mod store;

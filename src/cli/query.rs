@@ -42,14 +42,17 @@ const ALONE: &str =
 /// Printed for the name of a service: only the daemon knows the health of regions.
 const AS_IF: &str = ";; as if every region were healthy; `pointsman explain NAME` asks the daemon which one is answered now\n";
 
+/// Printed for the name of a service with a pool.
+const POOLED: &str = ";; as if every region and address were healthy; `pointsman explain NAME` asks the daemon which ones are answered now\n";
+
 pub(super) fn run(common: &Common, query: &Query) -> Done {
     let name = Name::parse(&query.name)
         .map_err(|why| Exit::No(format!("`{}` is not a domain name: {why}", query.name)))?;
     let rtype = RecordType::parse(query.qtype.as_bytes()).ok_or_else(|| {
         Exit::No(format!("`{}` is not a record type; write A, AAAA, SOA … or TYPE65280", query.qtype))
     })?;
-    let (table, dynamic, latency) = match &query.zone {
-        Some(file) => (zone_table(file, query.origin.as_deref(), &name)?, false, Vec::new()),
+    let (table, assumption, latency) = match &query.zone {
+        Some(file) => (zone_table(file, query.origin.as_deref(), &name)?, "", Vec::new()),
         None => config_table(&common.config, &name, query)?,
     };
     let over_tcp = query.tcp;
@@ -81,9 +84,7 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
     for line in latency {
         print(&format!(";; {line}\n"));
     }
-    if dynamic {
-        print(AS_IF);
-    }
+    print(assumption);
     Ok(())
 }
 
@@ -176,12 +177,20 @@ impl Answered {
     }
 }
 
-/// The table that the configuration gives while nothing is known about its regions, whether the name
-/// belongs to a service, and the reasons of that service's `fastest` policies.
-fn config_table(path: &Path, name: &Name, query: &Query) -> Result<(Arc<Table>, bool, Vec<String>), Exit> {
+/// The table that the configuration gives while nothing is known about its regions, the remark on that
+/// if the name belongs to a service, and the reasons of that service's `fastest` policies.
+fn config_table(
+    path: &Path,
+    name: &Name,
+    query: &Query,
+) -> Result<(Arc<Table>, &'static str, Vec<String>), Exit> {
     let (setup, _) = sys::load(path)?;
     let storeless = Some("a query needs no store".to_owned());
-    let dynamic = setup.service_of(name).is_some();
+    let assumption = match setup.service_of(name) {
+        Some(id) if setup.config.services[id].pools.is_empty() => AS_IF,
+        Some(_) => POOLED,
+        None => "",
+    };
     let latency = setup.service_of(name).map_or_else(Vec::new, |id| {
         let service = &setup.config.services[id];
         let subnet = query.subnet.filter(|subnet| service.ecs && !query.no_edns && subnet.len() > 0);
@@ -198,7 +207,7 @@ fn config_table(path: &Path, name: &Name, query: &Query) -> Result<(Arc<Table>, 
         (0..PASSES).for_each(|_| daemon.sample(&pass, Clock.now()));
     }
     let effects = daemon.conclude(Clock.now());
-    Ok((effects.publish.expect("the first conclusion always compiles a table"), dynamic, latency))
+    Ok((effects.publish.expect("the first conclusion always compiles a table"), assumption, latency))
 }
 
 /// Asks for the addresses of the alias targets that a name is answered with.

@@ -1,5 +1,7 @@
 //! Selects and orders the entries that `status` lists.
 
+use std::collections::BTreeSet;
+
 use pointsman_decide::view::{CheckView, Status};
 use pointsman_report::problems::{Entry, Regions, Routing};
 
@@ -41,14 +43,29 @@ impl Filter {
             region.checks.retain(selects_check);
             self.selects(&region.name, region) || !region.checks.is_empty()
         });
+        let mut used_pools = BTreeSet::new();
         status.services.retain_mut(|service| {
             let is_named =
                 std::iter::once(&service.name).chain(&service.names).any(|name| self.matches(name));
+            used_pools.extend(service.parts.iter().filter(|_| is_named).filter_map(|it| it.pool.clone()));
             let is_selected = is_named && self.admits(&Routing::of(service, &regions));
             for place in &mut service.places {
                 place.checks.retain(|check| (is_named || self.matches(&check.name)) && self.admits(check));
             }
             is_selected || service.places.iter().any(|place| !place.checks.is_empty())
+        });
+        status.pools.retain(|pool| {
+            let is_named = used_pools.contains(&pool.name)
+                || self.matches(&pool.name)
+                || self.matches(&pool.region)
+                || pool.addresses.iter().any(|it| self.matches(&it.address.to_string()));
+            is_named && self.admits(pool)
+        });
+        let addresses: BTreeSet<_> =
+            status.pools.iter().flat_map(|pool| &pool.addresses).map(|it| it.address).collect();
+        status.part_drains.retain(|drain| {
+            self.matches(drain.target.as_str())
+                || drain.target.address().is_some_and(|it| addresses.contains(&it))
         });
         status.groups.retain(|group| self.selects(&group.name, group));
         status.protection.retain(|view| self.selects(&view.cluster, view));

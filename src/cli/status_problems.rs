@@ -8,6 +8,9 @@ use pointsman_workflow::{ExecutionView, ObligationView};
 use super::status_tables::severity_paint;
 use super::text::{self, paint};
 
+/// Most drains of addresses and services that are shown one by one. Their table has all.
+const DRAINS_MAX: usize = 5;
+
 /// One line for each problem, or for each kind of which there can be many. Empty if there is no problem.
 pub(super) fn summary(
     status: &Status,
@@ -34,9 +37,17 @@ fn lines(kind: ProblemKind, problems: &[Problem]) -> String {
             let waits = |id: &&str| format!("{id} waits for an operator: pointsman workflow show {id}");
             names.iter().map(|id| line(&waits(id), severity)).collect()
         }
+        (None, Some(severity)) if kind == ProblemKind::PartDrain && problems.len() > DRAINS_MAX => {
+            line(&format!("{} drains of addresses or single services are in force", problems.len()), severity)
+                + "  pointsman address release ADDRESS --reason REASON\n"
+                + "  pointsman region release REGION --service SERVICE --reason REASON\n"
+        }
         _ => {
             let with_commands = |problem: &Problem| {
-                let commands = problem.commands.iter().filter(|_| problem.needs_operator);
+                let commands = problem
+                    .commands
+                    .iter()
+                    .filter(|_| problem.needs_operator || kind == ProblemKind::PartDrain);
                 let commands: String = commands.map(|command| format!("  {command}\n")).collect();
                 line(&problem.to_string(), problem.severity) + &commands
             };

@@ -15,8 +15,8 @@ use super::status_filter::{all_checks, problems_first};
 use super::text;
 use super::text::{Cell, Paint, Table, ago, painted};
 
-/// Most rows of a table that can be long, unless a filter is set. Rows with a problem are never left out.
-const ROWS_MAX: usize = 50;
+/// Most rows of a table that can be long, unless a filter is set. Only the pools leave out rows with a problem.
+pub(super) const ROWS_MAX: usize = 50;
 
 /// All tables that have rows, each after an empty line. `in_full`: leaves no row out.
 pub(super) fn tables(status: &Status, in_full: bool) -> String {
@@ -31,6 +31,8 @@ pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table
         super::status_load::forecasts(status).map(|table| ("Forecast", table)),
         (!status.sites.is_empty()).then(|| ("Sites", sites(status))),
         all_checks(status).next().map(|_| ("Checks", checks(status, in_full))),
+        super::status_pools::pools(status, in_full).map(|table| ("Pools", table)),
+        super::status_pools::drains(status).map(|table| ("Drains", table)),
         (!status.groups.is_empty()).then(|| ("Clusters", groups(status))),
         (!status.protection.is_empty()).then(|| ("Databases", protection(status))),
         kept_copies(status).map(|table| ("Kept copies", table)),

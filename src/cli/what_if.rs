@@ -119,6 +119,7 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
         let kind = match entry.kind {
             EntryKind::Cluster => "cluster",
             EntryKind::Region => "region",
+            EntryKind::Pool => "pool",
             EntryKind::Answers => "answers",
             EntryKind::Workflow => "workflow",
             EntryKind::Stage => "stage",

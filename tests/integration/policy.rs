@@ -450,7 +450,7 @@ impl Bench {
         let choice = decide(&self.config, service, audience, &self.state);
         let tree = &audience.trees()[usize::from(class)];
         let scene = scene(&self.config, &self.state);
-        let reasons = reasons(service, tree, &scene, choice.outcome(class).unwrap());
+        let reasons = reasons(service, tree, &scene, choice.outcome(class).unwrap(), |_| None);
         reasons.into_iter().map(|reason| format!("{} {}", reason.region, reason.description)).collect()
     }
 

@@ -775,3 +775,42 @@ tests:
               summary: "nyc1 is drained, but may get queries: it knows of no other site that is announced"
               description: "Pause the maintenance, and check the other sites and etcd."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandrainedsiteannounced"
+
+  - name: a short pool pages, failed and unknown addresses warn later, and drained ones never
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_pool_below_minimum{pool="web",region="eu"}', values: '1x7'}
+      - {series: 'pointsman_pool_below_minimum{pool="api",region="eu"}', values: '0x7'}
+      - {series: 'pointsman_pool_addresses{pool="web",region="eu",state="failed"}', values: '2x7'}
+      - {series: 'pointsman_pool_addresses{pool="web",region="eu",state="unknown"}', values: '1x7'}
+      - {series: 'pointsman_pool_addresses{pool="api",region="eu",state="failed"}', values: '0x7'}
+      - {series: 'pointsman_pool_addresses{pool="api",region="eu",state="unknown"}', values: '0x7'}
+      - {series: 'pointsman_pool_addresses{pool="api",region="eu",state="drained"}', values: '1x7'}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: PointsmanPoolBelowMinimum, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PointsmanPoolBelowMinimum
+        exp_alerts:
+          - exp_labels: {severity: critical, pool: web, region: eu}
+            exp_annotations:
+              summary: "Pool web in eu has too few usable addresses"
+              description: "Its clients go to another region, or to the remaining servers if they cannot leave."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpoolbelowminimum"
+      - {eval_time: 4m, alertname: PointsmanPoolAddressesFailed, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PointsmanPoolAddressesFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: web, region: eu}
+            exp_annotations:
+              summary: "Addresses of pool web in eu fail their check"
+              description: "The other addresses get more clients."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesfailed"
+      - {eval_time: 4m, alertname: PointsmanPoolAddressesUnknown, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PointsmanPoolAddressesUnknown
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: web, region: eu}
+            exp_annotations:
+              summary: "Addresses of pool web in eu cannot be measured"
+              description: "They would stay in the answers if they failed."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesunknown"

@@ -59,6 +59,7 @@ mod orders;
 mod output;
 mod package;
 mod page;
+mod pools_shown;
 mod primaries;
 mod prometheus_check;
 mod push;

@@ -607,6 +607,8 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_forecast_shortfall",
         "pointsman_kubernetes_held_deletions",
         "pointsman_kubernetes_watch_up",
+        "pointsman_pool_addresses",
+        "pointsman_pool_below_minimum",
         "pointsman_region_load_stale",
         "pointsman_region_readmitted_services",
         "pointsman_region_utilisation_ratio",
@@ -623,6 +625,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let source = concat!(
         include_str!("../../crates/admin/src/tls.rs"),
         include_str!("../../crates/control/src/telemetry.rs"),
+        include_str!("../../crates/control/src/telemetry/pools.rs"),
         include_str!("../../crates/control/src/telemetry/declared.rs"),
         include_str!("../../crates/control/src/telemetry/load.rs"),
         include_str!("../../crates/control/src/telemetry/scrape.rs"),

@@ -3,7 +3,7 @@
 
 mod answers;
 mod beacon;
-mod chromium;
+pub(crate) mod chromium;
 mod hostile;
 mod incident;
 mod login;

@@ -6,6 +6,7 @@ mod anycast;
 mod declared;
 mod events;
 mod load;
+mod pools;
 mod scrape;
 mod steering;
 
@@ -24,6 +25,7 @@ pub(super) fn describe() {
     anycast::describe();
     declared::describe();
     load::describe();
+    pools::describe();
     steering::describe();
     describe_gauge!("pointsman_build_info", "Always 1; the version is in the label.");
     describe_gauge!("pointsman_mode", "1 for the mode that is configured: observe, answer or act.");

@@ -2,6 +2,7 @@
 //! it is over, however many results come in between. The Prometheus alert `PointsmanUnknownTooLong` reports
 //! the same; the log is for sites without Prometheus.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,9 +25,18 @@ impl Unmeasured {
         let config = &daemon.setup().config;
         let mut warned_before = std::mem::take(&mut self.0);
         let (mut begun, mut over) = (0_usize, 0_usize);
-        for (id, spec) in config.checks.iter() {
+        let checks = config.checks.iter().filter(|(_, check)| check.pool.is_none());
+        let checks = checks.map(|(id, _)| (id, Cow::from(&**config.checks.name(id))));
+        // A pool counts as one check: that of the address that has been unknown for the longest time.
+        let pools = config.pools.iter().filter_map(|(id, pool)| {
+            let checks = pool.members.iter().map(|member| member.check);
+            let worst =
+                checks.max_by_key(|check| daemon.senses().checks[*check].window().unknown_for(now))?;
+            Some((worst, Cow::from(format!("pools/{}", config.pools.name(id)))))
+        });
+        for (id, name) in checks.chain(pools) {
             let state = &daemon.senses().checks[id];
-            let name: &str = config.checks.name(id);
+            let (name, spec) = (&*name, &config.checks[id]);
             let unknown = daemon.senses().unmeasured(config, id, now);
             match (unknown, warned_before.remove(name)) {
                 (Some(_), Some(since)) => drop(self.0.insert(name.to_owned(), since)),

@@ -2,15 +2,14 @@
 //!
 //! Everything here is a copy, made on request; changing it does not change the daemon.
 
-use pointsman_base::{
-    CheckId, Generation, Health, Index, Now, Prefix, RegionId, ServiceId, Timestamp, legible, listed,
-};
-use pointsman_cluster::{Evidence, Linearizable, LinearizableResult, Standing};
-use pointsman_config::{Config, Layers, Location, Mode, SwitchedBy};
+use std::net::IpAddr;
+
+use pointsman_base::{Generation, Health, RegionId, Timestamp};
+use pointsman_cluster::{Evidence, Standing};
+use pointsman_config::{Config, Location, Mode, SwitchedBy};
 use pointsman_geo::Database;
 use pointsman_health::Verdict;
-use pointsman_region::{Choice, Duty, Outcome, Pick, Reason, UNKNOWN, branch, explain_fastest, share};
-use pointsman_routing::{HealthTracker, Setup, Traffic};
+use pointsman_region::{Choice, DrainTarget, Duty, Outcome, Pick, Reason, share};
 use pointsman_sign::ZoneView;
 use pointsman_stored::StoreUsage;
 use pointsman_workflow::Readiness;
@@ -90,6 +89,12 @@ pub struct Status {
     pub shared_state: Option<Knowledge>,
     /// State of each region.
     pub regions: Vec<RegionView>,
+    /// State of each pool. Healthy addresses are counted, but not listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pools: Vec<PoolView>,
+    /// The drained addresses, and the regions that are drained for one service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub part_drains: Vec<PartDrainView>,
     /// State of each group of voters.
     pub groups: Vec<GroupView>,
     /// Answers of each service.
@@ -335,6 +340,109 @@ pub struct PlaceView {
     pub checks: Vec<CheckView>,
 }
 
+/// The state of one pool.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PoolView {
+    /// Name of the pool.
+    pub name: String,
+    /// Name of its region.
+    pub region: String,
+    /// How many addresses it has.
+    pub total: usize,
+    /// How many of them have not failed and are not drained.
+    pub usable: usize,
+    /// The minimum for each address family, as the configuration writes it.
+    pub at_least: String,
+    /// A family has fewer usable addresses than that.
+    pub below_minimum: bool,
+    /// The most addresses of one family in an answer.
+    pub answer_at_most: usize,
+    /// Its addresses.
+    pub addresses: Vec<AddressView>,
+}
+
+impl PoolView {
+    /// The listed addresses that are in this state.
+    pub fn in_state(&self, state: AddressState) -> impl Iterator<Item = &AddressView> {
+        self.addresses.iter().filter(move |it| it.state == state)
+    }
+}
+
+/// The state of one address of a pool.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AddressView {
+    /// The address.
+    pub address: IpAddr,
+    /// Its weight.
+    pub weight: u32,
+    /// Its state.
+    pub state: AddressState,
+    /// The reason for this state.
+    pub why: String,
+    /// Whether the client may get it now. Set only if a single service was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answered: Option<bool>,
+}
+
+/// An address has the first of these states that applies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressState {
+    /// An operator has drained it.
+    Drained,
+    /// Its last verdict was a failure.
+    Failed,
+    /// It cannot be measured, or has no verdict yet.
+    Unknown,
+    /// It passes its check.
+    Healthy,
+}
+
+impl AddressState {
+    /// All states except `Healthy`.
+    pub const NOTABLE: [Self; 3] = [Self::Failed, Self::Unknown, Self::Drained];
+
+    /// The state as written in JSON and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Drained => "drained",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+            Self::Healthy => "healthy",
+        }
+    }
+}
+
+/// A region in which a service has a pool or a drain of its own.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PartView {
+    /// Name of the region.
+    pub region: String,
+    /// Name of the pool.
+    pub pool: Option<String>,
+    /// The pool is below its minimum.
+    pub below_minimum: bool,
+    /// The region is drained for this service.
+    pub drained: bool,
+}
+
+/// The drain of an address, or of a region for one service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PartDrainView {
+    /// What is drained.
+    pub target: DrainTarget,
+    /// The regions in which it applies; empty if it has no effect in the current configuration.
+    pub regions: Vec<String>,
+    /// Who gave the order.
+    pub owner: String,
+    /// Why.
+    pub reason: String,
+    /// When the drain began.
+    pub since: Timestamp,
+    /// When it ends.
+    pub expires: Timestamp,
+}
+
 /// The state of one group of voters.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct GroupView {
@@ -367,19 +475,6 @@ pub struct ProofView {
     pub age: f64,
 }
 
-impl ProofView {
-    fn of(proof: &Linearizable, now: Now) -> Self {
-        let (result, reason) = match &proof.result {
-            LinearizableResult::Passed => ("passed", ""),
-            LinearizableResult::NoQuorum(why) => ("no_quorum", why.as_str()),
-            LinearizableResult::Hung => ("hung", "no response within its time limit"),
-            LinearizableResult::Unmeasured(why) => ("unmeasured", why.as_str()),
-        };
-        let (result, reason) = (result.to_owned(), legible(reason).into_owned());
-        Self { result, reason, age: now.mono.since(proof.at).as_secs_f64() }
-    }
-}
-
 /// The state of one service.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ServiceView {
@@ -409,6 +504,12 @@ pub struct ServiceView {
     /// The health of regions by the service's own layers, if it has some.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub places: Vec<PlaceView>,
+    /// The regions in which it has a pool or a drain of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<PartView>,
+    /// Its pools with all their addresses. Set only if a single service was asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pools: Vec<PoolView>,
     /// Its alias targets. Set only if a single service was asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<AliasView>,
@@ -454,171 +555,6 @@ pub struct WorkflowView {
     /// What it waits for, or what prevents the start.
     #[serde(rename = "words")]
     pub description: String,
-}
-
-/// The state of all regions.
-pub fn regions(
-    config: &Config,
-    senses: &HealthTracker,
-    traffic: &Traffic,
-    obligations: impl Fn(&str) -> Vec<String>,
-    now: Now,
-) -> Vec<RegionView> {
-    let duties = traffic.duties(config);
-    let view = |region| {
-        let state = &senses.regions[region];
-        let known = state.known();
-        let name = config.regions.name(region);
-        let duty = duties[region];
-        let obligations = obligations(name);
-        let held = || {
-            let services = traffic.held_services(region);
-            listed(&services.map(|id| config.services.name(id).to_string()).collect::<Vec<_>>())
-        };
-        let duty_why = match duty {
-            Duty::Active => traffic.override_of(region).map(ToString::to_string),
-            Duty::Held => Some(format!("healthy again; held out of {}", held())),
-            Duty::Quarantined => Some(obligations.join("; ")),
-            Duty::Drained | Duty::Forced => traffic.override_of(region).map(ToString::to_string),
-        };
-        let health = state.health();
-        let unknown_since = state.unknown_since().map(|since| since.wall);
-        RegionView {
-            name: name.to_string(),
-            location: config.regions[region].location,
-            health,
-            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
-            since: unknown_since.or_else(|| known.map(|known| known.since)),
-            why: state.why().to_string(),
-            duty,
-            duty_why,
-            generation: known.map_or(0, |known| known.generation),
-            armed: known.is_some_and(|known| known.armed),
-            together: None,
-            measured: state.measured(),
-            obligations,
-            load: None,
-            steering: None,
-            forecast: None,
-            checks: check_views(config, senses, &config.regions[region].layers, now),
-        }
-    };
-    config.regions.ids().map(view).collect()
-}
-
-/// The health of regions by a service's own layers.
-fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> Vec<PlaceView> {
-    let view = |(region, layers): (&RegionId, &Layers)| {
-        let state = &senses.places.get(&(id, *region))?;
-        let health = state.health();
-        Some(PlaceView {
-            region: config.regions.name(*region).to_string(),
-            health,
-            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
-            why: state.why().to_string(),
-            checks: check_views(config, senses, layers, now),
-        })
-    };
-    config.services[id].layers.iter().filter_map(view).collect()
-}
-
-/// The state of the checks of these layers, bottom-up.
-fn check_views(config: &Config, senses: &HealthTracker, layers: &Layers, now: Now) -> Vec<CheckView> {
-    let checks = layers.values().flat_map(|layer| &layer.checks);
-    checks.map(|check| check_view(config, senses, *check, now)).collect()
-}
-
-/// The state of this site's anchors.
-pub fn anchors(config: &Config, senses: &HealthTracker, now: Now) -> Vec<CheckView> {
-    let anchors = config.self_check.iter().flat_map(|own| &own.anchors);
-    anchors.map(|check| check_view(config, senses, *check, now)).collect()
-}
-
-fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now) -> CheckView {
-    let state = &senses.checks[check];
-    let window = state.window();
-    CheckView {
-        name: config.checks.name(check).to_string(),
-        layer: config.checks[check].layer.as_str().to_owned(),
-        verdict: state.verdict(),
-        reason: state.reason().to_owned(),
-        newest: (window.newest() != state.reason() && !window.newest().is_empty())
-            .then(|| window.newest().to_owned()),
-        unknown_for: window.unknown_for(now.mono).map(|span| span.as_secs_f64()),
-        monitoring_only: config.checks[check].monitoring_only,
-    }
-}
-
-/// The state of all groups of voters.
-pub fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupView> {
-    let view = |(id, group): (_, &pointsman_config::Group)| {
-        let judgement = senses.groups[id].judgement.as_ref().map(|(judgement, _)| judgement);
-        let regions = judgement.map(|judgement| {
-            let differing =
-                judgement.regions.iter().filter(|(_, (standing, _))| *standing != judgement.verdict);
-            let description = differing.map(|(region, (standing, reason))| {
-                (config.regions.name(*region).to_string(), *standing, reason.clone())
-            });
-            description.collect()
-        });
-        GroupView {
-            name: config.groups.name(id).to_string(),
-            kind: config.clusters[group.cluster].kind.as_str().to_owned(),
-            standing: judgement.map(|judgement| judgement.verdict),
-            reason: judgement.map_or("not asked yet".to_owned(), |judgement| judgement.reason.clone()),
-            evidence: senses.evidence(config, id),
-            proof: senses.groups[id].proof.as_ref().map(|proof| ProofView::of(proof, now)),
-            regions: regions.unwrap_or_default(),
-        }
-    };
-    config.groups.iter().map(view).collect()
-}
-
-/// The state of one service, for one client or for clients about whom nothing is known.
-pub fn service(
-    setup: &Setup,
-    senses: &HealthTracker,
-    traffic: &Traffic,
-    id: ServiceId,
-    client: Option<&Prefix>,
-    now: Now,
-) -> ServiceView {
-    let config: &Config = &setup.config;
-    let service = &config.services[id];
-    let audience = &setup.audiences[id.position()];
-    let class = client.map_or(UNKNOWN, |client| audience.class_of(client).number);
-    let (rule, regions) = traffic.explain(config, senses, id, audience, class, now.mono).unwrap_or_default();
-    let choice = traffic.choice(id);
-    let name = |region: RegionId| &**config.regions.name(region);
-    ServiceView {
-        name: config.services.name(id).to_string(),
-        names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
-        switched_by: service.switched_by,
-        answers: answers(config, choice, class),
-        rule,
-        ttl: choice.map_or(0, |choice| choice.ttl),
-        regions,
-        policy: service.policy.text(&name),
-        client: client.map(|client| {
-            let facts = setup.world.lookup(client.first()).facts;
-            let narrows = choice.is_some_and(|choice| audience.narrows(choice));
-            ClientView {
-                network: client.to_string(),
-                known: facts.to_string(),
-                branch: [
-                    branch(&service.policy, facts, &name),
-                    explain_fastest(&service.policy, &setup.world, client.first()),
-                ]
-                .concat(),
-                scope: if narrows { audience.class_of(client).scope } else { 0 },
-            }
-        }),
-        blind: None,
-        decided_by: None,
-        aliases: Vec::new(),
-        elsewhere: elsewhere(config, choice, class),
-        places: places(config, senses, id, now),
-    }
 }
 
 /// The different answers for other classes of clients.

@@ -106,7 +106,14 @@ fn all_down_name(policy: AllDown) -> &'static str {
 }
 
 /// The reasons for every region of the policy, in its order, for clients whose policy is this tree.
-pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outcome) -> Vec<Reason> {
+/// `cause`: what to say instead of the health of a region that only counts as unhealthy.
+pub fn reasons(
+    service: &Service,
+    tree: &Tree,
+    scene: &Scene<'_>,
+    outcome: &Outcome,
+    cause: impl Fn(RegionId) -> Option<String>,
+) -> Vec<Reason> {
     let led = tree.preferences();
     let preferred: Vec<&str> =
         outcome.pick.regions().into_iter().map(|region| &**scene.regions.name(region)).collect();
@@ -116,7 +123,9 @@ pub fn reasons(service: &Service, tree: &Tree, scene: &Scene<'_>, outcome: &Outc
             SwitchedBy::Workflow => describe_dial(scene, chosen, region),
             SwitchedBy::Health => {
                 let zeros = led.iter().find(|(there, _)| *there == region).map(|(_, zeros)| *zeros);
-                describe_health(service, scene, outcome.rule, region, chosen, zeros, &preferred)
+                let health = cause(region).unwrap_or_else(|| describe_health(scene, region));
+                let detail = describe_choice(service, scene, outcome.rule, region, chosen, zeros, &preferred);
+                format!("{health}; {detail}")
             }
         };
         Reason {
@@ -208,8 +217,17 @@ fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     description
 }
 
+fn describe_health(scene: &Scene<'_>, region: RegionId) -> String {
+    let eligibility = &scene.eligibility[region];
+    match (eligibility.known, eligibility.unmeasured) {
+        (Some(health), false) => health.to_string(),
+        (Some(health), true) => format!("unknown, last known {health}"),
+        (None, _) => "not measured yet".to_owned(),
+    }
+}
+
 /// `zeros`: how many nested weights of 0 the region is behind; `None` if the policy does not lead to it.
-fn describe_health(
+fn describe_choice(
     service: &Service,
     scene: &Scene<'_>,
     rule: Rule,
@@ -219,11 +237,6 @@ fn describe_health(
     preferred: &[&str],
 ) -> String {
     let eligibility = &scene.eligibility[region];
-    let health = match (eligibility.known, eligibility.unmeasured) {
-        (Some(health), false) => health.to_string(),
-        (Some(health), true) => format!("unknown, last known {health}"),
-        (None, _) => "not measured yet".to_owned(),
-    };
     let (returns, member) = (scene.steer.returns, scene.members.get(&region));
     let failback = returns.failback(service, region);
     let waiting = member.and_then(|member| member.describe(failback, eligibility.held, scene.now));
@@ -234,7 +247,7 @@ fn describe_health(
             format!("{waiting}; it has failed soon after its last {count} returns, and each doubles the wait")
         }
     });
-    let detail = if eligibility.quarantined {
+    if eligibility.quarantined {
         "quarantined: it has an open obligation".to_owned()
     } else if eligibility.drained {
         "drained by an operator".to_owned()
@@ -270,8 +283,7 @@ fn describe_health(
             Some(0) => format!("fit, but {first} comes first"),
             Some(_) => format!("fit, but its weight is 0: {first} comes first"),
         }
-    };
-    format!("{health}; {detail}")
+    }
 }
 
 fn describe_readiness(grade: Grade, chosen: bool) -> Option<&'static str> {

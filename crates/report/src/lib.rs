@@ -9,7 +9,9 @@
 
 mod execution;
 mod live_state;
+mod pools;
 mod status;
+mod views;
 pub mod history;
 pub mod past;
 pub mod problems;
@@ -17,4 +19,5 @@ pub mod console;
 
 pub use execution::{Report, TimelineEntry, Written, report, report_begins};
 pub use live_state::live_state;
+pub use pools::pools;
 pub use status::{explain, status, zones};

@@ -9,6 +9,8 @@ use pointsman_update::Format;
 use pointsman_wire::{Name, ShowName};
 use pointsman_workflow::ObligationView;
 
+use crate::{pools, views};
+
 /// The whole state of the daemon at this moment.
 pub fn status(daemon: &Daemon, serving: bool, now: Now) -> view::Status {
     let services =
@@ -24,7 +26,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         let here = owed.iter().filter(|obligation| obligation.place() == region);
         here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
     };
-    let mut regions = view::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
+    let mut regions = views::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
     let (mut steering, mut forecasts) = (
         daemon.balancer().steering_views(daemon.setup(), daemon.traffic()).into_iter(),
         daemon.balancer().loss_forecasts(daemon.situation(), now.mono),
@@ -56,7 +58,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         blind: daemon.senses().self_check.blind().map(|blind| blind.description.clone()),
         anycast: Some(daemon.anycast().announcement().clone()),
         site_drains: daemon.anycast().site_drains(),
-        anchors: view::anchors(config, daemon.senses(), now),
+        anchors: views::anchors(config, daemon.senses(), now),
         automation: daemon.situation().automation(),
         disarmed: daemon.arming().disarmed(),
         state_new_since: daemon.arming().new_since(),
@@ -70,7 +72,9 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         store_behind: daemon.storage().store_summary(now),
         shared_state: daemon.storage().knowledge().cloned(),
         regions,
-        groups: view::groups(config, daemon.senses(), now),
+        pools: pools::pools(daemon, now),
+        part_drains: pools::part_drains(config, daemon.traffic()),
+        groups: views::groups(config, daemon.senses(), now),
         services: Vec::new(),
         aliases: daemon.aliases().alias_views(daemon.setup()),
         global_services: daemon.reported().declared_view(daemon.setup()).cloned(),
@@ -110,7 +114,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
 }
 
 fn service_view(daemon: &Daemon, id: ServiceId, client: Option<&Prefix>, now: Now) -> view::ServiceView {
-    let mut view = view::service(daemon.setup(), daemon.senses(), daemon.traffic(), id, client, now);
+    let mut view = views::service(daemon.setup(), daemon.senses(), daemon.traffic(), id, client, now);
     daemon.balancer().explain_steering(
         daemon.setup(),
         daemon.readings(),
@@ -196,7 +200,8 @@ pub(crate) fn explain_service(
     let blind = daemon.senses().self_check.blind().map(|blind| blind.description.clone());
     let aliases = daemon.aliases().views(daemon.setup(), Some(id));
     let decided_by = decided_by(daemon, id);
-    view::ServiceView { blind, aliases, decided_by, ..service_view(daemon, id, client, now) }
+    let view = service_view(daemon, id, client, now);
+    view::ServiceView { blind, aliases, decided_by, pools: pools::of_service(daemon, id, &view, now), ..view }
 }
 
 /// Explains the answer for a name with an ALIAS record, which has no regions.
@@ -253,6 +258,8 @@ fn without_regions(name: &Name, rule: String, ttl: u32) -> view::ServiceView {
         client: None,
         elsewhere: Vec::new(),
         places: Vec::new(),
+        parts: Vec::new(),
+        pools: Vec::new(),
         aliases: Vec::new(),
         blind: None,
         decided_by: None,

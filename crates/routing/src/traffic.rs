@@ -691,8 +691,29 @@ impl Traffic {
                 eligibility[region] = self.eligibility[region];
             }
         }
-        let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome);
+        // The same applies to a region whose pool is below its minimum.
+        let shortage = |region| {
+            let pool =
+                spec.pools.get(&region).filter(|it| self.pool(it.id).is_some_and(|it| it.is_short()))?;
+            Some(format!("pool {} is below its minimum of {}", config.pools.name(pool.id), pool.at_least))
+        };
+        let cause = |region| {
+            let shortage = shortage(region)?;
+            Some(match self.eligibility[region].known {
+                None | Some(Health::Healthy) => shortage,
+                Some(health) => format!("{health}, and {shortage}"),
+            })
+        };
+        let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome, cause);
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
+            if let Some(order) = self.service_drain(config, service, *region) {
+                reason.description.push_str(&format!("; for this service: {order}"));
+            }
+            if spec.switched_by == SwitchedBy::Workflow
+                && let Some(shortage) = shortage(*region)
+            {
+                reason.description.push_str(&format!("; {shortage}"));
+            }
             if let Some(shortcoming) = self.shortcoming(service, *region) {
                 reason.description.push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
                 reason.grade = Some(scene.grade(*region).as_str().to_owned());
@@ -707,6 +728,14 @@ impl Traffic {
             }
         }
         Some((describe_rule(spec, &scene, outcome.rule), reasons))
+    }
+
+    /// The order that keeps one service off a region.
+    pub fn service_drain(&self, config: &Config, service: ServiceId, region: RegionId) -> Option<&Override> {
+        if self.drains.is_empty() || config.services[service].switched_by == SwitchedBy::Workflow {
+            return None;
+        }
+        self.drains.get(&DrainTarget::of_place(config.services.name(service), config.regions.name(region)))
     }
 
     /// One rule of a service's current choice, as text.

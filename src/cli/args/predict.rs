@@ -6,7 +6,7 @@ use clap::Args;
 
 #[derive(Args, Debug)]
 pub struct WhatIfArguments {
-    /// What is lost: a region's name, `site:NAME`, `cluster:NAME`, a cluster's members in one region
+    /// What is lost: a region's name, `address:IP`, `pool:NAME`, `site:NAME`, `cluster:NAME`, a cluster's members in one region
     /// (`cluster:NAME/REGION`), a majority of its voters (`quorum:NAME`, `quorum:NAME/REGION`), or `store`. Repeat it for
     /// simultaneous losses.
     #[arg(long, required = true, value_name = "WHAT")]

@@ -130,6 +130,12 @@ fn every_order_is_tried_with_every_role() {
         (over("force", false), &["force"]),
         (over("drain", true), &["drain", "override_guards"]),
         (json!({"release": {"region": "x"}}), &["release"]),
+        (json!({"drain_part": {"target": "x/x", "expires": at}}), &["drain"]),
+        (
+            json!({"drain_part": {"target": "192.0.2.99", "expires": at, "even_if_empty": true}}),
+            &["drain", "override_guards"],
+        ),
+        (json!({"release_part": {"target": "x/x"}}), &["release"]),
         (json!({"dial": {"service": "x", "shares": {}}}), &["dial"]),
         (
             json!({"dial": {"service": "x", "shares": {}, "even_if_standby": true}}),

@@ -140,6 +140,7 @@ fn field(key: &str, sample: &Value) -> Value {
     match (key, sample) {
         ("kind", _) => enumeration::<OverrideKind>(),
         ("word", _) => enumeration::<OrderVerb>(),
+        ("target", _) => json!({"type": "string", "description": "An IP address, or SERVICE/REGION."}),
         ("of", _) => json!({"$ref": "#/components/schemas/Subject"}),
         (_, Value::Bool(_)) => json!({"type": "boolean"}),
         (_, Value::Number(_)) => json!({"type": "integer", "minimum": 0}),

@@ -27,6 +27,7 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/parts/layout.js",
     "/parts/map.js",
     "/parts/poll.js",
+    "/parts/pools.js",
     "/parts/problems.js",
     "/parts/request.js",
     "/parts/signin.js",

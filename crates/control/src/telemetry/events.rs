@@ -73,6 +73,8 @@ impl Durations {
             checks: config.checks.map(|id, check| match &check.kind {
                 CheckKind::Cluster(_) => Gauge::noop(),
                 kind if kind.is_passive() => Gauge::noop(),
+                // The number of series must not grow with the addresses of pools.
+                _ if check.pool.is_some() => Gauge::noop(),
                 _ => of(config.checks.name(id)),
             }),
             groups: config.groups.map(|id, _| of(config.groups.name(id))),

@@ -55,6 +55,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     super::declared::refresh(daemon);
     super::load::refresh(daemon, running.now.mono);
     super::steering::refresh(daemon, running.now.mono);
+    super::pools::refresh(daemon, running.now);
     places(daemon, config);
     checks(daemon, config, running);
     groups(daemon, config);
@@ -151,7 +152,7 @@ fn places(daemon: &Daemon, config: &Config) {
 }
 
 fn checks(daemon: &Daemon, config: &Config, running: &Running) {
-    for (id, spec) in config.checks.iter() {
+    for (id, spec) in config.checks.iter().filter(|(_, check)| check.pool.is_none()) {
         let name = &**config.checks.name(id);
         set("pointsman_check_monitoring_only", &[("check", name)], spec.monitoring_only);
         let state = &daemon.senses().checks[id];

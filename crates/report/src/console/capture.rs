@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Health, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, Failback, SwitchedBy};
-use pointsman_decide::view::{ServiceView, Status};
+use pointsman_decide::view::{PartView, ServiceView, Status};
 use pointsman_decide::{Daemon, OrderKind, suggested};
 use pointsman_region::{Choice, Duty, Override};
 use pointsman_workflow::{ExecutionView, ObligationView};
@@ -48,6 +48,7 @@ pub struct Capture {
 pub(super) struct CapturedService {
     pub choice: Option<Choice>,
     pub places: Vec<Place>,
+    pub parts: Vec<PartView>,
     pub is_dialled: bool,
     /// The regions that it was dialled away from, and when.
     pub left: Vec<(String, Timestamp)>,
@@ -126,6 +127,7 @@ fn capture_service(daemon: &Daemon, id: ServiceId, now: Now) -> CapturedService 
     CapturedService {
         choice: daemon.traffic().choice(id).cloned(),
         places: places.collect(),
+        parts: crate::pools::parts(config, daemon.traffic(), id),
         is_dialled: daemon.traffic().dial(id).is_some(),
         left: daemon.traffic().ordered(id).1.iter().map(|(region, at)| (region.clone(), *at)).collect(),
     }
@@ -173,12 +175,18 @@ fn exit(daemon: &Daemon, service: ServiceId, region: RegionId, now: Now) -> Opti
     by_workflow.or_else(|| daemon.situation().way_by_dial(service, region, now).ok())
 }
 
-/// One service by its own name, and the commands that move it out of unfit regions or end its dial.
+/// One service by its own name, and the commands that move it out of unfit regions or end its dial and drains.
 pub fn service_with_commands(daemon: &Daemon, name: &str, now: Now) -> Option<(ServiceView, Vec<String>)> {
     let id = daemon.setup().config.services.id(name)?;
     let service = &daemon.setup().config.services[id];
     let stranded = service.regions.iter().filter(|region| is_stranded(daemon, id, **region));
     let exits = stranded.filter_map(|region| exit(daemon, id, *region, now));
-    let commands = exits.chain(dial_release(daemon, id)).map(|order| suggested(&order, now.wall)).collect();
+    let drains = daemon.traffic().drains().keys().filter(|target| match target.address() {
+        Some(address) => service.pools.values().any(|pool| pool.has(address)),
+        None => target.place().is_some_and(|(service, _)| service == name),
+    });
+    let releases = drains.map(|target| OrderKind::ReleasePart { target: target.clone() });
+    let orders = exits.chain(dial_release(daemon, id)).chain(releases);
+    let commands = orders.map(|order| suggested(&order, now.wall)).collect();
     Some((crate::status::explain_service(daemon, id, None, now), commands))
 }

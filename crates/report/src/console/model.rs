@@ -117,7 +117,7 @@ fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
         let elsewhere = view::elsewhere(config, choice, UNKNOWN);
         let answers = usual.iter().chain(elsewhere.iter().map(|other| &other.answers)).map(Vec::as_slice);
         let name = config.services.name(id).to_string();
-        Routing::new(name, answers, std::mem::take(&mut service.places), &regions)
+        Routing::new(name, answers, std::mem::take(&mut service.places), &service.parts, &regions)
     });
     (routings.collect(), rows)
 }

@@ -51,6 +51,15 @@ pub(super) fn timeline(capture: &Capture) -> Vec<Happening> {
         detail: order.reason.clone(),
         regions: vec![region.clone()],
     }));
+    timeline.extend(capture.status.part_drains.iter().map(|drain| Happening {
+        at: drain.since,
+        kind: HappeningKind::Order,
+        severity: Some(Severity::Warning),
+        about: drain.regions.first().cloned().map_or(Subject::Daemon, Subject::Region),
+        summary: format!("drain of {} was ordered by {}", drain.target, drain.owner),
+        detail: drain.reason.clone(),
+        regions: drain.regions.clone(),
+    }));
     for (id, service) in capture.services.iter() {
         let name = capture.config.services.name(id);
         timeline.extend(service.left.iter().map(|(region, at)| Happening {

@@ -1,9 +1,11 @@
 //! One line of the history, and the events that become one.
 
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use pointsman_base::{Timestamp, no_such};
 use pointsman_decide::{Event, describe_shares, moment};
+use pointsman_region::DrainTarget;
 use serde::{Deserialize, Serialize};
 
 /// The groups of entries that an operator can select.
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub enum Kind {
     /// An order was given or has ended.
     Order,
-    /// A region's health changed.
+    /// The health of a region or of addresses changed.
     Flip,
     /// Files were applied or refused.
     Reload,
@@ -55,6 +57,10 @@ pub enum Topic {
     Override,
     /// A region was released, or its override expired.
     Release,
+    /// An address was drained, or a region for one service.
+    PartDrain,
+    /// Such a drain was released or expired.
+    PartRelease,
     /// A service was dialled.
     Dial,
     /// A dial was released or expired.
@@ -79,6 +85,8 @@ pub enum Topic {
     RegionFlip,
     /// A region's health changed for one service.
     ServiceFlip,
+    /// Addresses of a pool failed or recovered.
+    PoolChange,
     /// A reload was applied.
     Reload,
     /// A reload was refused.
@@ -104,6 +112,8 @@ impl Topic {
         match self {
             Self::Override
             | Self::Release
+            | Self::PartDrain
+            | Self::PartRelease
             | Self::Dial
             | Self::DialRelease
             | Self::Automation
@@ -114,7 +124,7 @@ impl Topic {
             | Self::Waiver
             | Self::ZoneReset
             | Self::OrderDropped => Kind::Order,
-            Self::RegionFlip | Self::ServiceFlip => Kind::Flip,
+            Self::RegionFlip | Self::ServiceFlip | Self::PoolChange => Kind::Flip,
             Self::Reload | Self::ReloadRefused | Self::ReloadConfirmed | Self::GeoReload => Kind::Reload,
             Self::ExecutionStart | Self::ExecutionEnd => Kind::Execution,
             Self::Start | Self::Blind | Self::Leader => Kind::Site,
@@ -141,14 +151,23 @@ pub struct Entry {
     pub regions: Vec<String>,
     /// The services that it names.
     pub services: Vec<String>,
+    /// The pool that it names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The address that was drained or released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
     /// The execution that it belongs to.
     pub execution: Option<String>,
 }
 
 /// The journal's kinds of the events that [`Entry::of_event`] accepts. Other records are skipped without being read.
-pub(super) const EVENT_KINDS: [&str; 15] = [
+pub(super) const EVENT_KINDS: [&str; 18] = [
     "region.overridden",
     "region.released",
+    "part.drained",
+    "part.released",
+    "pool.changed",
     "service.dialled",
     "service.dial_released",
     "automation",
@@ -176,6 +195,8 @@ impl Entry {
             reason: None,
             regions,
             services,
+            pool: None,
+            address: None,
             execution: None,
         }
     }
@@ -192,6 +213,13 @@ impl Entry {
         Self { services: vec![service], ..self }
     }
 
+    fn of_part(self, target: &DrainTarget) -> Self {
+        match target.place() {
+            Some((service, region)) => self.in_region(region.to_owned()).of_service(service.to_owned()),
+            None => Self { address: target.address(), ..self },
+        }
+    }
+
     /// `None` if the history does not list such events.
     pub(super) fn of_event(at: Timestamp, event: Event) -> Option<Self> {
         let new = |topic, what| Self::new(at, topic, what);
@@ -204,6 +232,19 @@ impl Entry {
                 let what = kind
                     .map_or_else(|| format!("release {region}"), |it| format!("end the {it} of {region}"));
                 new(Topic::Release, what).by(owner, reason).in_region(region)
+            }
+            Event::PartDrained { target, owner, reason, expires } => {
+                let what = format!("drain {target} until {}", moment(expires));
+                new(Topic::PartDrain, what).by(Some(owner), reason).of_part(&target)
+            }
+            Event::PartReleased { target, owner, reason } => {
+                new(Topic::PartRelease, format!("end the drain of {target}"))
+                    .by(owner, reason)
+                    .of_part(&target)
+            }
+            Event::Pool { pool, description } => {
+                let entry = new(Topic::PoolChange, format!("pool {pool} changes")).by(None, description);
+                Self { pool: Some(pool), ..entry }
             }
             Event::Dialled { service, shares, by, reason } => {
                 let entry = new(Topic::Dial, format!("dial {service} to {}", describe_shares(&shares)));

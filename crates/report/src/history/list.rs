@@ -1,7 +1,7 @@
 //! Selects entries of the history by their facts, and keeps the newest.
 
 use pointsman_base::{Timestamp, legible};
-use pointsman_config::Config;
+use pointsman_config::{Config, Pool};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, Kind, Topic};
@@ -18,9 +18,9 @@ pub struct Filter {
     pub since: Option<Timestamp>,
     /// The latest time.
     pub until: Option<Timestamp>,
-    /// Entries that name this region, and dials of the services that use it.
+    /// Entries that name this region or its pools, and dials of the services that use it.
     pub region: Option<String>,
-    /// Entries that name this service, and flips and overrides of the regions that it uses.
+    /// Entries that name this service or its pools, and flips and overrides of the regions that it uses.
     pub service: Option<String>,
     /// The kinds; empty for all.
     pub kinds: Vec<Kind>,
@@ -105,12 +105,27 @@ impl<'a> Listing<'a> {
             && (kinds.is_empty() || kinds.contains(&entry.kind))
             && region.as_ref().is_none_or(|region| {
                 entry.regions.contains(region)
+                    || self.pools_of(entry).any(|pool| **self.config.regions.name(pool.region) == **region)
                     || (is_dial && entry.services.iter().any(|service| self.uses(service, region)))
             })
             && service.as_ref().is_none_or(|service| {
                 entry.services.contains(service)
+                    || self.pools_of(entry).any(|pool| self.uses_pool(service, pool))
                     || (is_regional && entry.regions.iter().any(|region| self.uses(service, region)))
             })
+    }
+
+    /// The pool that an entry names, or those that have its address.
+    fn pools_of(&self, entry: &Entry) -> impl Iterator<Item = &Pool> {
+        let pools = &self.config.pools;
+        let named = entry.pool.as_ref().and_then(|name| pools.get(name));
+        let by_address =
+            entry.address.into_iter().flat_map(|it| pools.values().filter(move |pool| pool.has(it)));
+        by_address.chain(named).map(|pool| &**pool)
+    }
+
+    fn uses_pool(&self, service: &str, pool: &Pool) -> bool {
+        self.config.services.get(service).is_some_and(|it| it.pools.values().any(|own| own.id == pool.id))
     }
 
     fn uses(&self, service: &str, region: &str) -> bool {

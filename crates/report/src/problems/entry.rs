@@ -4,7 +4,9 @@ use pointsman_base::Health;
 use pointsman_cluster::Standing;
 use pointsman_decide::anycast::Cause;
 use pointsman_decide::oversight::ProtectionView;
-use pointsman_decide::view::{CheckView, GroupView, RegionView, ServedZone, SiteView, WorkflowView};
+use pointsman_decide::view::{
+    AddressState, CheckView, GroupView, PoolView, RegionView, ServedZone, SiteView, WorkflowView,
+};
 use pointsman_decide::{AliasState, AliasView};
 use pointsman_health::Verdict;
 use pointsman_region::Duty;
@@ -59,6 +61,17 @@ impl Entry for RegionView {
 impl Entry for CheckView {
     fn severity(&self) -> Option<Severity> {
         check_severity(self.verdict, self.unknown_for.is_some())
+    }
+}
+
+impl Entry for PoolView {
+    fn severity(&self) -> Option<Severity> {
+        match self.below_minimum {
+            true => Some(Severity::Critical),
+            false => {
+                self.addresses.iter().any(|it| it.state != AddressState::Healthy).then_some(Severity::Warning)
+            }
+        }
     }
 }
 

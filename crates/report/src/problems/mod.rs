@@ -6,6 +6,7 @@ mod anycast_rules;
 mod declared_rules;
 mod entry;
 mod load_rules;
+mod pool_rules;
 mod problem;
 mod routing;
 mod rules;

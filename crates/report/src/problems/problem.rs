@@ -48,6 +48,12 @@ pub enum ProblemKind {
     Shortfall,
     /// Services have a [`Condition`] that is a problem.
     Services,
+    /// Pools are below their minimum.
+    PoolMinimum,
+    /// Addresses of pools have failed, or cannot be measured.
+    PoolAddresses,
+    /// An address is drained, or a region for one service.
+    PartDrain,
     /// A changed policy has not moved a service.
     ServiceStays,
     /// This site does not serve DNS, or is blind.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::Health;
-use pointsman_decide::view::{PlaceView, RegionView, ServiceView};
+use pointsman_decide::view::{PartView, PlaceView, RegionView, ServiceView};
 use pointsman_region::Duty;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use super::entry::{Entry, Severity};
 pub enum Condition {
     /// Some clients get no region.
     NoAnswer,
-    /// Some clients are sent to a region that is unreachable or has no quorum.
+    /// Some clients are sent to a region that is unreachable, has no quorum, or whose pool is below its minimum.
     UnhealthyRegion,
     /// Some clients are sent to a region that is drained or quarantined.
     DrainedRegion,
@@ -51,10 +51,12 @@ impl<'a> Regions<'a> {
     }
 
     /// The condition of clients that are sent to a region. `place`: what the service's own checks say about it.
-    fn condition(&self, name: &str, place: Option<&Place>) -> Condition {
+    fn condition(&self, name: &str, place: Option<&Place>, part: Option<&PartView>) -> Condition {
         let region = self.0.get(name);
-        // A region without checks has the health that the service's own checks report.
-        let measured = region.filter(|region| place.is_none() || !region.checks.is_empty());
+        let pool = part.filter(|part| part.pool.is_some());
+        // A region without checks has the health that the service's own checks and its pool report.
+        let measured =
+            region.filter(|region| (place.is_none() && pool.is_none()) || !region.checks.is_empty());
         let of_health = |health: Health, last_known: Option<Health>| match health {
             _ if last_known.unwrap_or(health).is_bad() => Condition::UnhealthyRegion,
             Health::Healthy => Condition::Served,
@@ -66,7 +68,8 @@ impl<'a> Regions<'a> {
         let conditions = [
             measured.map(|region| of_health(region.health, region.last_known)),
             place.map(|place| of_health(place.health, place.last_known)),
-            is_drained.then_some(Condition::DrainedRegion),
+            pool.map(|it| if it.below_minimum { Condition::UnhealthyRegion } else { Condition::Served }),
+            (is_drained || part.is_some_and(|part| part.drained)).then_some(Condition::DrainedRegion),
         ];
         conditions.into_iter().flatten().min().unwrap_or(Condition::Unknown)
     }
@@ -133,7 +136,13 @@ impl Routing {
         let answers = std::iter::once(service.answers.as_slice()).chain(elsewhere);
         // Before the first conclusion, a view has no reasons.
         let answers = answers.filter(|_| !service.regions.is_empty());
-        Self::new(service.name.clone(), answers, service.places.iter().map(Place::of).collect(), regions)
+        Self::new(
+            service.name.clone(),
+            answers,
+            service.places.iter().map(Place::of).collect(),
+            &service.parts,
+            regions,
+        )
     }
 
     /// `answers`: the different answers, first the one for clients about whom nothing is known.
@@ -141,6 +150,7 @@ impl Routing {
         name: String,
         answers: impl Iterator<Item = &'a Answer>,
         places: Vec<Place>,
+        parts: &[PartView],
         regions: &Regions<'_>,
     ) -> Self {
         let mut targets: Vec<Target> = Vec::new();
@@ -157,7 +167,11 @@ impl Routing {
                     region: region.clone(),
                     percent: share.map(|share| ((u64::from(share) * 100 + whole / 2) / whole).max(1)),
                     by_location: position > 0,
-                    condition: regions.condition(region, places.iter().find(|place| place.region == *region)),
+                    condition: regions.condition(
+                        region,
+                        places.iter().find(|place| place.region == *region),
+                        parts.iter().find(|part| part.region == *region),
+                    ),
                 });
             }
         }
@@ -228,7 +242,7 @@ mod tests {
             failing_checks: Vec::new(),
         };
         let (answers, places) = (answers.iter().map(Vec::as_slice), own.iter().map(place).collect());
-        Routing::new("www".to_owned(), answers, places, &Regions::new(&regions)).condition
+        Routing::new("www".to_owned(), answers, places, &[], &Regions::new(&regions)).condition
     }
 
     #[test]

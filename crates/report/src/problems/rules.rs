@@ -21,7 +21,7 @@ use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
-use super::{anycast_rules, declared_rules, load_rules, service_rules};
+use super::{anycast_rules, declared_rules, load_rules, pool_rules, service_rules};
 
 /// All problems, those of regions first. `services` takes the place of `status.services`, which is not read.
 pub fn problems(
@@ -35,6 +35,8 @@ pub fn problems(
     for rule in [load_rules::stale, load_rules::steered, load_rules::shortfall] {
         found.extend(status.regions.iter().filter_map(rule));
     }
+    found.extend(pool_rules::pools(&status.pools));
+    found.extend(status.part_drains.iter().map(|drain| pool_rules::drain(drain, status.at)));
     found.extend(service_rules::services(services));
     found.extend(status.staying_services.iter().map(service_rules::staying));
     found.extend(this_site(status));

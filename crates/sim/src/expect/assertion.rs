@@ -8,7 +8,7 @@ use pointsman_base::{
     Diagnostics, Health, Index as _, Prefix, RegionId, ServiceId, SourceSpan, rounded_up_span, show_span,
 };
 use pointsman_config::{Config, Service};
-use pointsman_region::Choice;
+use pointsman_region::{Choice, PoolAddresses};
 use pointsman_wire::RecordType;
 
 use crate::predict::{Played, Track, WorkflowState};
@@ -42,10 +42,16 @@ pub(super) enum Answers {
 
 impl Answers {
     /// What these regions answer, in the terms of `self`: as regions, or as addresses of the families that it has.
-    pub fn like(&self, service: &Service, regions: &[RegionId]) -> Self {
+    pub fn like(&self, service: &Service, regions: &[RegionId], pools: &PoolAddresses) -> Self {
         let Self::Addresses(expected) = self else { return Self::Regions(regions.iter().copied().collect()) };
         let is_compared = |address: &IpAddr| expected.iter().any(|it| it.is_ipv4() == address.is_ipv4());
-        Self::Addresses(addresses(service, regions).filter(is_compared).collect())
+        let answered = regions.iter().flat_map(|region| -> Vec<IpAddr> {
+            match service.pools.get(region) {
+                Some(pool) => pools.members(pool).map(|member| member.address).collect(),
+                None => addresses(service, std::slice::from_ref(region)).collect(),
+            }
+        });
+        Self::Addresses(answered.filter(is_compared).collect())
     }
 
     fn describe(&self, config: &Config) -> String {
@@ -131,8 +137,8 @@ impl Assertion {
                     client.as_ref().map(|client| setup.audiences[id.position()].class_of(client).number);
                 let judge = |choice: &Choice| {
                     let outcome = class.and_then(|class| choice.outcome(class));
-                    let found = expected
-                        .like(service, &outcome.map_or_else(|| choice.regions(), |it| it.pick.regions()));
+                    let regions = outcome.map_or_else(|| choice.regions(), |it| it.pick.regions());
+                    let found = expected.like(service, &regions, &choice.addresses);
                     (found == *expected, found.describe(config))
                 };
                 let to = client.as_ref().map(|client| format!(" to {client}")).unwrap_or_default();

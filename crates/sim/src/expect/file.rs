@@ -143,7 +143,9 @@ fn answers_fact(
     let client = client.map(|it| it.parse::<Prefix>().map_err(|why| (it.place.clone(), why.to_string())));
     let (service, expected) = (&services[id], expected_answers(setup, id, answers)?);
     let is_never_empty = matches!(service.all_down, AllDown::ServeAll | AllDown::ServeFirst);
-    if is_never_empty && service.regions.iter().all(|region| expected.like(service, &[*region]) == expected) {
+    let can_shrink = !service.pools.is_empty() && matches!(expected, Answers::Addresses(_));
+    let is_expected = |region| expected.like(service, &[region], &Default::default()) == expected;
+    if is_never_empty && !can_shrink && service.regions.iter().copied().all(is_expected) {
         return wrong(&answers.place, format!("{} has no other answer, so this cannot fail", name.value));
     }
     Ok(Fact::Answers { service: id, client: client.transpose()?, expected })

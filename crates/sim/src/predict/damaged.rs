@@ -42,6 +42,8 @@ pub(super) struct Damaged {
     pub groups: Named<GroupId, Members>,
     /// Lost regions, and when they were lost.
     regions: BTreeMap<RegionId, Mono>,
+    /// The checks of lost addresses, and when those were lost.
+    pub addresses: BTreeMap<CheckId, Mono>,
     /// Changes of roles that stages will have made at a time: the member, and its new state.
     changes: Vec<(Mono, GroupId, usize, MemberState)>,
     /// Stages that were called and are beyond the model, as sentences.
@@ -65,6 +67,7 @@ impl Damaged {
             world,
             groups: groups.map(|id, _| Members::new(setup, id, live(id))),
             regions: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             changes: Vec::new(),
             not_modelled: BTreeSet::new(),
         }
@@ -74,6 +77,13 @@ impl Damaged {
         for loss in losses {
             if let Loss::Region(region) = loss {
                 self.regions.insert(*region, at);
+            }
+            for (id, pool) in config.pools.iter() {
+                let lost = pool
+                    .members
+                    .iter()
+                    .filter(|it| [Loss::Pool(id), Loss::Address(it.address)].contains(loss));
+                self.addresses.extend(lost.map(|member| (member.check, at)));
             }
             for (id, group) in config.groups.iter() {
                 if *loss == Loss::Quorum(id) {
@@ -177,7 +187,7 @@ fn unreachable(region: &str) -> Outcome {
 impl Surroundings for Damaged {
     fn sample(&mut self, config: &Config, id: CheckId, now: Mono) -> (Duration, Sample) {
         let (check, sample) = (&config.checks[id], self.world.sample(config, id));
-        let lost = check.region.and_then(|region| self.regions.get(&region));
+        let lost = check.region.and_then(|region| self.regions.get(&region)).or(self.addresses.get(&id));
         if lost.is_none_or(|at| now.since(*at) < notices_after(check)) {
             return (Duration::ZERO, sample);
         }

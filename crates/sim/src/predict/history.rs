@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
-use pointsman_config::Config;
+use pointsman_config::{Config, Service};
 use pointsman_decide::{Daemon, Event, view};
 use pointsman_region::{Choice, Pick, UNKNOWN};
 use pointsman_workflow::{ExecutionView, OrderVerb, StageState, State};
@@ -123,6 +123,8 @@ pub enum EntryKind {
     Cluster,
     /// The health or duty of a region.
     Region,
+    /// The addresses of a pool.
+    Pool,
     /// The answers of services.
     Answers,
     /// A workflow.
@@ -137,14 +139,18 @@ pub(super) fn seconds<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S:
     to.serialize_f64(span.as_secs_f64())
 }
 
-/// Whether all clients get the same regions and shares from both choices.
-pub(super) fn same_picks(one: &Choice, other: &Choice) -> bool {
+/// Whether all clients get the same regions, shares and addresses from both choices.
+pub(super) fn same_picks(service: &Service, one: &Choice, other: &Choice) -> bool {
     one.classes == other.classes
         && one.outcomes.iter().map(|it| &it.pick).eq(other.outcomes.iter().map(|it| &it.pick))
+        && service.pools.values().filter(|pool| one.has(pool.region)).all(|pool| {
+            let addresses = |choice: &Choice| choice.addresses.members(pool).map(|member| member.address);
+            addresses(one).eq(addresses(other))
+        })
 }
 
 /// The regions of a choice with their shares, then those for other classes of clients.
-pub(super) fn describe_choice(config: &Config, choice: &Choice) -> String {
+pub(super) fn describe_choice(config: &Config, service: &Service, choice: &Choice) -> String {
     let describe = |regions: Vec<(String, Option<u32>)>| {
         let is_shared = regions.len() > 1;
         let each = regions.into_iter().map(|(region, share)| match share.filter(|_| is_shared) {
@@ -161,7 +167,13 @@ pub(super) fn describe_choice(config: &Config, choice: &Choice) -> String {
     others.sort();
     others.dedup();
     others.retain(|other| *other != usual);
-    if others.is_empty() { usual } else { format!("{usual}, for some clients {}", others.join(" or ")) }
+    let regions =
+        if others.is_empty() { usual } else { format!("{usual}, for some clients {}", others.join(" or ")) };
+    let pools = service.pools.values().filter(|pool| choice.has(pool.region));
+    let (answered, all) = pools.fold((0, 0), |(answered, all), pool| {
+        (answered + choice.addresses.members(pool).count(), all + pool.members.len())
+    });
+    if answered == all { regions } else { format!("{regions} ({answered} of {all} addresses)") }
 }
 
 #[derive(Debug)]
@@ -230,7 +242,10 @@ impl History {
         let daemon = &simulation.sites[self.observer].daemon;
         let has_news = !happenings.is_empty();
         let config = &daemon.setup().config;
-        let mut answered = BTreeSet::new();
+        // A change of its addresses causes no event for the service.
+        let pooled = config.services.iter().filter(|(_, service)| !service.pools.is_empty());
+        let mut answered: BTreeSet<_> =
+            if has_news { pooled.map(|(id, _)| id).collect() } else { BTreeSet::new() };
         for (site, happening) in happenings {
             let Happening::Event(event) = happening else { continue };
             match *event {
@@ -256,9 +271,9 @@ impl History {
         let mut moved: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for id in answered {
             let choice = choice_of(daemon, id);
-            if !same_picks(self.services[id].last(), &choice) {
+            if !same_picks(&config.services[id], self.services[id].last(), &choice) {
                 moved
-                    .entry(describe_choice(config, &choice))
+                    .entry(describe_choice(config, &config.services[id], &choice))
                     .or_default()
                     .push(config.services.name(id).to_string());
             }
@@ -280,6 +295,12 @@ impl History {
         match event {
             Event::Standing { group, to, reason, .. } => {
                 self.add(EntryKind::Cluster, group, to.as_str(), reason)
+            }
+            Event::Pool { pool, description } => {
+                let verdict = daemon.setup().config.pools.id(pool).and_then(|id| daemon.traffic().pool(id));
+                let state =
+                    if verdict.is_some_and(|it| it.is_short()) { "below_minimum" } else { "sufficient" };
+                self.add(EntryKind::Pool, pool, state, description);
             }
             Event::Duty { region, to, .. } => self.add(EntryKind::Region, region, to.as_str(), ""),
             Event::Blind { blind, description } => {

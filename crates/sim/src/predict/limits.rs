@@ -125,7 +125,7 @@ pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<
 /// The effects of the losses that depend on more than the configuration says.
 pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Vec<String> {
     let mut all = Vec::new();
-    let indirect = config.checks.iter().filter(|(_, check)| {
+    let indirect = config.checks.iter().filter(|(id, check)| {
         let is_indirect = match check.kind {
             CheckKind::Exec(_)
             | CheckKind::Prometheus(_)
@@ -142,7 +142,8 @@ pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Ve
         };
         is_indirect
             && !check.monitoring_only
-            && check.region.is_some_and(|it| losses.contains(&Loss::Region(it)))
+            && (world.addresses.contains_key(id)
+                || check.region.is_some_and(|it| losses.contains(&Loss::Region(it))))
     });
     let indirect: Vec<_> = indirect.map(|(id, _)| config.checks.name(id).to_string()).collect();
     if !indirect.is_empty() {

@@ -1,16 +1,21 @@
 //! What can be lost, and how operators name it.
 
-use pointsman_base::{ClusterId, GroupId, RegionId, no_such};
+use std::net::IpAddr;
+
+use pointsman_base::{ClusterId, GroupId, PoolId, RegionId, no_such};
 use pointsman_config::Config;
 
-const FORMS: &str =
-    "write a region's name, `site:NAME`, `cluster:NAME[/REGION]`, `quorum:NAME[/REGION]` or `store`";
+const FORMS: &str = "write a region's name, `address:IP`, `pool:NAME`, `site:NAME`, `cluster:NAME[/REGION]`, `quorum:NAME[/REGION]` or `store`";
 
 /// Something that is lost.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Loss {
     /// Nothing in the region responds any more, and its sites stop.
     Region(RegionId),
+    /// The address does not respond any more, in all pools that have it.
+    Address(IpAddr),
+    /// No address of the pool responds to the pool's check.
+    Pool(PoolId),
     /// The site's daemon stops.
     Site(String),
     /// The cluster's members refuse connections: all, or those in one region.
@@ -46,6 +51,14 @@ impl Loss {
         match kind {
             "store" if name.is_empty() => Ok(Self::Store),
             "region" => region(name).map(Self::Region),
+            "address" => {
+                let address = name.parse().ok().filter(|it| config.pools.values().any(|pool| pool.has(*it)));
+                address.map(Self::Address).ok_or_else(|| format!("no pool has the address `{name}`"))
+            }
+            "pool" => {
+                let names: Vec<_> = config.pools.names().collect();
+                config.pools.id(name).map(Self::Pool).ok_or_else(|| no_such("pool", name, &names))
+            }
             "site" if config.sites.iter().any(|site| site == name) => Ok(Self::Site(name.to_owned())),
             "site" => Err(no_such("site", name, &config.sites)),
             "cluster" => members(config, cluster(first)?, within.map(region).transpose()?),
@@ -58,6 +71,8 @@ impl Loss {
     pub fn name(&self, config: &Config) -> String {
         match self {
             Self::Region(region) => config.regions.name(*region).to_string(),
+            Self::Address(address) => format!("address:{address}"),
+            Self::Pool(pool) => format!("pool:{}", config.pools.name(*pool)),
             Self::Site(site) => format!("site:{site}"),
             Self::Members(cluster, None) => format!("cluster:{}", config.clusters.name(*cluster)),
             Self::Members(cluster, Some(region)) => {
@@ -73,7 +88,7 @@ impl Loss {
         match self {
             Self::Region(region) => config.site_regions.get(site) == Some(region),
             Self::Site(name) => name == site,
-            Self::Members(..) | Self::Quorum(_) | Self::Store => false,
+            Self::Address(_) | Self::Pool(_) | Self::Members(..) | Self::Quorum(_) | Self::Store => false,
         }
     }
 }

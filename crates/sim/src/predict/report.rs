@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, RegionId};
+use pointsman_config::Service;
 use pointsman_decide::steering::LossForecast;
 use pointsman_region::Choice;
 use serde::{Serialize, Serializer};
@@ -125,14 +126,19 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
     let (config, history) = (&played.daemon().setup().config, &played.history);
     let mut alike: BTreeMap<_, ServiceOutcome> = BTreeMap::new();
     for (id, track) in history.services.iter() {
+        let service = &config.services[id];
         let fails = |region: &RegionId| {
             let own = played.daemon().traffic().place_of(id, *region).and_then(|place| place.known);
-            losses.contains(&Loss::Region(*region)) || own.is_some_and(Health::is_bad)
+            let pool = service.pools.get(region).and_then(|pool| played.daemon().traffic().pool(pool.id));
+            losses.contains(&Loss::Region(*region))
+                || pool.is_some_and(|it| it.is_short())
+                || own.is_some_and(Health::is_bad)
         };
         let regions = track.last().regions();
         let is_empty = track.last().outcomes.iter().any(|outcome| outcome.pick.regions().is_empty());
-        let (failing, moved) = (is_empty || regions.iter().any(fails), last_client_moved(track));
-        let (before, after) = (describe_choice(config, track.first()), describe_choice(config, track.last()));
+        let (failing, moved) = (is_empty || regions.iter().any(fails), last_client_moved(service, track));
+        let (before, after) =
+            (describe_choice(config, service, track.first()), describe_choice(config, service, track.last()));
         let key = (!failing, moved.is_none(), before.clone(), after.clone());
         let outcome = alike.entry(key).or_insert_with(|| ServiceOutcome {
             names: Vec::new(),
@@ -150,7 +156,7 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
 
 /// A cache may fetch an answer at its last moment and keep it for its TTL. An early answer with a long TTL can
 /// therefore outlast a later one with a short TTL.
-fn last_client_moved(track: &Track<Choice>) -> Option<Duration> {
-    let outdated = track.spans().filter(|(_, _, choice)| !same_picks(choice, track.last()));
+fn last_client_moved(service: &Service, track: &Track<Choice>) -> Option<Duration> {
+    let outdated = track.spans().filter(|(_, _, choice)| !same_picks(service, choice, track.last()));
     outdated.filter_map(|(_, end, choice)| Some(end? + Duration::from_secs(choice.ttl.into()))).max()
 }

@@ -68,11 +68,16 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
         let (row, view) = row.zip(view).ok_or_else(|| missing("region", &name))?;
         let mut checks = Vec::from_iter(&view.checks);
         checks.sort_by_key(|check| !check.has_problem());
+        let mut pools: Vec<_> = snapshot.status.pools.iter().filter(|pool| pool.region == name).collect();
+        pools.sort_by_key(|pool| (!pool.has_problem(), pool.severity()));
+        let drains = snapshot.status.part_drains.iter().filter(|drain| drain.regions.contains(&name));
         let filter = Filter::of_region(&name);
         let moving = open(snapshot, |row| row.from == name || row.to == name);
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
             Subject::Region(region) | Subject::Services { region: Some(region), .. } => *region == name,
+            // The drain may be that of another region.
+            Subject::Service(_) if problem.kind == ProblemKind::PartDrain => false,
             Subject::Service(service) => filter.services(snapshot).any(|row| row.routing.name == *service),
             _ => false,
         };
@@ -93,6 +98,8 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
             "problems": actionable(viewer, found.iter().copied(), &snapshot.offers),
             "commands": region_commands(view, snapshot.status.at),
             "checks": Page::at(offset, ROWS_MAX, checks),
+            "pools": Page::first(ROWS_MAX, pools),
+            "drains": Page::first(ROWS_MAX, drains),
             "services": Page::first(ROWS, filter.services(snapshot)),
             "timeline": Page::first(ROWS, filter.timeline(snapshot)),
         }))
@@ -117,6 +124,15 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
         let moving = open(snapshot, |row| row.moves.contains(&Moved::Service(name.clone())));
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
+            Subject::Service(service) => problem.kind == ProblemKind::PartDrain && *service == name,
+            // These may concern the pools of other services. The page shows this service's own in full.
+            _ if matches!(
+                problem.kind,
+                ProblemKind::PoolMinimum | ProblemKind::PoolAddresses | ProblemKind::PartDrain
+            ) =>
+            {
+                false
+            }
             Subject::Region(region) => routing.sends_to(region),
             _ => false,
         };

@@ -111,6 +111,23 @@ type Check = {
   unknown_for?: number;
   monitoring_only?: boolean;
 };
+type PoolAddress = {
+  address: string;
+  weight: number;
+  state: "healthy" | "failed" | "unknown" | "drained";
+  why: string;
+  answered?: boolean;
+};
+type Pool = {
+  name: string;
+  region: string;
+  total: number;
+  usable: number;
+  at_least: string;
+  below_minimum: boolean;
+  addresses: PoolAddress[];
+};
+type PartDrain = { target: string; owner: string; reason: string; expires: string };
 
 type Overview = {
   conditions: Partial<Record<Condition, number>>;
@@ -160,6 +177,8 @@ type RegionItem = {
   commands: string[];
   offers: Offer[];
   checks: Page<Check>;
+  pools: Page<Pool>;
+  drains: Page<PartDrain>;
   services: Page<ServiceRow>;
   timeline: Page<Happening>;
 };
@@ -179,6 +198,8 @@ type ServiceItem = {
     policy: string;
     regions: { region: string; words: string }[];
     elsewhere?: { answers: Shares; classes: number }[];
+    parts?: { region: string; below_minimum: boolean; drained: boolean }[];
+    pools?: Pool[];
     places?: { checks: Check[] }[];
     aliases?: { target: string; state: string; addresses: string[]; why?: string }[];
     blind?: string;

@@ -11,7 +11,7 @@ const ENTRIES_MAX = 300;
 const ROWS = 50;
 const KINDS = { flip: "Flips", order: "Orders", execution: "Executions" };
 /** Topics whose entries stand out. The history does not have the direction of a flip as data. */
-const WARNINGS = ["override", "order_dropped"];
+const WARNINGS = ["override", "part_drain", "order_dropped"];
 
 /** @param {Address} address */
 export function historyUrl({ parameters }) {

@@ -5,6 +5,7 @@ import { actionPanel } from "../parts/actions.js";
 import { toList } from "../parts/address.js";
 import { regionAnswers } from "../parts/answers.js";
 import { columns, empty, facts, heading, more, pager, panel } from "../parts/layout.js";
+import { drainsPanel, poolsPanel } from "../parts/pools.js";
 import { problemPanel } from "../parts/problems.js";
 import { ofRegion } from "../parts/states.js";
 import { checkTable, serviceTable } from "../parts/tables.js";
@@ -40,6 +41,8 @@ export function region(item, { address, now }) {
       checks.total > 0 ? checkTable(checks.rows) : empty("It has no checks."),
       pager(checks, address),
     ),
+    poolsPanel(item.pools),
+    drainsPanel(item.drains, now),
     panel(
       "Services that send clients here",
       more(services, toList("services", filter)),

@@ -5,6 +5,7 @@ import { actionPanel } from "../parts/actions.js";
 import { serviceAnswers } from "../parts/answers.js";
 import { html } from "../parts/dom.js";
 import { bar, columns, empty, facts, heading, link, panel, quiet, table } from "../parts/layout.js";
+import { addressPanel } from "../parts/pools.js";
 import { problemPanel } from "../parts/problems.js";
 import { CONDITIONS, ofRegion, state } from "../parts/states.js";
 import { checkTable } from "../parts/tables.js";
@@ -16,6 +17,7 @@ export function service(item) {
   const checks = (service.places ?? []).flatMap((place) => place.checks);
   const main = [
     panel("Who is sent where", null, service.regions.length > 0 ? regionTable(item) : empty("It has no answer yet.")),
+    service.pools?.map(addressPanel),
     item.answers && serviceAnswers(item.answers, routing),
     actionPanel(commands),
     service.elsewhere && panel("Answers for other locations and networks", null, otherAnswers(service.elsewhere)),
@@ -42,6 +44,9 @@ function regionTable({ service, routing, regions }) {
   const health = (/** @type {string} */ name) => {
     const region = regions.find((region) => region.name === name);
     const target = routing.targets.find((target) => target.region === name);
+    const part = region?.severity === "critical" ? undefined : service.parts?.find((part) => part.region === name);
+    if (part?.below_minimum) return state({ tone: "critical", words: "pool below minimum" });
+    if (part?.drained) return state({ tone: "warning", words: "drained for this service" });
     const failsHere =
       target?.condition === "unhealthy_region" && region?.severity !== "critical" && region?.health !== "unknown";
     return region && state(failsHere ? { tone: "critical", words: "fails for this service" } : ofRegion(region));

@@ -1,0 +1,188 @@
+//! Builds the views of regions, checks, clusters and services.
+
+use pointsman_base::{CheckId, Health, Index as _, Now, Prefix, RegionId, ServiceId, legible, listed};
+use pointsman_cluster::{Linearizable, LinearizableResult};
+use pointsman_config::{Config, Layers};
+use pointsman_decide::view::{
+    CheckView, ClientView, GroupView, PlaceView, ProofView, RegionView, ServiceView, answers, elsewhere,
+};
+use pointsman_decide::{HealthTracker, Setup, Traffic};
+use pointsman_region::{Duty, UNKNOWN, branch, explain_fastest};
+
+/// The state of all regions.
+pub(crate) fn regions(
+    config: &Config,
+    senses: &HealthTracker,
+    traffic: &Traffic,
+    obligations: impl Fn(&str) -> Vec<String>,
+    now: Now,
+) -> Vec<RegionView> {
+    let duties = traffic.duties(config);
+    let view = |region| {
+        let state = &senses.regions[region];
+        let known = state.known();
+        let name = config.regions.name(region);
+        let duty = duties[region];
+        let obligations = obligations(name);
+        let held = || {
+            let services = traffic.held_services(region);
+            listed(&services.map(|id| config.services.name(id).to_string()).collect::<Vec<_>>())
+        };
+        let duty_why = match duty {
+            Duty::Active => traffic.override_of(region).map(ToString::to_string),
+            Duty::Held => Some(format!("healthy again; held out of {}", held())),
+            Duty::Quarantined => Some(obligations.join("; ")),
+            Duty::Drained | Duty::Forced => traffic.override_of(region).map(ToString::to_string),
+        };
+        let health = state.health();
+        let unknown_since = state.unknown_since().map(|since| since.wall);
+        RegionView {
+            name: name.to_string(),
+            location: config.regions[region].location,
+            health,
+            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            since: unknown_since.or_else(|| known.map(|known| known.since)),
+            why: state.why().to_string(),
+            duty,
+            duty_why,
+            generation: known.map_or(0, |known| known.generation),
+            armed: known.is_some_and(|known| known.armed),
+            together: None,
+            measured: state.measured(),
+            obligations,
+            load: None,
+            steering: None,
+            forecast: None,
+            checks: check_views(config, senses, &config.regions[region].layers, now),
+        }
+    };
+    config.regions.ids().map(view).collect()
+}
+
+/// The health of regions by a service's own layers.
+fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> Vec<PlaceView> {
+    let view = |(region, layers): (&RegionId, &Layers)| {
+        let state = &senses.places.get(&(id, *region))?;
+        let health = state.health();
+        Some(PlaceView {
+            region: config.regions.name(*region).to_string(),
+            health,
+            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            why: state.why().to_string(),
+            checks: check_views(config, senses, layers, now),
+        })
+    };
+    config.services[id].layers.iter().filter_map(view).collect()
+}
+
+/// The state of the checks of these layers, bottom-up.
+fn check_views(config: &Config, senses: &HealthTracker, layers: &Layers, now: Now) -> Vec<CheckView> {
+    let checks = layers.values().flat_map(|layer| &layer.checks);
+    checks.map(|check| check_view(config, senses, *check, now)).collect()
+}
+
+/// The state of this site's anchors.
+pub(crate) fn anchors(config: &Config, senses: &HealthTracker, now: Now) -> Vec<CheckView> {
+    let anchors = config.self_check.iter().flat_map(|own| &own.anchors);
+    anchors.map(|check| check_view(config, senses, *check, now)).collect()
+}
+
+fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now) -> CheckView {
+    let state = &senses.checks[check];
+    let window = state.window();
+    CheckView {
+        name: config.checks.name(check).to_string(),
+        layer: config.checks[check].layer.as_str().to_owned(),
+        verdict: state.verdict(),
+        reason: state.reason().to_owned(),
+        newest: (window.newest() != state.reason() && !window.newest().is_empty())
+            .then(|| window.newest().to_owned()),
+        unknown_for: window.unknown_for(now.mono).map(|span| span.as_secs_f64()),
+        monitoring_only: config.checks[check].monitoring_only,
+    }
+}
+
+/// The state of all groups of voters.
+pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupView> {
+    let view = |(id, group): (_, &pointsman_config::Group)| {
+        let judgement = senses.groups[id].judgement.as_ref().map(|(judgement, _)| judgement);
+        let regions = judgement.map(|judgement| {
+            let differing =
+                judgement.regions.iter().filter(|(_, (standing, _))| *standing != judgement.verdict);
+            let description = differing.map(|(region, (standing, reason))| {
+                (config.regions.name(*region).to_string(), *standing, reason.clone())
+            });
+            description.collect()
+        });
+        GroupView {
+            name: config.groups.name(id).to_string(),
+            kind: config.clusters[group.cluster].kind.as_str().to_owned(),
+            standing: judgement.map(|judgement| judgement.verdict),
+            reason: judgement.map_or("not asked yet".to_owned(), |judgement| judgement.reason.clone()),
+            evidence: senses.evidence(config, id),
+            proof: senses.groups[id].proof.as_ref().map(|proof| proof_view(proof, now)),
+            regions: regions.unwrap_or_default(),
+        }
+    };
+    config.groups.iter().map(view).collect()
+}
+
+/// The state of one service, for one client or for clients about whom nothing is known.
+pub(crate) fn service(
+    setup: &Setup,
+    senses: &HealthTracker,
+    traffic: &Traffic,
+    id: ServiceId,
+    client: Option<&Prefix>,
+    now: Now,
+) -> ServiceView {
+    let config: &Config = &setup.config;
+    let service = &config.services[id];
+    let audience = &setup.audiences[id.position()];
+    let class = client.map_or(UNKNOWN, |client| audience.class_of(client).number);
+    let (rule, regions) = traffic.explain(config, senses, id, audience, class, now.mono).unwrap_or_default();
+    let choice = traffic.choice(id);
+    let name = |region: RegionId| &**config.regions.name(region);
+    ServiceView {
+        name: config.services.name(id).to_string(),
+        names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
+        switched_by: service.switched_by,
+        answers: answers(config, choice, class),
+        rule,
+        ttl: choice.map_or(0, |choice| choice.ttl),
+        regions,
+        policy: service.policy.text(&name),
+        client: client.map(|client| {
+            let facts = setup.world.lookup(client.first()).facts;
+            let narrows = choice.is_some_and(|choice| audience.narrows(choice));
+            ClientView {
+                network: client.to_string(),
+                known: facts.to_string(),
+                branch: [
+                    branch(&service.policy, facts, &name),
+                    explain_fastest(&service.policy, &setup.world, client.first()),
+                ]
+                .concat(),
+                scope: if narrows { audience.class_of(client).scope } else { 0 },
+            }
+        }),
+        blind: None,
+        decided_by: None,
+        aliases: Vec::new(),
+        parts: crate::pools::parts(config, traffic, id),
+        pools: Vec::new(),
+        elsewhere: elsewhere(config, choice, class),
+        places: places(config, senses, id, now),
+    }
+}
+
+fn proof_view(proof: &Linearizable, now: Now) -> ProofView {
+    let (result, reason) = match &proof.result {
+        LinearizableResult::Passed => ("passed", ""),
+        LinearizableResult::NoQuorum(why) => ("no_quorum", why.as_str()),
+        LinearizableResult::Hung => ("hung", "no response within its time limit"),
+        LinearizableResult::Unmeasured(why) => ("unmeasured", why.as_str()),
+    };
+    let (result, reason) = (result.to_owned(), legible(reason).into_owned());
+    ProofView { result, reason, age: now.mono.since(proof.at).as_secs_f64() }
+}
