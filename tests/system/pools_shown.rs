@@ -12,7 +12,7 @@ use crate::common::deployment::{Deployment, SHOP, runtime};
 use crate::common::until;
 use crate::page::chromium::{Browser, DESKTOP, PHONE};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(30);
 
 const CONFIG: &str = r#"
 pools:
@@ -33,7 +33,9 @@ services:
 
 fn prepare(name: &str, config: &str) -> Deployment {
     let site = Deployment::new(name, &["eu", "us"]).with_http().with_port("pool");
-    site.configure(&config.replace("PORT", &site.address("pool").port().to_string()));
+    let config = config.replace("PORT", &site.address("pool").port().to_string());
+    // A busy machine must not make a region fail.
+    site.configure(&format!("defaults: {{check: {{interval: 5s, timeout: 4s}}}}\n{config}"));
     site
 }
 
@@ -57,9 +59,8 @@ fn in_maintenance(name: &str) -> (Deployment, [JoinHandle<()>; 3]) {
 
 #[track_caller]
 fn assert_has(text: &str, parts: &[&str]) {
-    println!("{text}");
     for part in parts {
-        assert!(text.contains(part), "`{part}` is missing");
+        assert!(text.contains(part), "`{part}` is missing from:\n{text}");
     }
 }
 
@@ -71,7 +72,7 @@ fn status_explain_and_metrics_say_why_addresses_are_out() {
         &daemon.run(&["status"]).out,
         &[
             "127.0.0.11 in eu has failed",
-            "address release 127.0.0.12",
+            "pointsman.yaml address release 127.0.0.12",
             "region release eu --service blog",
             "2/4",
         ],
@@ -96,6 +97,7 @@ fn status_explain_and_metrics_say_why_addresses_are_out() {
     }
 
     servers[1].abort();
+    until("the pool to be short", PATIENCE, || daemon.status().pools[0].below_minimum);
     daemon.until_problem("pool_minimum", Some("eu"));
     assert_eq!(daemon.metric(r#"pointsman_pool_below_minimum{pool="web",region="eu"}"#), Some(1.0));
     let text = daemon.run(&["explain", "shop"]).out;
@@ -135,7 +137,7 @@ fn many_failed_pools_are_one_problem_and_a_short_table() {
         &[
             "60 pools in eu are below their minimum",
             "60 addresses in eu have failed",
-            "60 services send clients to",
+            "60 services send clients to a pool in eu",
             "and 10 more, 10 with a problem",
         ],
     );
@@ -154,7 +156,7 @@ fn the_loss_of_addresses_is_predicted() {
         ("address:127.0.0.11", "127.0.0.11, 127.0.0.12, 127.0.0.13, 127.0.0.14", false),
         ("pool:web", "us", true),
     ] {
-        let expect = format!("{{service: shop, answers: [{answers}], within: 10s}}");
+        let expect = format!("{{service: shop, answers: [{answers}], within: 30s}}");
         site.write(
             "cases.yaml",
             &format!("version: 1\nscenarios: [{{name: a, lose: [\"{loss}\"], expect: [{expect}]}}]"),

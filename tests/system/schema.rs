@@ -162,7 +162,11 @@ fn excerpt(file: &Value, pointer: &str) -> Value {
             entries.retain(|key, _| Some(key) == kept.as_ref());
         }
     }
-    if keys[0] == "services" {
+    // A pool's check is read when a service uses the pool.
+    if keys[0] == "pools" {
+        excerpt["services"] = json!({"downloads": file["services"]["downloads"]});
+    }
+    if ["services", "pools"].contains(&keys[0]) {
         excerpt["regions"] = json!({"eu-west": {}, "us-east": {}});
     }
     excerpt

@@ -379,7 +379,7 @@ pub struct AddressView {
     pub state: AddressState,
     /// The reason for this state.
     pub why: String,
-    /// Whether the client may get it now. Set only if a single service was asked for.
+    /// Whether the client, or without one any client, may get it now. Set only if a single service was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answered: Option<bool>,
 }

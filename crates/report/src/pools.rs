@@ -16,13 +16,14 @@ pub fn pools(daemon: &Daemon, now: Now) -> Vec<PoolView> {
     pools.map(|pool| builder.pool(pool, |state| state != AddressState::Healthy)).collect()
 }
 
-/// The pools of a service with all their addresses, for the client of `view`.
+/// The pools of a service with all their addresses, for the client of `view`, or else for all clients together.
 pub(crate) fn of_service(daemon: &Daemon, id: ServiceId, view: &ServiceView, now: Now) -> Vec<PoolView> {
     let builder = Builder::new(daemon, now);
     let pools = daemon.setup().config.services[id].pools.values().map(|pool| {
         let mut shown = builder.pool(pool, |_| true);
-        let is_chosen = view.answers.iter().any(|(region, _)| *region == shown.region);
-        let choice = daemon.traffic().choice(id).filter(|_| is_chosen);
+        let is_for_client =
+            view.client.is_none() || view.answers.iter().any(|(region, _)| *region == shown.region);
+        let choice = daemon.traffic().choice(id).filter(|choice| is_for_client && choice.has(pool.region));
         let members = choice.into_iter().flat_map(|choice| choice.addresses.members(pool));
         let answered: BTreeSet<_> = members.map(|member| member.address).collect();
         for address in &mut shown.addresses {

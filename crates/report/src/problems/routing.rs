@@ -15,8 +15,10 @@ use super::entry::{Entry, Severity};
 pub enum Condition {
     /// Some clients get no region.
     NoAnswer,
-    /// Some clients are sent to a region that is unreachable, has no quorum, or whose pool is below its minimum.
+    /// Some clients are sent to a region that is unreachable or has no quorum.
     UnhealthyRegion,
+    /// Some clients are sent to a pool that is below its minimum.
+    ShortPool,
     /// Some clients are sent to a region that is drained or quarantined.
     DrainedRegion,
     /// The service's own checks do not pass in some region.
@@ -32,7 +34,7 @@ pub enum Condition {
 impl Entry for Condition {
     fn severity(&self) -> Option<Severity> {
         match self {
-            Self::NoAnswer | Self::UnhealthyRegion => Some(Severity::Critical),
+            Self::NoAnswer | Self::UnhealthyRegion | Self::ShortPool => Some(Severity::Critical),
             Self::DrainedRegion | Self::OwnChecks => Some(Severity::Warning),
             // The region has the problem, and nothing can be done about it in the service.
             Self::DegradedRegion | Self::Unknown | Self::Served => None,
@@ -68,7 +70,7 @@ impl<'a> Regions<'a> {
         let conditions = [
             measured.map(|region| of_health(region.health, region.last_known)),
             place.map(|place| of_health(place.health, place.last_known)),
-            pool.map(|it| if it.below_minimum { Condition::UnhealthyRegion } else { Condition::Served }),
+            pool.map(|it| if it.below_minimum { Condition::ShortPool } else { Condition::Served }),
             (is_drained || part.is_some_and(|part| part.drained)).then_some(Condition::DrainedRegion),
         ];
         conditions.into_iter().flatten().min().unwrap_or(Condition::Unknown)

@@ -15,7 +15,7 @@ pub(super) fn services(services: &[Routing]) -> Vec<Problem> {
     for service in services.iter().filter(|service| service.has_problem()) {
         let mut add = |region| groups.entry((service.condition, region)).or_default().push(&service.name);
         match service.condition {
-            Condition::UnhealthyRegion | Condition::DrainedRegion => {
+            Condition::UnhealthyRegion | Condition::ShortPool | Condition::DrainedRegion => {
                 let causes = service.targets.iter().filter(|target| target.condition == service.condition);
                 causes.for_each(|target| add(Some(target.region.as_str())));
             }
@@ -36,6 +36,9 @@ fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<P
     let summary = match (condition, region) {
         (Condition::UnhealthyRegion, Some(region)) => {
             format!("{who} {sends} clients to the unhealthy region {region}")
+        }
+        (Condition::ShortPool, Some(region)) => {
+            format!("{who} {sends} clients to a pool in {region} that is below its minimum")
         }
         (_, Some(region)) => format!("{who} still {sends} clients to {region}, which is out of service"),
         (Condition::NoAnswer, None) => format!("{who} {has} no region to send clients to"),

@@ -6,7 +6,14 @@ type Tone = Severity | "good";
 type State = { tone: Tone; words: string };
 type Health = "healthy" | "degraded" | "no_quorum" | "unreachable" | "unknown";
 type Condition =
-  "no_answer" | "unhealthy_region" | "drained_region" | "own_checks" | "degraded_region" | "unknown" | "served";
+  | "no_answer"
+  | "unhealthy_region"
+  | "short_pool"
+  | "drained_region"
+  | "own_checks"
+  | "degraded_region"
+  | "unknown"
+  | "served";
 type Shares = [string, number | null][];
 
 /** The part of the URL after `#`. */

@@ -7,6 +7,7 @@ import { plain } from "./text.js";
 export const CONDITIONS = {
   no_answer: { tone: "critical", words: "no answer" },
   unhealthy_region: { tone: "critical", words: "unhealthy region" },
+  short_pool: { tone: "critical", words: "pool below minimum" },
   drained_region: { tone: "warning", words: "drained region" },
   own_checks: { tone: "warning", words: "checks do not pass" },
   degraded_region: { tone: "warning", words: "degraded region" },

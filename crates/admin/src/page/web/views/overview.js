@@ -57,7 +57,7 @@ function clients({ conditions, services, serving, blind, affecting_clients }, { 
   const all = count(services.total, "service");
   const some = (/** @type {number} */ part) => `${number(part)} of ${all}`;
   const href = toList("services");
-  const failing = (conditions.no_answer ?? 0) + (conditions.unhealthy_region ?? 0);
+  const failing = (conditions.no_answer ?? 0) + (conditions.unhealthy_region ?? 0) + (conditions.short_pool ?? 0);
   const atRisk = (conditions.drained_region ?? 0) + (conditions.degraded_region ?? 0) + (conditions.own_checks ?? 0);
   const cause = affecting_clients && prose(affecting_clients.summary);
   if (mode === "observe") return { tone: "notice", words: "Not by this site", detail: "Its mode is observe.", href };

@@ -45,7 +45,7 @@ function regionTable({ service, routing, regions }) {
     const region = regions.find((region) => region.name === name);
     const target = routing.targets.find((target) => target.region === name);
     const part = region?.severity === "critical" ? undefined : service.parts?.find((part) => part.region === name);
-    if (part?.below_minimum) return state({ tone: "critical", words: "pool below minimum" });
+    if (part?.below_minimum) return state(CONDITIONS.short_pool);
     if (part?.drained) return state({ tone: "warning", words: "drained for this service" });
     const failsHere =
       target?.condition === "unhealthy_region" && region?.severity !== "critical" && region?.health !== "unknown";
