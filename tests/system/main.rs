@@ -60,6 +60,7 @@ mod pools;
 mod output;
 mod package;
 mod page;
+mod pools_shown;
 mod primaries;
 mod prometheus_check;
 mod push;
