@@ -64,7 +64,7 @@ fn start(text: &str) -> Daemon {
 fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> String {
     let config = Arc::clone(&daemon.setup().config);
     for check in config.checks.ids().filter(|id| config.checks.name(*id).contains(name)) {
-        let heard = name != "self_check";
+        let heard = !["self_check", "eu/reach"].contains(&name);
         let finding = finding(String::new());
         daemon.sample(
             &Sample { check, finding, heard, dated: false, replied: false, took: Duration::ZERO },
@@ -120,7 +120,9 @@ fn each_family_needs_its_minimum() {
 fn a_blind_site_keeps_its_addresses() {
     let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], {CHECK}"), 1);
     let mut daemon = start(&(config + "self_check: {anchors: [{tcp: '10.8.8.8:9'}]}\n"));
-    (0..3).for_each(|_| drop(find(&mut daemon, "self_check", Finding::Fail)));
+    for name in ["self_check", "eu/reach"].repeat(3) {
+        find(&mut daemon, name, Finding::Fail);
+    }
     assert!(daemon.senses().self_check.blind().is_some());
     assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Fail), "{10.0.0.1, 10.0.0.2}");
 }
@@ -131,7 +133,7 @@ fn a_reload_answers_no_failed_or_untested_address() {
     let mut daemon = start(&config);
     find(&mut daemon, "10.0.0.2", Finding::Fail);
     let renamed = config.replace("web", "www");
-    for config in [&renamed, &renamed.replace("[10.0.0.2", "[10.0.0.1, 10.0.0.2")] {
+    for config in [&renamed, &config.replace("[10.0.0.2", "[10.0.0.1, 10.0.0.2")] {
         daemon.reconfigure(setup(config), String::new());
         assert_eq!(find(&mut daemon, "eu/", Finding::Pass), "{10.0.0.3}");
     }
@@ -190,4 +192,23 @@ fn each_error_is_reported_once_at_its_place() {
         let errors: Vec<_> = found.iter().filter(|it| it.is_error()).collect();
         assert!(errors.len() == 1 && errors[0].place.text().contains(place), "{new}: {found}");
     }
+}
+
+#[test]
+fn the_first_result_for_a_new_pool_decides() {
+    let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], {CHECK}"), 1).replace("fall: 1", "fall: 10");
+    let mut daemon = Daemon::new(setup(&config), Restored::nothing(), None, fastrand::Rng::with_seed(1));
+    assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Fail), "{10.0.0.2}");
+}
+
+#[test]
+fn an_https_check_connects_to_the_address_and_names_the_service() {
+    let config =
+        zoo::config(&text("addresses: [10.0.0.1], check: {http: 'https://${host}/?ip=${address}'}", 1));
+    let pointsman_config::CheckKind::Http(check) = &config.checks.get("pools/web/10.0.0.1").unwrap().kind
+    else {
+        panic!("it is an HTTP check")
+    };
+    assert_eq!(check.url.as_str(), "https://s0.example.com/?ip=10.0.0.1");
+    assert_eq!(check.connect.as_ref().unwrap().to_string(), "10.0.0.1:443");
 }

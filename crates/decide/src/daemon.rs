@@ -56,7 +56,6 @@ use pointsman_stored::{SharedWork, StateKey};
 use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::Event;
@@ -374,7 +373,7 @@ impl Daemon {
             |service| value(parked, StateKey::Service(service)),
         );
         for pool in old.pools.names().chain(new.pools.names()) {
-            self.storage.keep_pool(&self.senses, pool);
+            self.storage.keep_pool(&new, &self.senses, pool);
         }
         self.balancer.reconfigured();
         self.homes.reconfigured();

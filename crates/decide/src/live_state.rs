@@ -140,10 +140,9 @@ impl Situation<'_> {
             .drains()
             .iter()
             .for_each(|(target, order)| put(StateKey::Drain(target.as_str()), json!(order)));
-        self.senses
-            .pools
-            .iter()
-            .for_each(|(id, it)| put(StateKey::Pool(config.pools.name(id)), json!(it.failed)));
+        config.pools.iter().for_each(|(id, it)| {
+            put(StateKey::Pool(config.pools.name(id)), json!(self.senses.pool_verdicts(it)))
+        });
         if let Some(balance) = balancer.state() {
             put(StateKey::Other(super::steering::KEY), balance);
         }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Timestamp, Token};
+use pointsman_config::Config;
+use pointsman_routing::HealthTracker;
 use pointsman_sign::SharedKeys;
 use pointsman_stored::StateKey;
 use pointsman_wire::Name;
@@ -29,12 +31,10 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Stores the failed addresses of a pool, for the next start.
-    pub(crate) fn keep_pool(&mut self, senses: &pointsman_routing::HealthTracker, pool: &str) {
-        self.outbox.set(
-            StateKey::Pool(pool),
-            senses.pools.get(pool).map(|it| &it.failed).filter(|it| !it.is_empty()),
-        );
+    /// Stores the verdicts on a pool's addresses, for the next start.
+    pub(crate) fn keep_pool(&mut self, config: &Config, senses: &HealthTracker, pool: &str) {
+        self.outbox
+            .set(StateKey::Pool(pool), config.pools.get(pool).map(|it| senses.pool_verdicts(it)).as_ref());
     }
 
     /// Whether the sites share a store.

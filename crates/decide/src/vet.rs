@@ -38,6 +38,14 @@ impl Situation<'_> {
                     self.traffic.override_of(id).is_some() || self.traffic.held_services(id).next().is_some();
                 // Another site may hold it.
                 let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
+                let mut places = self.traffic.drains().keys().filter_map(|target| target.place());
+                if let Some((service, _)) = places
+                    .find(|(_, of)| of == region && !is_out && !elsewhere && !self.has_cooldown(id, now.wall))
+                {
+                    return Err(
+                        format!("{region} is drained only for {service}: add `--service {service}`").into()
+                    );
+                }
                 if !is_out && !elsewhere && !self.writers.has_cooldown(self.setup, self.traffic, id, now.wall)
                 {
                     return Err(RefusedKind::Conflict.because(format!(

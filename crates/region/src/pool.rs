@@ -59,7 +59,7 @@ pub struct PoolHealth {
     pub failed: BTreeSet<IpAddr>,
     /// They cannot be measured now, so their last verdict stays.
     pub unknown: BTreeSet<IpAddr>,
-    /// A reload has added them, and they have no verdict yet.
+    /// They were added to the pool, and they have no verdict yet.
     pub untested: BTreeSet<IpAddr>,
     /// How the failed ones fail.
     pub fault: Fault,
@@ -74,13 +74,14 @@ impl PoolHealth {
         Self { failed, ..Self::default() }
     }
 
-    /// Takes the verdicts of the checks. Returns the members that have failed or recovered.
+    /// Takes the verdicts of the checks. Returns the members that have failed or recovered; `None` if there is nothing
+    /// new to store.
     pub fn update(
         &mut self,
         pool: &Pool,
         checks: &Named<CheckId, CheckState>,
         is_blind: bool,
-    ) -> Vec<PoolMember> {
+    ) -> Option<Vec<PoolMember>> {
         let before = std::mem::take(self);
         let mut changed = Vec::new();
         self.could_change_in = Duration::MAX;
@@ -100,7 +101,9 @@ impl PoolHealth {
             changed.extend((fails != has_failed).then_some(member));
             self.could_change_in = self.could_change_in.min(check.window().could_change_in());
         }
-        changed
+        let is_tested =
+            self.untested != before.untested || (self.unknown.is_empty() && !before.unknown.is_empty());
+        (is_tested || !changed.is_empty()).then_some(changed)
     }
 }
 

@@ -90,7 +90,7 @@ pub struct Turns {
     pub regions: Vec<Flip>,
     /// Changes of a region's health for one service, by that service's own layers.
     pub places: Vec<(ServiceId, Flip)>,
-    /// The addresses of pools that have failed or recovered.
+    /// The pools with new verdicts, each with the addresses that have failed or recovered.
     pub pools: Vec<(PoolId, Vec<PoolMember>)>,
 }
 
@@ -265,7 +265,7 @@ impl HealthTracker {
                     )),
                 }),
             dates: self.dates.clone(),
-            pools: self.pools_under(old, new),
+            pools: new.pools.map(|_, _| PoolHealth::default()),
             sampled: new.checks.ids().collect(),
             owners: new.checks.map(|_, check| check.region),
             stale: new.regions.ids().collect(),
@@ -284,7 +284,7 @@ impl HealthTracker {
             }),
         };
         senses.presume(new);
-        senses.presume_pools(new);
+        senses.inherit_pools(new, self, old);
         senses
     }
 

@@ -20,7 +20,7 @@ pub enum StateKey<'a> {
     Override(&'a str),
     /// The drain of an address, or of a region for one service.
     Drain(&'a str),
-    /// The failed addresses of a pool, as this site has measured them.
+    /// The verdicts on the addresses of a pool, as this site has measured them.
     Pool(&'a str),
     /// When a region was last released.
     Release(&'a str),

@@ -240,7 +240,7 @@ impl<'a> Binder<'a> {
         let evidence = self.evidence(file.evidence, &sites, &located, &store);
         self.clusters(file.clusters);
         let alertmanagers = self.alertmanagers(file.alertmanagers);
-        self.region_layers(file.regions);
+        self.region_layers(file.regions, &file.services);
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
         let reload_guard = self.reload_guard(&file.reload_guard);
         self.declare_pools(file.pools);
@@ -376,13 +376,17 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn region_layers(&mut self, regions: Entries<spec::Region>) {
+    fn region_layers(&mut self, regions: Entries<spec::Region>, services: &Entries<spec::Service>) {
+        let answers = services.iter().flat_map(|(_, service)| service.answers.iter());
+        let pooled: HashSet<_> =
+            answers.filter(|(_, it)| it.pool.is_some()).map(|(region, _)| &region.value).collect();
         for (name, region) in regions.0 {
             let Some(id) = self.regions.id(&name) else { continue };
             let errors_before = self.diagnostics.errors();
             self.regions[id].layers = self.layers(None, id, region.layers);
             // If a check had an error, a warning about missing checks would be misleading.
             if self.diagnostics.errors() == errors_before
+                && !pooled.contains(&name.value)
                 && !self.regions[id].layers.values().any(|layer| !layer.votes.is_empty())
             {
                 self.diagnostics

@@ -33,6 +33,8 @@ impl Binder<'_> {
             return;
         }
         for (name, pool) in std::mem::take(&mut self.unused_pools) {
+            self.pool_weights(&pool.addresses);
+            read::<spec::Check>(&pool.check, self.diagnostics);
             self.diagnostics
                 .warn(&pool.place, format!("no service uses the pool `{name}`, so it is not checked"))
                 .help(format!("write `answers: {{REGION: {{pool: {name}}}}}`"));
@@ -116,6 +118,9 @@ impl Binder<'_> {
         for (Placed { value: text, place }, weight) in written {
             let (what, fix) = match text.parse::<IpAddr>() {
                 Err(_) => (format!("`{text}` is not an IP address"), "write it without a port or brackets"),
+                Ok(address) if address.is_unspecified() || address.is_multicast() => {
+                    (format!("clients cannot connect to {text}"), "write the address of a server")
+                }
                 Ok(_) if !(1..=WEIGHT_MAX).contains(&weight) => (
                     format!("the weight of {text} is not between 1 and {WEIGHT_MAX}"),
                     "to take an address out of service, remove or drain it",
@@ -169,7 +174,9 @@ impl Binder<'_> {
         match &mut check.kind {
             CheckKind::Http(HttpCheck { url, connect, .. })
             | CheckKind::Grpc(GrpcCheck { url, connect, .. }) => {
-                let is_addressed = url.as_str().contains(&address.to_string()) && has_address;
+                let is_addressed =
+                    url.host_str().is_some_and(|host| host.trim_matches(['[', ']']).parse() == Ok(address))
+                        && has_address;
                 if connect.is_none() && !is_addressed {
                     *connect =
                         url.port_or_known_default().map(|port| HostPort { host: address.to_string(), port });

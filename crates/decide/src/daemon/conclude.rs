@@ -134,7 +134,10 @@ impl Daemon {
         }
         for (id, members) in turns.pools {
             let pool = config.pools.name(id).to_string();
-            self.storage.keep_pool(&self.senses, &pool);
+            self.storage.keep_pool(&config, &self.senses, &pool);
+            if members.is_empty() {
+                continue;
+            }
             self.events.push(Event::Pool {
                 pool,
                 description: self.senses.describe_pool_change(&config, id, &members),

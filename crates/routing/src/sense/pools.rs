@@ -1,46 +1,56 @@
 //! Tracks the health of the addresses in pools, across restarts and reloads.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use pointsman_base::{IdSet, Named, PoolId};
-use pointsman_config::{Config, PoolMember};
+use pointsman_base::{IdSet, PoolId};
+use pointsman_config::{Config, Pool, PoolMember};
 use pointsman_region::PoolHealth;
 
 use super::HealthTracker;
 
+type Verdicts = BTreeMap<IpAddr, bool>;
+
 impl HealthTracker {
-    /// Resumes from the failed addresses that an earlier process has stored for each pool.
-    pub fn restore_pools(&mut self, config: &Config, failed: impl Fn(&str) -> Option<BTreeSet<IpAddr>>) {
-        self.pools = config
-            .pools
-            .map(|id, _| PoolHealth::with_failed(failed(config.pools.name(id)).unwrap_or_default()));
-        self.presume_pools(config);
+    /// Resumes from the [verdicts](Self::pool_verdicts) that an earlier process has stored for each pool.
+    pub fn restore_pools(&mut self, config: &Config, stored: impl Fn(&str) -> Option<Verdicts>) {
+        for (id, pool) in config.pools.iter() {
+            self.resume_pool(pool, &stored(config.pools.name(id)).unwrap_or_default());
+        }
     }
 
-    /// The health of the pools of a new configuration. A renamed pool inherits from the pools that are gone.
-    pub(super) fn pools_under(&self, old: &Config, new: &Config) -> Named<PoolId, PoolHealth> {
-        let gone = old.pools.ids().filter(|id| new.pools.id(old.pools.name(*id)).is_none());
-        let inherited: BTreeSet<IpAddr> = gone.flat_map(|id| &self.pools[id].failed).copied().collect();
-        new.pools.map(|id, pool| {
-            let addresses = pool.members.iter().map(|member| member.address);
-            let Some(before) = old.pools.id(new.pools.name(id)) else {
-                return PoolHealth::with_failed(addresses.filter(|it| inherited.contains(it)).collect());
+    /// Takes over the verdicts under an earlier configuration. A renamed pool inherits from the pools that are gone.
+    pub(super) fn inherit_pools(&mut self, new: &Config, before: &Self, old: &Config) {
+        let gone = old.pools.values().filter(|pool| new.pools.id(old.pools.name(pool.id)).is_none());
+        let inherited = gone.flat_map(|pool| before.pool_verdicts(pool)).collect();
+        for (id, pool) in new.pools.iter() {
+            let own = old.pools.get(new.pools.name(id)).map(|pool| before.pool_verdicts(pool));
+            self.resume_pool(pool, own.as_ref().unwrap_or(&inherited));
+        }
+    }
+
+    /// Whether each address of a pool passes, apart from the untested ones.
+    pub fn pool_verdicts(&self, pool: &Pool) -> Verdicts {
+        let PoolHealth { failed, untested, .. } = &self.pools[pool.id];
+        let tested = pool.members.iter().map(|member| member.address).filter(|it| !untested.contains(it));
+        tested.map(|address| (address, !failed.contains(&address))).collect()
+    }
+
+    /// As for regions, one result counts no more than it did before. For a new address, the first result decides.
+    fn resume_pool(&mut self, pool: &Pool, verdicts: &Verdicts) {
+        // In a new pool, the first address to pass would otherwise get all clients.
+        if !pool.members.iter().any(|member| verdicts.contains_key(&member.address)) {
+            return;
+        }
+        let health = &mut self.pools[pool.id];
+        for &PoolMember { address, check, .. } in &pool.members {
+            let Some(&passes) = verdicts.get(&address) else {
+                health.untested.insert(address);
+                continue;
             };
-            let mut health = self.pools[before].clone();
-            health.failed.retain(|it| pool.has(*it));
-            health.untested.extend(addresses.filter(|it| !old.pools[before].has(*it)));
-            health
-        })
-    }
-
-    /// As for regions, one result after a restart counts no more than before it.
-    pub(super) fn presume_pools(&mut self, config: &Config) {
-        for (pool, health) in config.pools.values().zip(self.pools.values()) {
-            for PoolMember { address, check, .. } in &pool.members {
-                if !self.checks[*check].window().seen() && !health.untested.contains(address) {
-                    self.checks[*check].presume(!health.failed.contains(address));
-                }
+            health.failed.extend((!passes).then_some(address));
+            if !self.checks[check].window().seen() {
+                self.checks[check].presume(passes);
             }
         }
     }
@@ -49,9 +59,10 @@ impl HealthTracker {
         let stale: IdSet<PoolId> =
             std::mem::take(&mut self.sampled).iter().filter_map(|id| config.checks[id].pool).collect();
         let is_blind = self.self_check.blind().is_some();
-        let changes =
-            stale.iter().map(|id| (id, self.pools[id].update(&config.pools[id], &self.checks, is_blind)));
-        changes.filter(|(_, members)| !members.is_empty()).collect()
+        stale
+            .iter()
+            .filter_map(|id| Some((id, self.pools[id].update(&config.pools[id], &self.checks, is_blind)?)))
+            .collect()
     }
 
     /// The addresses of a pool that have changed, and how many pass now.
