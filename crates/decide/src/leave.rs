@@ -49,7 +49,7 @@ impl Situation<'_> {
         self.names_of(&self.staying(region))
     }
 
-    /// See [`Daemon::ways_out`].
+    /// The orders that move what a drain leaves in a region, or why none can.
     pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
         let mut staying = self.staying(region);

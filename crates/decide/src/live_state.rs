@@ -18,7 +18,7 @@ use crate::situation::Situation;
 /// What a simulation needs in order to continue from a running daemon. It has no secrets.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct LiveState {
-    /// See [`Setup::fingerprint`].
+    /// See [`Setup::fingerprint`](crate::Setup::fingerprint).
     pub fingerprint: String,
     /// When it was taken.
     pub at: Timestamp,

@@ -57,7 +57,7 @@ pub(crate) struct Notices {
     /// Messages that are not about an execution, such as a blocked trigger. The key is the subject and its state. The
     /// value is the text, and whether the incident is resolved.
     messages: BTreeMap<(String, String), (String, bool)>,
-    /// Those of them that are stored; see `Daemon::announce`.
+    /// Those of them that are stored; see `Self::announce`.
     announced: BTreeSet<String>,
     /// Executions or messages have changed since the pending notifications were last computed.
     pub(super) stale: bool,

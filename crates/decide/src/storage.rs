@@ -86,7 +86,7 @@ impl Storage {
         self.outbox.given_up()
     }
 
-    /// Stands for everything that has happened so far; see [`Daemon::has_journaled`].
+    /// Stands for everything that has happened so far; see [`Self::has_journaled`].
     pub fn journal_ticket(&self) -> u64 {
         self.outbox.ticket()
     }

@@ -196,7 +196,14 @@ impl WhatIf {
                     None => region.clone(),
                 });
             let real = each.collect::<Vec<_>>().join(" + ");
-            let (other, near) = output.split_once(", for some clients ").unwrap_or((output, output));
+            let (regions, addresses) = output.split_once(" (").unwrap_or((output, ""));
+            let count = || crate::pools::answered(&site.daemon, site.id(service).unwrap()).len();
+            verdict.check(
+                Rule::WhatIf,
+                addresses.is_empty() || addresses.starts_with(&format!("{} of", count())),
+                || format!("{service:?} has {} addresses, and what-if says {output}", count()),
+            );
+            let (other, near) = regions.split_once(", for some clients ").unwrap_or((regions, regions));
             let own = if clients == Clients::Near { near } else { other };
             let agrees = own == real || (real.is_empty() && ["SERVFAIL", "no records"].contains(&own));
             verdict.check(Rule::WhatIf, agrees, || {

@@ -2,7 +2,7 @@
 //!
 //! `flows` derives from the policies where clients can go, `spill` turns load into the portion of clients that each
 //! region keeps, `round` decides when, and `sharing` makes sites agree on it. `forecast` adds up the load after a loss,
-//! and `daemon` connects them with the rest of the state. Load only ever changes portions and refuses orders; it never
+//! and `rebalance` connects them with the rest of the state. Load only ever changes portions and refuses orders; it never
 //! changes health and never starts a workflow.
 
 mod balancer;
