@@ -79,14 +79,14 @@ lint-page:
 	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
 	cd crates/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
-# Checks the formatting, the lints and the types of the release scripts.
+# Checks the formatting, the lints and the types of the Python scripts.
 LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
 lint-python:
 	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
 	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0
-	$(LINTERS)/bin/ruff format --no-cache --check deploy/release
-	$(LINTERS)/bin/ruff check --no-cache deploy/release
-	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict deploy/release
+	$(LINTERS)/bin/ruff format --no-cache --check deploy/release tests/cloudnative-pg
+	$(LINTERS)/bin/ruff check --no-cache deploy/release tests/cloudnative-pg
+	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict deploy/release tests/cloudnative-pg
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh

@@ -59,6 +59,17 @@ build_go otelcol . "" cp "$here/otel/go.mod" "$here/otel/main.go" .
 # A client of dynamic updates that keeps a zone like a Kubernetes cluster.
 dns=sigs.k8s.io/external-dns
 build_go external-dns "$dns" "" sh -c "go mod init pointsman.tests/external-dns && go get $dns@v0.20.0"
+# CloudNativePG's operator and its definitions. It is not optimised, so that it builds sooner.
+operator=$cache/cloudnative-pg
+if [ ! -x "$operator/manager" ]; then
+    echo "tests: building CloudNativePG; this takes some minutes"
+    module=github.com/cloudnative-pg/cloudnative-pg@v1.30.2
+    (
+        go mod download $module && cd "$(go env GOMODCACHE)/$module" &&
+            install -D -m 644 -t "$operator/definitions" config/crd/bases/*.yaml &&
+            CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o "$operator/manager" ./cmd/manager
+    ) || echo "tests: CloudNativePG could not be built with Go; its tests will fail"
+fi
 # conda PREFIX PACKAGE…
 conda() {
     prefix=$1

@@ -31,6 +31,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 fn options(password: Option<SecretRef>) -> PostgresOptions {
     PostgresOptions {
         without_synchronous_standby: Default::default(),
+        provider: None,
+        ignore_operator: false,
         password,
         ca: None,
         identity: None,

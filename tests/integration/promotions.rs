@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_testbed::database::run;
+use pointsman_testbed::database::{Report, run, run_with_operator};
 
 use pointsman_test_support::seeds;
 
@@ -70,6 +70,15 @@ const EXPECTED: &[&str] = &[
 
 #[test]
 fn no_commit_is_lost_unannounced() {
+    play(run);
+}
+
+#[test]
+fn no_commit_is_lost_under_an_operator() {
+    play(run_with_operator);
+}
+
+fn play(run: fn(u64, bool) -> Report) {
     let (mut reached, mut failed) = (BTreeMap::<&str, u64>::new(), Vec::new());
     let count = seeds(SEEDS).count();
     for seed in seeds(SEEDS) {
@@ -90,7 +99,26 @@ fn no_commit_is_lost_unannounced() {
 
 #[test]
 fn the_model_reaches_every_situation() {
-    let mut missed = EXPECTED.to_vec();
+    reaches(run, EXPECTED);
+    reaches(
+        run_with_operator,
+        &[
+            "operator: promoted with a token",
+            "operator: forced",
+            "operator: cluster fenced",
+            "operator: repointed",
+            "verdict: wait for the operator",
+            "hazard: without demotion",
+            "commits counted",
+            "role given back",
+            "alert: two writers",
+            "an ordinary failure promotes unattended",
+        ],
+    );
+}
+
+fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
+    let mut missed = expected.to_vec();
     for seed in 1..=SEEDS.into() {
         let report = run(seed, false);
         assert_eq!(report.violation, None, "seed {seed}");

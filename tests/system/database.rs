@@ -72,6 +72,8 @@ pub(crate) fn bare_op(
         mysql: None,
         redis: false,
         sentinels: None,
+        provider: None,
+        ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Ask,
         maximum_lag: MaximumLag::default(),

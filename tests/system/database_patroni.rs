@@ -60,6 +60,8 @@ impl Regions {
             mysql: None,
             redis: false,
             sentinels: None,
+            provider: None,
+            ignore_operator: false,
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
             maximum_lag: MaximumLag::default(),

@@ -209,6 +209,8 @@ mod tests {
     fn a_name_that_was_pointed_at_the_new_writer() {
         let options = PostgresOptions {
             without_synchronous_standby: Default::default(),
+            provider: None,
+            ignore_operator: false,
             password: None,
             ca: None,
             identity: None,

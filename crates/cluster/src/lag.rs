@@ -249,6 +249,8 @@ mod tests {
     fn the_best_server_of_a_region_counts() {
         let options = PostgresOptions {
             without_synchronous_standby: Default::default(),
+            provider: None,
+            ignore_operator: false,
             password: None,
             ca: None,
             identity: None,

@@ -4,6 +4,7 @@ use pointsman_workflow::Retry;
 
 use super::demote::{self, is_target};
 use super::history::{Surplus, surplus};
+use super::provider;
 use super::request::Case;
 use super::snapshot::{Reachable, Role, ServerId, State};
 use super::verdict::{Awaited, How, Plan, Verdict};
@@ -12,6 +13,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<Verdict, Verdict> {
     let candidate @ (id, state) = case.candidate()?;
     let name = case.name(id);
     idle(case, candidate)?;
+    provider::settled(case, candidate)?;
     if state.role == Role::Writer {
         return promoted(case, candidate);
     }
@@ -56,6 +58,7 @@ pub(super) fn promoted(case: Case<'_>, writer @ (id, state): Reachable<'_>) -> R
             follows(case, other, writer)?;
             demote::rejoin(case, other, Some(writer), &mut plan);
         }
+        provider::Transfer::owe_fences(case, &mut plan);
     }
     Ok(Verdict::Already(plan.into()))
 }

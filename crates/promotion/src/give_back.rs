@@ -1,6 +1,7 @@
 //! Decides whether applications may write at the old writer again, after a promotion that did not happen.
 
 use super::history::{Surplus, by_history, by_promotion, surplus};
+use super::provider;
 use super::request::{Case, Request};
 use super::snapshot::{Reachable, Role, ServerId, Snapshot};
 
@@ -33,6 +34,9 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
     let mut fenced = fenced
         .filter(|(id, state)| state.record.as_ref().is_some_and(|fence| fence.region == case.region(*id)));
     let (id, writer) = fenced.next().ok_or("this execution has not fenced the current writer")?;
+    if case.declaration(id).is_some_and(|own| !own.is_primary()) {
+        return Err(format!("{} is being demoted", case.name(id)));
+    }
     for (other, state) in case.others(id) {
         let name = case.name(other);
         if state.role == Role::Writer
@@ -41,7 +45,7 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
         {
             return Err(format!("{name} was promoted"));
         }
-        if state.chosen && !state.is_primary() {
+        if (state.chosen || provider::may_be_promoted(case, other)) && !state.is_primary() {
             return Err(format!("{name} was asked to become the writer"));
         }
         let is_beyond = by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;

@@ -16,6 +16,7 @@
 
 mod bars;
 mod confirm;
+mod declaration;
 mod demote;
 mod durability;
 mod fit;
@@ -28,6 +29,7 @@ mod members;
 mod overwritten;
 pub mod patroni_rejoin;
 mod promote;
+pub mod provider;
 mod question;
 mod describe;
 mod ready;
@@ -46,6 +48,7 @@ mod unseen;
 mod verdict;
 
 pub use bars::{BarPlan, ObservedServer, OpenPromotion, WriterHistory};
+pub use declaration::{Change, Declaration, DemotionToken};
 pub use durability::{awaited_standby, hang};
 pub use fit::{Limit, Memory, Profile, cannot_follow};
 pub use give_back::{give_back, may_resume, shut_out};
@@ -83,9 +86,9 @@ fn decide(case: Case<'_>) -> Result<Verdict, Verdict> {
         }
         _ if op.spanning_patroni().is_some() => switchover::assess(case),
         (DatabaseRole::Writer, Act::Apply) => promote::assess(case),
-        (DatabaseRole::Reader, Act::Apply) => demote::assess(case),
+        (DatabaseRole::Reader, Act::Apply) => provider::reader(case, demote::assess(case)),
         (DatabaseRole::Writer, Act::Observe) => confirm::writer(case),
-        (DatabaseRole::Reader, Act::Observe) => confirm::reader(case),
+        (DatabaseRole::Reader, Act::Observe) => provider::reader(case, confirm::reader(case)),
     }
 }
 

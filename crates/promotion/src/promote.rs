@@ -13,6 +13,7 @@ use pointsman_workflow::{DatabaseOp, Hazard, Retry};
 use super::durability::Forecast;
 use super::estimate::{Estimate, estimate};
 use super::history::{Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus};
+use super::provider::Transfer;
 use super::question::{self, Prospect};
 use super::request::{Case, Request, none_of};
 use super::snapshot::{Concern, Defect, Log, Reachable, Role, ServerId, State};
@@ -28,6 +29,7 @@ struct Lineup<'a> {
     source: Option<Reachable<'a>>,
     /// Servers with commits that the candidate lacks and will not get.
     ahead: Vec<(Reachable<'a>, Surplus)>,
+    transfer: Transfer<'a>,
 }
 
 /// How a server's history relates to the candidate's.
@@ -82,20 +84,23 @@ pub(super) fn assess(case: Case<'_>) -> Result<Verdict, Verdict> {
     hazards.extend(
         unfit.iter().map(|it| Hazard::Unfit { server: server.clone(), setting: it.setting.to_owned() }),
     );
+    let escalation = lineup.transfer.escalation();
+    hazards.extend(escalation.is_some().then_some(Hazard::WithoutDemotion));
     if case.needs_approval(&hazards) {
         // The question mentions connected standbys, so an approval also ends the wait for them.
         hazards.extend((!unseen.connected.is_empty()).then_some(Hazard::StillConnected));
         hazards.sort();
         hazards.dedup();
         return Err(Verdict::Ask {
-            question: question::promotion(
-                case,
-                candidate,
-                &unseen,
-                &lineup.ahead,
-                (&forecast, &unfit),
-                |other| prospect(case, other),
-            ),
+            question: escalation.unwrap_or_default()
+                + &question::promotion(
+                    case,
+                    candidate,
+                    &unseen,
+                    &lineup.ahead,
+                    (&forecast, &unfit),
+                    |other| prospect(case, other),
+                ),
             hazards,
         });
     }
@@ -185,7 +190,7 @@ impl<'a> Lineup<'a> {
         let peers =
             case.others(id).filter(|(_, state)| state.is_primary() && relation(state, own) == Relation::Peer);
         let source = newest(peers).filter(|_| !own.is_primary());
-        let mut lineup = Self { case, candidate, source, ahead: Vec::new() };
+        let mut lineup = Self { case, candidate, source, ahead: Vec::new(), transfer: Transfer::NotNeeded };
         if let Some((writer, _)) = source.filter(|(writer, _)| case.is_own(*writer)) {
             let why = format!(
                 "{} is the writer, and this execution was planned with another server there: cancel it, and run the \
@@ -201,6 +206,7 @@ impl<'a> Lineup<'a> {
             };
             lineup.ahead.extend(surplus.map(|surplus| (server, surplus)));
         }
+        lineup.transfer = Transfer::of(case, candidate, lineup.handover().map(|(id, _)| id))?;
         Ok(lineup)
     }
 
@@ -328,7 +334,11 @@ impl<'a> Lineup<'a> {
     fn unseen(&self) -> Result<UnreachableRisks<'a>, Verdict> {
         let (case, own) = (self.case, self.candidate.1);
         let source = self.source.map(|(_, source)| source);
-        if self.is_completed() || self.writer().is_some() || (case.all_answer() && own.role == Role::Writer) {
+        if self.is_completed()
+            || self.writer().is_some()
+            || self.transfer.is_handed_over(case, own)
+            || (case.all_answer() && own.role == Role::Writer)
+        {
             return Ok(UnreachableRisks::default());
         }
         if !case.all_answer() {
@@ -474,6 +484,10 @@ impl<'a> Lineup<'a> {
             return Ok(Verdict::Go(plan.into()));
         }
 
+        if matches!(self.transfer, Transfer::SwitchOver(..)) {
+            plan.steps = vec![self.transfer.step(id), Step::Recheck];
+            return Ok(Verdict::Go(plan.into()));
+        }
         let is_new = !self.is_completed() || !self.ahead.is_empty();
         let retiring = self.retiring();
         if own.role != Role::Writer {
@@ -481,7 +495,7 @@ impl<'a> Lineup<'a> {
         }
         if !own.is_primary() {
             plan.steps.push(Step::Replay(id));
-            plan.steps.extend(retiring.map(Step::Retire).into_iter().chain([Step::Promote]));
+            plan.steps.extend(retiring.map(Step::Retire).into_iter().chain([self.transfer.step(id)]));
         }
         let number =
             1 + case.snapshot.reachable().map(|(_, state)| state.timeline()).max().unwrap_or_default();
@@ -512,6 +526,7 @@ impl<'a> Lineup<'a> {
                 demote::rejoin(case, (other, state), self.source.or(Some(self.candidate)), &mut plan);
             }
         }
+        Transfer::owe_fences(case, &mut plan);
         let new = case.name(id);
         let accepted =
             self.ahead.iter().map(|(server, surplus)| describe::more(case, *server, *surplus, &new));
@@ -548,6 +563,7 @@ impl<'a> Lineup<'a> {
         }));
         steps.extend(pending.map(Step::Replay));
         steps.extend(unseen.guard_steps(case));
+        steps.extend(unseen.suspects.iter().filter_map(|suspect| case.provider_fence(*suspect, Some(id))));
         steps
     }
 
@@ -557,6 +573,7 @@ impl<'a> Lineup<'a> {
         match own.record.as_ref() {
             Some(record) if self.is_completed() && record.key == self.case.request.key => How::Earlier,
             _ if self.ahead.is_empty() && self.writer().is_some_and(is_proven) => How::Handover,
+            _ if self.ahead.is_empty() && self.transfer.is_handed_over(self.case, own) => How::Handover,
             _ if own.is_primary() => How::Unchanged,
             _ => How::Takeover,
         }

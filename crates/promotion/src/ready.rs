@@ -107,6 +107,10 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
     for server in snapshot.reachable() {
         found.refusals(case.defects(server, &[Concern::Note]), false, None);
     }
+    for id in 0..snapshot.declarations.len() {
+        let notes = case.declaration(id).into_iter().flat_map(|it| &it.notes);
+        notes.for_each(|note| found.add(Finding::advice(format!("{}: {note}", case.name(id)))));
+    }
     if let Some(what) = left_standbys(case, writer) {
         found.add(Finding::advice(what));
     }
@@ -186,6 +190,7 @@ fn without_region(case: Case<'_>, own @ (id, state): Reachable<'_>, lost: &str) 
 fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
     let (op, (writer, _)) = (case.op(), writer?);
     let is_repointed = op.spanning_patroni().is_some()
+        || op.provider.is_some()
         || op.redis
         || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
     let direct = case.others(writer).filter(|(_, state)| {

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, Retry, Statement};
 
+use super::declaration::{Change, Declaration};
 use super::record::Record;
 use super::snapshot::{Absence, Concern, Defect, Reachable, Role, ServerId, Snapshot, State};
 use super::verdict::{Refusal, Step, Verdict};
@@ -209,5 +210,28 @@ impl Case<'_> {
         let undisputed = self.all_answer()
             || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
         undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
+    }
+}
+
+impl<'a> Case<'a> {
+    /// What the provider declares for a server, if that is known.
+    pub fn declaration(self, id: ServerId) -> Option<&'a Declaration> {
+        self.snapshot.declarations.get(id)?.as_ref().ok()
+    }
+
+    /// That declaration, or why it cannot be changed.
+    pub fn changeable(self, id: ServerId) -> Result<&'a Declaration, String> {
+        let declared = self.snapshot.declarations.get(id).ok_or("the provider was not asked")?.as_ref()?;
+        declared.unchangeable.clone().map_or(Ok(declared), Err)
+    }
+
+    /// The step that has the provider fence a server, if that is needed and possible.
+    pub fn provider_fence(self, id: ServerId, writer: Option<ServerId>) -> Option<Step> {
+        let own = self.changeable(id).ok().filter(|own| own.is_primary())?;
+        // Any other name fences the server, so the writer's API need not answer.
+        let successor = writer.and_then(|writer| self.declaration(writer)).map(|it| &it.name);
+        let name =
+            own.peers.iter().filter(|peer| **peer != own.name).max_by_key(|peer| Some(*peer) == successor)?;
+        Some(Step::Provider(id, Change::Fence(name.clone())))
     }
 }

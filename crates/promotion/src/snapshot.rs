@@ -6,6 +6,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, Offsets};
 use pointsman_workflow::{Retry, TookOver};
 
+use super::declaration::Declaration;
 use super::fit::Profile;
 use super::members::Members;
 use super::record::{Record, Stage};
@@ -25,6 +26,8 @@ pub struct Snapshot {
     pub leaderless: Vec<(ServerId, Absence)>,
     /// One Patroni cluster over all regions: its members, or why Patroni does not list them.
     pub members: Option<Result<Members, String>>,
+    /// Under a provider: what it declares for each server, or why that is unknown. Otherwise empty.
+    pub declarations: Vec<Result<Declaration, String>>,
     /// When it was taken.
     pub at: Timestamp,
 }
@@ -216,7 +219,7 @@ impl Defect {
 impl Snapshot {
     /// A snapshot of servers that Patroni does not run.
     pub fn new(servers: Vec<Server>, at: Timestamp) -> Self {
-        Self { servers, leaderless: Vec::new(), members: None, at }
+        Self { servers, leaderless: Vec::new(), members: None, declarations: Vec::new(), at }
     }
 
     /// The state of a server, if it answers.

@@ -47,6 +47,8 @@ fn op(regions: &str) -> DatabaseOp {
         mysql: None,
         redis: false,
         sentinels: None,
+        provider: None,
+        ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Promote,
         maximum_lag: MaximumLag::default(),

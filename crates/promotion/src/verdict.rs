@@ -5,6 +5,7 @@ use std::time::Duration;
 use pointsman_base::Token;
 use pointsman_workflow::{Hazard, Lowered, Retry, Statement, TookOver};
 
+use super::declaration::Change;
 use super::loss::Loss;
 use super::snapshot::ServerId;
 
@@ -49,6 +50,9 @@ pub enum Awaited {
     Disconnect(Duration),
     /// Patroni must choose or promote a leader.
     Patroni,
+    /// A provider must finish a change. After the timeout, the attempt is assessed again with
+    /// [`super::Request::patient`] unset.
+    Provider,
     /// An earlier attempt may still take effect.
     EarlierAttempt,
 }
@@ -95,6 +99,8 @@ pub enum Step {
         /// Patroni's names of the leader and of the new writer.
         names: (String, String),
     },
+    /// Ask the provider to change a server's role. If a [`Change::Fence`] fails, the plan continues.
+    Provider(ServerId, Change),
     /// Observe all servers and assess them again.
     Recheck,
     /// Make the fenced writer unable to start as a primary, shut it down, and let the new writer replay its last record.

@@ -52,6 +52,8 @@ pub enum Hazard {
     },
     /// The new writer acknowledges commits without the synchronous standby that its settings ask for.
     LowersDurability,
+    /// A planned move continues although the provider has not confirmed that the old writer is demoted.
+    WithoutDemotion,
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -121,9 +123,11 @@ pub mod text {
             Hazard::Ahead { .. } => &[AHEAD],
             Hazard::Unfit { .. } => &[UNFIT],
             Hazard::LowersDurability => &[ALONE],
-            Hazard::Unfenced { .. } | Hazard::Bootstrap { .. } | Hazard::Discards { .. } | Hazard::Other => {
-                &[]
-            }
+            Hazard::Unfenced { .. }
+            | Hazard::Bootstrap { .. }
+            | Hazard::Discards { .. }
+            | Hazard::WithoutDemotion
+            | Hazard::Other => &[],
         }
     }
 
@@ -145,7 +149,7 @@ pub mod text {
                 question.contains(&format!(" at {member}?"))
                     && stopped.iter().all(|stopped| question.contains(stopped))
             }
-            Hazard::Discards { .. } | Hazard::Other => false,
+            Hazard::Discards { .. } | Hazard::WithoutDemotion | Hazard::Other => false,
             _ => phrases(hazard).iter().all(|phrase| question.contains(phrase)),
         }
     }

@@ -21,6 +21,9 @@ pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
     jitter: Jitter::Full,
 };
 
+/// The longest wait of an obligation that needs a provider's API. No probe reports the return of that API.
+const PROVIDER_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
 /// Whether a stage may be deferred as an obligation when its target cannot be reached.
 pub(super) fn deferrable(op: &Op) -> bool {
     op.database().is_some_and(|database| database.role == DatabaseRole::Reader)
@@ -141,7 +144,10 @@ pub(super) fn judge_owed(
     outcome: &Outcome,
     rng: &mut fastrand::Rng,
 ) -> Then {
-    let after = OBLIGATION_RETRY.wait(attempt, rng);
+    let mut after = OBLIGATION_RETRY.wait(attempt, rng);
+    if op.database().is_some_and(|op| op.provider.is_some()) {
+        after = after.min(PROVIDER_INTERVAL_MAX);
+    }
     match (outcome, recovery(op)) {
         (Outcome::Applied { .. }, _) => Then::Done,
         (Outcome::NotApplied { .. }, _) | (_, Recovery::Redo) => Then::Again { after },
@@ -180,6 +186,8 @@ mod tests {
             mysql: None,
             redis: false,
             sentinels: None,
+            provider: None,
+            ignore_operator: false,
             maximum_lag: Default::default(),
             writer_log: None,
             refusing: Vec::new(),

@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 mod afterwards;
+mod cloudnative_pg;
+mod operators;
 mod kept;
 mod losses;
 mod notes;

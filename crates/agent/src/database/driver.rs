@@ -1,5 +1,6 @@
 //! Performs one attempt: observes, asks the rules, and performs their steps, until there is an outcome.
 
+mod provided;
 mod undo;
 
 use std::time::Duration;
@@ -141,6 +142,9 @@ impl<'a, S: Server> Attempt<'a, S> {
                 self.report.found_shut(id, snapshot.state(id));
             }
             self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
+            // A demoted writer shows no fence, although applications are still shut out.
+            self.report.saw_all &=
+                op.provider.is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
         }
         self.converge().await
     }
@@ -164,6 +168,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. })
             && self.promotes()
             && !self.report.requested
+            && self.report.demoted.is_none()
             && !self.report.shut.is_empty()
     }
 
@@ -207,6 +212,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                         return Err(not_applied(why, Retry::After(left + Duration::from_secs(1))));
                     }
                 }
+                Awaited::Provider => self.await_provider(why).await?,
                 Awaited::Patroni | Awaited::EarlierAttempt => {
                     let was_patient = std::mem::replace(&mut self.patient, !settled.over());
                     if !waited(task.deadline.less(RESERVE)).await {
@@ -280,6 +286,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 self.survey.locked(*leader).await?;
                 patroni::switch_over(task, &task.op.nodes[*leader], names, &mut self.report.requested).await
             }
+            Step::Provider(id, change) => Box::pin(self.ask_provider(plan, *id, change)).await,
             Step::Recheck => {
                 self.observe(!plan.unfenced.is_empty() || task.op.spanning_patroni().is_some()).await
             }
@@ -287,9 +294,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 let id = writer()?;
                 pointsman_log::info!(region = region(&id), "promoting");
                 let cut = self.survey.locked(id).await?.promote(task, &mut self.report.requested).await?;
-                self.report.took_over(&cut);
-                self.report.fact = Some(fact(task, plan, Some(&cut)));
-                self.took_over = Some(cut);
+                self.promoted(plan, cut);
                 Ok(())
             }
             Step::Admit(admission) => self.admit(writer()?, plan, *admission).await,
@@ -299,6 +304,12 @@ impl<'a, S: Server> Attempt<'a, S> {
                 Ok(())
             }
         }
+    }
+
+    fn promoted(&mut self, plan: &Plan, cut: TookOver) {
+        self.report.took_over(&cut);
+        self.report.fact = Some(fact(self.task, plan, Some(&cut)));
+        self.took_over = Some(cut);
     }
 
     async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::CallResult<()> {
@@ -431,6 +442,9 @@ impl<'a, S: Server> Attempt<'a, S> {
         let writer =
             plan.writer.and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
         let Some((writer, state)) = writer.filter(|_| task.call.act == Act::Apply) else { return };
+        if task.op.provider.is_some() {
+            return Box::pin(self.repoint(id, writer)).await;
+        }
         let message = match self.survey.locked(id).await {
             Ok(session) => session.follow(task, (&task.op.nodes[writer], &state)).await,
             Err(outcome) => Some(outcome.kind_and_text().1.to_owned()),

@@ -13,9 +13,11 @@ mod hosts;
 mod mysql;
 mod patroni;
 mod postgres;
+mod provider;
 mod pulse;
 mod redis;
 mod rejoin;
+mod rejoin_provided;
 mod report;
 mod server;
 mod survey;
@@ -62,6 +64,9 @@ pub(super) async fn perform(agents: &Agents, call: &Call, op: &DatabaseOp, deadl
 pub(super) async fn rejoin(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
     match op.database.mysql {
         Some(_) => mysql::rejoin::perform(agents, call, op, deadline).await,
+        None if op.database.provider.is_some() => {
+            Box::pin(rejoin_provided::perform(agents, call, op, deadline)).await.unwrap_or_else(|ended| ended)
+        }
         None => postgres::rejoin::perform(agents, call, op, deadline).await,
     }
 }
@@ -70,6 +75,9 @@ pub(super) async fn rejoin(agents: &Agents, call: &Call, op: &RejoinOp, deadline
 pub(super) async fn rejoin_ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<Finding> {
     match op.database.mysql {
         Some(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
+        None if op.database.provider.is_some() => {
+            Box::pin(rejoin_provided::ready(agents, op, deadline)).await
+        }
         None => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Report<'a> {
     pub retired: Option<ServerId>,
     /// How its shutdown went.
     pub retirement: Option<String>,
+    /// The old writer, if its provider may have been asked to demote it.
+    pub demoted: Option<ServerId>,
     /// The regions that may not have the writer any more, and whether guards stop their servers.
     barred: BTreeMap<&'a str, bool>,
     /// Every server has answered, so `shut` is complete.
@@ -58,6 +60,7 @@ impl<'a> Report<'a> {
             fact: None,
             retired: None,
             retirement: None,
+            demoted: None,
             barred: BTreeMap::new(),
             saw_all: false,
             given_back: None,
@@ -74,7 +77,7 @@ impl<'a> Report<'a> {
         if op.patroni.is_some() { node.region.clone() } else { op.name_of(node) }
     }
 
-    fn output(&mut self, name: &str, value: &impl ToString) {
+    pub fn output(&mut self, name: &str, value: &impl ToString) {
         self.outputs.insert(name.to_owned(), value.to_string());
     }
 
@@ -210,6 +213,9 @@ impl<'a> Report<'a> {
                     text.insert(0, format!("{}: {}", self.name(id), absence.why));
                     Err(Outcome::Unreachable { reason: text.join("; "), shut: None })
                 }
+                None if !plan.unfenced.is_empty() => {
+                    Err(Outcome::Unreachable { reason: text.join("; "), shut: None })
+                }
                 None => Ok(self.applied(&text, Vec::new())),
             };
         };
@@ -227,6 +233,8 @@ impl<'a> Report<'a> {
             if self.barred.get(region.as_str()) == Some(&true) {
                 self.output(STOPPED_BY_GUARD, region);
                 text.push(format!("{name} does not answer ({why}), and its guard has stopped it"));
+            } else if op.provider.is_some() && absence.is_none() {
+                text.push(format!("the cluster in {name} has yet to be fenced"));
             } else {
                 text.push(format!("{name} could not be fenced: {why}"));
             }
@@ -334,7 +342,8 @@ impl<'a> Report<'a> {
             return lifted.then_some(Shut { lifted, ..nothing });
         };
         let region = Some(self.task.op.nodes[*id].region.clone());
-        Some(Shut { region, way_back: (self.unfence)(roles), ..nothing })
+        let way_back = if self.demoted.is_some() { String::new() } else { (self.unfence)(roles) };
+        Some(Shut { region, way_back, ..nothing })
     }
 
     /// Where applications can write, as far as this execution has changed that.
@@ -345,6 +354,12 @@ impl<'a> Report<'a> {
         }
         let span = self.without_writer().map(|span| show_span(Duration::from_secs(span.as_secs())));
         let span = span.map_or_else(String::new, |span| format!(" for {span}"));
+        if let Some(old) = self.demoted.map(|id| self.name(id)) {
+            return Some(format!(
+                "Applications are without a writer{span}: the demotion of {old} was requested. To give the role back, \
+                 cancel this execution, and run the workflow with `--to {old}`"
+            ));
+        }
         let kept = match &self.given_back {
             Some(Ok(given_back)) => {
                 return Some(format!("Applications were without a writer{span}: {given_back}"));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use pointsman_io::{Deadline, Failure};
 use pointsman_promotion::{Counted, Defect, Log, Notes, Profile, Record, State};
 use pointsman_workflow::{DatabaseNode, TookOver};
@@ -57,6 +58,16 @@ pub(super) trait Server: Sized {
 
     /// Ends a standby's replication, and returns what it had. `requested` is true while that may take effect.
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver>;
+
+    /// Like [`Server::promote`], but `request` asks a provider to do it.
+    async fn promote_by(
+        &mut self,
+        _task: Task<'_>,
+        _request: BoxFuture<'_, CallResult<()>>,
+        _requested: &mut bool,
+    ) -> CallResult<TookOver> {
+        Err(crate::not_applied("no provider runs this product", pointsman_workflow::Retry::Never))
+    }
 
     /// The current transactions of a primary whose promotion this attempt did not observe.
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver>;

@@ -12,6 +12,7 @@ use pointsman_workflow::Retry;
 
 use super::hosts::Hosts;
 use super::patroni::{self, Leadership};
+use super::provider;
 use super::pulse::Pulse;
 use super::server::{Depth, NoAnswer, Server};
 use super::task::Task;
@@ -76,6 +77,14 @@ impl<'a, S: Server> Survey<'a, S> {
     pub async fn reopen(&mut self, task: Task<'a>) {
         self.slots.clear();
         *self = Self { hosts: std::mem::take(&mut self.hosts), ..Self::open(task, |_| true).await };
+    }
+
+    /// Ends all sessions, which would delay a provider's restart of their servers. [`Self::retry`] opens them again.
+    pub fn close(&mut self) {
+        for slot in &mut self.slots {
+            slot.session = None;
+            slot.locked = false;
+        }
     }
 
     pub fn snapshot(&self) -> &Snapshot {
@@ -179,6 +188,7 @@ impl<'a, S: Server> Survey<'a, S> {
             return;
         }
         patroni::complete(task, &mut self.snapshot, depth).await;
+        self.snapshot.declarations = provider::observe(task, &self.snapshot).await;
         self.hosts.complete(task, &mut self.snapshot).await;
         let Snapshot { servers, leaderless, .. } = &mut self.snapshot;
         let silent = servers.iter_mut().enumerate().filter_map(|(id, server)| match server {

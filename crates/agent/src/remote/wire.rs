@@ -41,11 +41,14 @@ pub struct Order {
     pub op: Op,
 }
 
-/// Agents of earlier releases ignore `redis` in a `database` operation, and would take the servers for PostgreSQL. Such
+/// Agents of earlier releases ignore `redis` and `provider`, and would take the servers for plain PostgreSQL. Such
 /// an operation is therefore sent under a name that they refuse.
 pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
     match op {
         Op::Database(database) if database.redis => serializer.collect_map([("redis_database", database)]),
+        Op::Database(database) if database.provider.is_some() => {
+            serializer.collect_map([("provided_database", database)])
+        }
         other => other.serialize(serializer),
     }
 }

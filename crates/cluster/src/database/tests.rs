@@ -30,6 +30,8 @@ impl Bench {
         });
         let options = PostgresOptions {
             without_synchronous_standby: Default::default(),
+            provider: None,
+            ignore_operator: false,
             password: None,
             ca: None,
             identity: None,

@@ -154,6 +154,8 @@ impl Binder<'_> {
                 .help("leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`");
         }
         let options = PostgresOptions {
+            provider: self.cloudnative_pg(&frame, &own),
+            ignore_operator: own.ignore_operator,
             without_synchronous_standby: own
                 .without_synchronous_standby
                 .map(|key| key.value)

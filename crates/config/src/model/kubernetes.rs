@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{RegionId, SecretRef};
 
 /// A region's Kubernetes cluster, and what can be scaled in it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Kubernetes {
     /// Where the kubeconfig file is kept; `None`: the service account of the pod that the daemon runs in.
     pub kubeconfig: Option<SecretRef>,

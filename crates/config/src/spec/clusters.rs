@@ -183,6 +183,9 @@ pub struct Postgres {
     pub cert: Option<Placed<PathBuf>>,
     pub key: Option<Placed<PathBuf>>,
     pub patroni: Option<PatroniRest>,
+    pub cloudnative_pg: Option<Placed<Entries<Placed<String>>>>,
+    #[serde(default)]
+    pub ignore_operator: bool,
     #[serde(default)]
     pub unreachable_writer: UnreachableWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,

@@ -191,10 +191,10 @@ impl Database {
         // A server that has followed the successor and was then promoted by hand had no fence. Patroni also begins
         // timelines in a region that was replaced, so there only the agent can tell.
         let op = &self.scope.op;
-        let has_followed = |at: usize| match (op.mysql.is_some() || op.redis, &op.patroni) {
+        let has_followed = |at: usize| match (op.mysql.is_some() || op.redis, op.is_managed()) {
             (true, _) => Some(probed[at].progress.0) >= timeline,
-            (false, None) => Some(probed[at].progress.0) > timeline,
-            (false, Some(_)) => false,
+            (false, false) => Some(probed[at].progress.0) > timeline,
+            (false, true) => false,
         };
         let mut due: Vec<usize> =
             assessment.restore.iter().copied().filter(|at| !has_followed(*at)).collect();

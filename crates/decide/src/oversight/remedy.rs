@@ -248,7 +248,7 @@ impl Situation<'_> {
         let standby = database.having(NodeRole::Standby).filter(|at| !was_writer(at)).max_by_key(rank);
         let progress = |at: usize| database.probed()[at].progress;
         // Patroni begins timelines in each region, so that they cannot be compared.
-        let primaries = database.having(NodeRole::Fenced).filter(|_| database.scope.op.patroni.is_none());
+        let primaries = database.having(NodeRole::Fenced).filter(|_| !database.scope.op.is_managed());
         let newest =
             primaries.filter(|at| !self.engine.owes(database.region_of(*at))).max_by_key(|at| progress(*at));
         let stays_behind = |standby: usize, primary: usize| {

@@ -202,6 +202,23 @@ pub async fn patch(net: &Net, cluster: &Kubernetes, path: &str, change: &Value) 
     call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX)).await.map(drop)
 }
 
+/// Like [`patch`], within a deadline. With `try_only` the request is a dry run.
+///
+/// # Errors
+/// See [`ApiError`].
+pub async fn merge(
+    net: &Net,
+    cluster: &Kubernetes,
+    path: &str,
+    change: &Value,
+    try_only: bool,
+    deadline: Deadline,
+) -> Result<(), ApiError> {
+    let dry = if try_only { "&dryRun=All" } else { "" };
+    let path = format!("{path}?fieldManager={MANAGER}{dry}");
+    call(net, cluster, Call::with_body(Method::PATCH, &path, change), &mut contact(deadline)).await.map(drop)
+}
+
 /// Creates an object in a cluster.
 ///
 /// # Errors

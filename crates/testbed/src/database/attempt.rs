@@ -86,7 +86,7 @@ impl Attempt {
         self.act == Act::Apply && self.op.role == DatabaseRole::Writer
     }
 
-    fn request(&self) -> Request<'_> {
+    pub fn request(&self) -> Request<'_> {
         Request {
             op: &self.op,
             act: self.act,
@@ -160,7 +160,10 @@ impl Attempt {
                 Awaited::Disconnect(_) | Awaited::Patroni if waited >= PATIENCE => {
                     return Err(End::NotApplied);
                 }
-                Awaited::SignOfLife => self.patient = waited < PATIENCE,
+                Awaited::Provider if !self.patient => {
+                    return Err(if self.act == Act::Observe { End::Unknown } else { End::NotApplied });
+                }
+                Awaited::Provider | Awaited::SignOfLife => self.patient = waited < PATIENCE,
                 Awaited::EarlierAttempt => self.patient = false,
                 Awaited::Stream(_) | Awaited::Disconnect(_) | Awaited::Patroni => {}
             }
@@ -192,7 +195,8 @@ impl Attempt {
         let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
             true => {
                 // Every other server has an agent.
-                let can_retire = cluster.product == Product::Postgres && at % 2 == 1;
+                let can_retire =
+                    cluster.product == Product::Postgres && at % 2 == 1 && !cluster.has_operator();
                 Server::Answers(State {
                     profile: Profile { can_retire, ..Profile::default() },
                     ..cluster.state(at)
@@ -201,6 +205,7 @@ impl Attempt {
             false => cluster.absent(),
         });
         self.snapshot = Snapshot::new(servers.collect(), wall(cluster.now));
+        self.snapshot.declarations = cluster.declarations();
         self.compare_pulses(world);
         for (id, state) in &self.fenced {
             let at = self.server(*id);
@@ -308,6 +313,7 @@ fn kind(verdict: &Verdict) -> &'static str {
         Verdict::Wait { awaited: Awaited::Stream(_), .. } => "verdict: wait for a stream",
         Verdict::Wait { awaited: Awaited::SignOfLife, .. } => "verdict: wait for a sign of life",
         Verdict::Wait { awaited: Awaited::Disconnect(_), .. } => "verdict: wait for a disconnect",
+        Verdict::Wait { awaited: Awaited::Provider, .. } => "verdict: wait for the operator",
         Verdict::Wait { .. } => "verdict: wait for an earlier attempt",
         Verdict::Refuse(_) => "verdict: refuse",
         Verdict::Unreachable(_) => "verdict: unreachable",
@@ -323,6 +329,7 @@ fn hazard_kind(hazard: &Hazard) -> &'static str {
         Hazard::Loss { .. } => "hazard: loss",
         Hazard::UnknownLoss => "hazard: unknown loss",
         Hazard::Ahead { .. } => "hazard: ahead",
+        Hazard::WithoutDemotion => "hazard: without demotion",
         _ => "hazard: other",
     }
 }

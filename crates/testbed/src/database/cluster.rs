@@ -1,5 +1,7 @@
 //! The servers of one database, the network between them, and their guards.
 
+use pointsman_promotion::DemotionToken;
+
 use super::log::{Change, Entry, Product, SERVERS_MAX};
 use super::server::{Connection, Power, Server};
 
@@ -16,11 +18,33 @@ pub(super) struct Region {
     pub is_barred: bool,
 }
 
+/// The `Cluster` object of a server under CloudNativePG.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Object {
+    pub primary: usize,
+    pub source: usize,
+    /// Its API server does not answer, and its operator does nothing.
+    pub is_away: bool,
+    pub generation: u32,
+    pub is_demoting: bool,
+    pub demotion_token: Option<DemotionToken>,
+    pub promotion_token: Option<String>,
+}
+
+impl Object {
+    pub fn declare(&mut self, primary: usize, source: usize) {
+        *self =
+            Self { primary, source, generation: self.generation + 1, promotion_token: None, ..self.clone() };
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub product: Product,
     pub servers: Vec<Server>,
     pub regions: Vec<Region>,
+    /// Under an operator, one for each server, and each region has one server. Otherwise empty.
+    pub objects: Vec<Object>,
     pub has_guards: bool,
     /// MySQL: the configuration says `read_only = ON`.
     pub starts_read_only: bool,
@@ -50,10 +74,26 @@ impl Cluster {
             product,
             servers: servers.collect(),
             regions: vec![Region::default(); regions],
+            objects: Vec::new(),
             has_guards: rng.u32(..5) == 0 && product != Product::Valkey,
             starts_read_only: product == Product::Mysql || rng.bool(),
             now: 0,
             last_id: 0,
+        }
+    }
+
+    /// The same under CloudNativePG.
+    pub fn with_operator(rng: &mut fastrand::Rng) -> Self {
+        let regions = rng.usize(2..=3);
+        Self {
+            product: Product::Postgres,
+            servers: (0..regions)
+                .map(|at| Server::new(Product::Postgres, at, (at > 0).then_some(0)))
+                .collect(),
+            regions: vec![Region::default(); regions],
+            objects: vec![Object::default(); regions],
+            has_guards: false,
+            ..Self::new(rng)
         }
     }
 
@@ -131,12 +171,17 @@ impl Cluster {
                 Product::Valkey => self.load_append_only_file(at),
                 _ => server.is_read_only = self.starts_read_only || !server.is_primary(),
             }
+            self.follow_declaration(at);
             self.run_guards();
         }
     }
 
     /// Sets a server up to follow another one, and keeps its data.
     pub fn repoint(&mut self, at: usize, source: usize) {
+        if let Some(object) = self.objects.get_mut(at) {
+            object.declare(source, source);
+        }
+
         let server = &mut self.servers[at];
         (server.source, server.connection, server.forked_at) = (Some(source), None, None);
         (server.is_read_only, server.is_detached) = (true, false);
@@ -156,10 +201,11 @@ impl Cluster {
         self.run_guards();
         for at in self.all() {
             self.replicate(at);
+            self.reconcile(at);
         }
     }
 
-    fn replicate(&mut self, at: usize) {
+    pub fn replicate(&mut self, at: usize) {
         let Some(from) = self.servers[at].source.filter(|_| self.servers[at].is_running()) else { return };
         let is_accepted = self.are_linked(at, from)
             && self.servers[from].is_running()
@@ -195,6 +241,9 @@ impl std::fmt::Display for Cluster {
             let region = self.regions[server.region];
             write!(f, "\n          s{at} in r{}: {:?} {:?}", server.region, server.power, server.role())?;
             server.source.map_or(Ok(()), |source| write!(f, " of s{source}"))?;
+            if let Some(Object { primary, source, is_away, .. }) = self.objects.get(at) {
+                write!(f, ", declared: primary s{primary}, source s{source}, API away: {is_away}")?;
+            }
             for (is, what) in [
                 (server.connection.is_some(), "connected"),
                 (server.is_congested, "congested"),

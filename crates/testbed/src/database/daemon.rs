@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Token;
 use pointsman_cluster::WriterLog;
-use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
+use pointsman_config::{
+    DatabaseProvider, DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter,
+};
 use pointsman_workflow::{Act, ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp};
 
 use super::cluster::Cluster;
@@ -93,6 +95,10 @@ impl Daemon {
             mysql: has_gtids.then(|| Box::new(MysqlOp { replication })),
             redis: cluster.product == Product::Valkey,
             sentinels: None,
+            provider: cluster
+                .has_operator()
+                .then(|| Box::new(DatabaseProvider::CloudnativePg(BTreeMap::new()))),
+            ignore_operator: false,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {
                 UnreachableWriter::Ask

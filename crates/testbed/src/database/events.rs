@@ -160,6 +160,11 @@ impl World {
             }
             Fault::ManualPromotion | Fault::UndoneFence => {
                 if fault == Fault::ManualPromotion {
+                    // This is also what a GitOps controller does when it reverts a move.
+                    if let Some(object) = self.cluster.objects.get_mut(at) {
+                        object.declare(at, object.source);
+                    }
+
                     self.cluster.promote(at);
                 }
                 self.cluster.open(at);
@@ -168,6 +173,7 @@ impl World {
             Fault::PrivilegedWriter => {
                 server.privileged = Some(if rng.bool() { Privileged::Visible } else { Privileged::Fleeting });
             }
+            Fault::ApiAway => self.cluster.objects[at].is_away = true,
             Fault::DaemonCrash => self.daemon.crash(),
             Fault::Blackout => {
                 self.daemon.crash();
@@ -189,6 +195,9 @@ impl World {
         let server = &mut self.cluster.servers[at];
         (server.is_congested, server.is_paused, server.is_filtered) = (false, false, false);
         server.privileged = None;
+        if let Some(object) = self.cluster.objects.get_mut(at) {
+            object.is_away = false;
+        }
         let region = &mut self.cluster.regions[server.region];
         (region.is_hidden, region.is_isolated) = (false, false);
         self.cluster.start(at);

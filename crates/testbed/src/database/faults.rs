@@ -24,6 +24,8 @@ pub(super) enum Fault {
     Blackout,
     /// Roles are disarmed or automation is switched off, or the reverse.
     Switch,
+    /// The Kubernetes API of a region stops answering.
+    ApiAway,
 }
 
 /// The faults of one seed. Servers can always crash.

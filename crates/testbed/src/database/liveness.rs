@@ -62,7 +62,7 @@ impl World {
                 && !is_faulty
                 && (at == writer || is_replaced || follows)
         };
-        cluster.all().all(is_fine).then_some(writer)
+        (cluster.is_settled() && cluster.all().all(is_fine)).then_some(writer)
     }
 
     pub fn check_liveness(&mut self) {
@@ -81,8 +81,10 @@ impl World {
         let mut copy = self.copy("a planned move");
         let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
         if has_moved && self.cluster.product == Product::Postgres {
-            let disturbed = copy.disturb_rejoin(writer).unwrap_or_else(|| copy.clone());
-            self.judge(disturbed, true, "a rejoin is disturbed at every step");
+            if !self.cluster.has_operator() {
+                let disturbed = copy.disturb_rejoin(writer).unwrap_or_else(|| copy.clone());
+                self.judge(disturbed, true, "a rejoin is disturbed at every step");
+            }
             let mut copy = copy.clone();
             let follows = copy.rejoin(writer, target, false);
             self.judge(copy, follows, "the old writer rejoins without a question after a planned move");
@@ -187,6 +189,7 @@ impl World {
             self.judge(copy.clone(), has_recovered, "offered actions lead to one writer");
             if let ([writer], Product::Postgres | Product::Valkey) =
                 (&copy.cluster.writers()[..], self.cluster.product)
+                && !self.cluster.has_operator()
             {
                 let mut copy = copy.clone();
                 // Valkey's stage may advise to rejoin another region first.

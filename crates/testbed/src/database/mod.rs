@@ -7,6 +7,7 @@
 //! | `observe` | what agents and probes see of it |
 //! | `attempt`, `steps` | the agent: asks the rules and performs their steps, as `agent::database` does |
 //! | `rejoin` | the `role: standby` stages of PostgreSQL and Valkey, and what they must never do |
+//! | `operator`, `provided` | CloudNativePG, and the steps that change its objects |
 //! | `valkey` | replication IDs and resynchronisation |
 //! | `daemon` | executions, approvals, obligations, probes and crashes |
 //! | `events` | what a seed lets happen, also between two steps of an attempt |
@@ -34,6 +35,8 @@ mod faults;
 mod liveness;
 mod log;
 mod observe;
+mod operator;
+mod provided;
 mod rejoin;
 mod safety;
 mod server;
@@ -63,7 +66,15 @@ pub struct Report {
 
 /// Runs one seed. The result is the same with and without a story.
 pub fn run(seed: u64, with_story: bool) -> Report {
-    let mut world = World::new(seed, with_story);
+    play(World::new(seed, with_story, Cluster::new))
+}
+
+/// The same for PostgreSQL under CloudNativePG.
+pub fn run_with_operator(seed: u64, with_story: bool) -> Report {
+    play(World::new(seed, with_story, Cluster::with_operator))
+}
+
+fn play(mut world: World) -> Report {
     world.pass(2);
     for _ in 0..world.rng.u32(EVENTS) {
         world.next_event();
@@ -94,9 +105,9 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, with_story: bool) -> Self {
+    fn new(seed: u64, with_story: bool, cluster: fn(&mut fastrand::Rng) -> Cluster) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let cluster = Cluster::new(&mut rng);
+        let cluster = cluster(&mut rng);
         let mut world = Self {
             daemon: Daemon::new(&cluster, &mut rng),
             truth: Truth::default(),
@@ -109,6 +120,7 @@ impl World {
             story: with_story.then(Vec::new),
             reached: BTreeMap::new(),
         };
+        world.faults.extend(world.cluster.has_operator().then_some(faults::Fault::ApiAway));
         let (product, guards) = (world.cluster.product, world.cluster.has_guards);
         let (policy, lag) = (world.daemon.op.unreachable_writer, world.daemon.op.maximum_lag);
         trace!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");

@@ -297,6 +297,7 @@ impl Attempt {
                 continue;
             }
             let seen = self.sight.servers[at];
+            self.check_declaration(world, at);
             let has_rejoined = owed.is_some_and(|owed| Some(seen.promotion) >= owed.promotion);
             if has_rejoined || owed.is_some_and(|owed| owed.undone) {
                 world.truth.unfenced[at] &= !has_rejoined;

@@ -7,6 +7,7 @@ use pointsman_base::Token;
 use pointsman_cluster::{GtidSet, Offsets};
 use pointsman_promotion::{
     Admission, Counted, Log, Notes, Plan, Record, Role, Server, ServerId, Stage, State, Step, execution_of,
+    provider,
 };
 use pointsman_workflow::{Act, TookOver};
 
@@ -55,6 +56,7 @@ impl Attempt {
                 }
             }
             Step::Follow(server) => self.follow(world, plan, *server),
+            Step::Provider(id, change) => self.ask_operator(world, plan, *id, change)?,
             Step::Checkpoint(_) => {}
             Step::Retire(id) => self.retire(world, *id),
             Step::Switchover { .. } => return Err(End::NotApplied),
@@ -76,7 +78,7 @@ impl Attempt {
     }
 
     /// The server, if the session of the last snapshot is still open.
-    fn session(&self, world: &World, id: ServerId) -> Result<usize, End> {
+    pub fn session(&self, world: &World, id: ServerId) -> Result<usize, End> {
         let at = self.server(id);
         let seen = self.sight.servers[at];
         let is_open =
@@ -261,10 +263,13 @@ impl Attempt {
     }
 
     /// Repoints a MySQL server if a user for replication is configured. Otherwise the agent only gives advice.
-    fn follow(&self, world: &mut World, plan: &Plan, id: ServerId) {
+    fn follow(&mut self, world: &mut World, plan: &Plan, id: ServerId) {
         let (Some(writer), Ok(at), Act::Apply) = (plan.writer, self.session(world, id), self.act) else {
             return;
         };
+        if let Some(change) = provider::repointing(&self.snapshot, id, writer) {
+            let _ = self.ask_operator(world, plan, id, &change);
+        }
         if let Some(state) = self.snapshot.state(writer).filter(|_| self.op.redis) {
             return self.follow_if_contained(world, at, (self.server(writer), &state.log));
         }
@@ -281,7 +286,7 @@ impl Attempt {
 }
 
 /// The transactions that a server has now.
-fn cut(world: &World, at: usize) -> TookOver {
+pub(super) fn cut(world: &World, at: usize) -> TookOver {
     let applied = world.cluster.servers[at].applied();
     let snapshot = match world.cluster.product {
         Product::Postgres => applied.transactions.to_string(),

@@ -212,7 +212,7 @@ pub enum Op {
     /// Requests capacity in a region.
     Capacity(capacity::CapacityOp),
     /// Gives a database's writer role to a region, or takes it away.
-    #[serde(alias = "redis_database")]
+    #[serde(alias = "redis_database", alias = "provided_database")]
     Database(DatabaseOp),
     /// Sets the shares of traffic in the daemon's own table. Done by the daemon itself, not by an agent.
     Dial(dial::DialOp),

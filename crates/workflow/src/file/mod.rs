@@ -24,7 +24,7 @@ use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
 use pointsman_config::BlankKey;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{self, Key, Node, Value};
-use pointsman_config::{ClusterKind, Config, WorkflowUse};
+use pointsman_config::{ Config, WorkflowUse};
 
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};
@@ -358,8 +358,7 @@ impl Parser<'_> {
         let verify = stage.verify.as_ref();
         let verify = verify.and_then(|node| Some((reader.spec(Agent::Wait, Some(node), &node.place)?, node)));
         if let Some(name) = &stage.runs_on {
-            let is_of_one_host =
-                |cluster| !matches!(self.config.clusters[cluster].kind, ClusterKind::Redis(_));
+            let is_of_one_host = |cluster| !self.config.clusters[cluster].kind.rejoins_by_region();
             reader.runs_on(
                 name,
                 agent,

@@ -32,7 +32,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if task.call.attempt > 1 || servers.len() > 2 || !has_held_all_locks {
             task.deadline.sleep(SETTLES_WITHIN / 2).await.map_err(|Late| UNDO_TIMED_OUT)?;
         }
-        self.survey.refresh(if task.op.patroni.is_some() { Depth::Defects } else { Depth::State }).await;
+        self.survey.refresh(if task.op.is_managed() { Depth::Defects } else { Depth::State }).await;
         let id = promotion::give_back(self.survey.snapshot(), &self.request())?;
         if !servers.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());

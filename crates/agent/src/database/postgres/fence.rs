@@ -34,7 +34,7 @@ pub(super) struct Role {
 }
 
 /// The roles that a fence shuts out: the configured ones, or else all that can log in except superusers, replication
-/// roles and the role of this session; and those that an earlier fence has recorded.
+/// roles, CloudNativePG's own and the role of this session; and those that an earlier fence has recorded.
 pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlFailure> {
     const ROLES: &str = "
         SELECT rolname::text, rolcanlogin, EXISTS (SELECT FROM pg_stat_activity WHERE usename = rolname),
@@ -42,7 +42,7 @@ pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlF
           FROM pg_roles
          WHERE rolname = ANY ($1::text[] || $2::text[])
             OR (cardinality($1::text[]) = 0 AND rolcanlogin AND NOT rolsuper AND NOT rolreplication
-                AND rolname NOT IN (session_user, current_user))
+                AND rolname NOT IN (session_user, current_user, 'cnpg_metrics_exporter', 'cnpg_pooler_pgbouncer'))
          ORDER BY rolname";
     let recorded = fenced_roles(node, task).await?;
     let rows = node.session.query(ROLES, &[&task.op.application.roles, &recorded], task.statement()).await?;

@@ -32,6 +32,7 @@ pub(super) async fn defects(
         return Ok(vec![Defect::new(Concern::Access, what)]);
     }
     let mut defects = node.lacking(task).await?;
+    defects.extend(super::operators::interference(node, task).await?);
     if state.is_primary() {
         defects.extend(
             record::foreign_owner(node, task)

@@ -8,6 +8,7 @@ mod inspect;
 mod lock;
 mod node;
 mod notes;
+mod operators;
 mod profile;
 mod proof;
 mod record;
@@ -24,6 +25,8 @@ use tokio_postgres::error::SqlState;
 
 pub(super) use node::Node;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use pointsman_io::Deadline;
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Counted, Defect, Log, Profile, Record, Role, State, lsn};
@@ -128,7 +131,19 @@ impl Server for Node {
     }
 
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
-        takeover::promote(self, task, requested).await
+        let spec = self.spec.clone();
+        let patroni =
+            task.op.patroni.as_deref().map(|rest| super::patroni::promote(task, rest, &spec).boxed());
+        takeover::promote(self, task, patroni, requested).await
+    }
+
+    async fn promote_by(
+        &mut self,
+        task: Task<'_>,
+        request: BoxFuture<'_, CallResult<()>>,
+        requested: &mut bool,
+    ) -> CallResult<TookOver> {
+        takeover::promote(self, task, Some(request), requested).await
     }
 
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
@@ -156,6 +171,9 @@ impl Server for Node {
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
         if entry.notes.lowered.is_some() {
             durability::lower(self, task).await?;
+        }
+        if task.op.provider.is_some() {
+            operators::await_restart(self, task).await?;
         }
         takeover::prove(self, task, entry).await
     }

@@ -35,8 +35,8 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
             listed(&logical)
         ));
     }
-    // Patroni creates the slots of its members on each leader.
-    if !physical.is_empty() && task.op.patroni.is_none() {
+    // A manager creates the slots of its members on each leader.
+    if !physical.is_empty() && !task.op.is_managed() {
         note(format!(
             "physical replication slots stay behind on {name}: {}. Create them on the new writer",
             listed(&physical)

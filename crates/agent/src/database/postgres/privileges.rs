@@ -27,7 +27,8 @@ SELECT current_setting('server_version_num')::int AS version, rolsuper AS superu
            OR has_database_privilege(rolname, current_database(), 'CREATE')) AS writes_down,
        ARRAY(SELECT role.rolname::text FROM pg_roles AS role
               WHERE CASE WHEN cardinality($1::text[]) > 0 THEN role.rolname = ANY ($1::text[])
-                         ELSE role.rolcanlogin AND NOT role.rolreplication END
+                         ELSE role.rolcanlogin AND NOT role.rolreplication
+                          AND role.rolname NOT IN ('cnpg_metrics_exporter', 'cnpg_pooler_pgbouncer') END
                 AND role.oid <> me.oid AND NOT role.rolsuper
                 AND NOT pg_has_role(me.rolname, role.oid, 'MEMBER WITH ADMIN OPTION')
               ORDER BY 1) AS strangers
@@ -72,7 +73,7 @@ impl Node {
                 format!("ALTER ROLE {user} INHERIT"),
             );
         }
-        if !is("promotes") && task.op.patroni.is_none() {
+        if !is("promotes") && !task.op.is_managed() {
             let grant = format!("GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO {user}");
             lacks(true, "promote", grant);
         }

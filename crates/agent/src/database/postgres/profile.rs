@@ -20,11 +20,7 @@ pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<Profile, SqlFail
     Ok(Profile {
         limits: limits(node, task).await?,
         is_last_choice: row.get(2),
-        synchronous: if task.op.patroni.is_none() {
-            durability::synchronous(node, task).await?
-        } else {
-            None
-        },
+        synchronous: if !task.op.is_managed() { durability::synchronous(node, task).await? } else { None },
         reconnects_as: conninfo.map(|conninfo| standby_name(conninfo, row.get(1))),
         ..Profile::default()
     })

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use pointsman_io::Deadline;
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Notes, Stage};
@@ -12,7 +13,6 @@ use super::branch::{self, Recorder};
 use super::node::Node;
 use super::record::{self, fenced_roles, in_transaction, quoted};
 use super::{commits, fence, proof, written};
-use crate::database::patroni;
 use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
 use crate::{CallResult, not_applied, unknown};
@@ -97,8 +97,13 @@ async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFa
     }))
 }
 
-/// Promotes a standby. `requested` is true while the promotion may take effect.
-pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
+/// Promotes a standby, by SQL or by a request to its `manager`. `requested` is true while the promotion may take effect.
+pub(super) async fn promote(
+    target: &mut Node,
+    task: Task<'_>,
+    manager: Option<BoxFuture<'_, CallResult<()>>>,
+    requested: &mut bool,
+) -> CallResult<TookOver> {
     // Unless the standby has replayed a fence, applications may commit as soon as it is promoted, under the ids of the
     // old writer's lost transactions.
     let roles = fence::roles(target, task).await;
@@ -108,8 +113,8 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
     branch::remember(target, &cut);
     *requested = true;
     let confirmed = match &recorder {
-        Some(recorder) => recorder.during(task, request(target, task)).await,
-        None => request(target, task).await,
+        Some(recorder) => recorder.during(task, request(target, task, manager)).await,
+        None => request(target, task, manager).await,
     };
     // A promotion that the server refuses does not happen later.
     *requested = !matches!(confirmed, Err(Outcome::NotApplied { .. }));
@@ -125,12 +130,16 @@ pub(super) async fn promote(target: &mut Node, task: Task<'_>, requested: &mut b
 }
 
 /// Requests the promotion, and waits until it has happened.
-async fn request(target: &mut Node, task: Task<'_>) -> CallResult<()> {
+async fn request(
+    target: &mut Node,
+    task: Task<'_>,
+    manager: Option<BoxFuture<'_, CallResult<()>>>,
+) -> CallResult<()> {
     let before = target.facts.timeline;
-    match &task.op.patroni {
-        Some(rest) => match patroni::promote(task, rest, &target.spec).await {
+    match manager {
+        Some(request) => match request.await {
             Err(refused @ Outcome::NotApplied { .. }) => Err(refused),
-            // Patroni may have received the request, even if its answer was lost.
+            // The manager may have received the request, even if its answer was lost.
             _ => confirm(target, task, before, None).await,
         },
         None => {

@@ -155,6 +155,16 @@ impl ClusterKind {
         matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))
     }
 
+    /// Whether a [`DatabaseProvider`] runs the servers.
+    pub fn has_provider(&self) -> bool {
+        matches!(self, Self::Postgres(own) if own.provider.is_some())
+    }
+
+    /// Whether `role: standby` acts on a whole region, and needs no agent on the servers' hosts.
+    pub fn rejoins_by_region(&self) -> bool {
+        matches!(self, Self::Redis(_)) || self.has_provider()
+    }
+
     /// What the parts of a sharded system are called, and how many of them may be lost.
     pub fn parts(&self) -> Option<(&'static str, LostMax)> {
         self.profile().parts

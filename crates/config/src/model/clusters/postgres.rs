@@ -1,5 +1,6 @@
 //! PostgreSQL: its servers, its promotions, and Patroni.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ pub struct PostgresOptions {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// How to reach Patroni, if it runs the servers with a cluster of its own in each region.
     pub patroni: Option<PatroniRest>,
+    /// What else runs the servers, and changes their roles.
+    pub provider: Option<DatabaseProvider>,
+    /// Roles are changed by SQL even on servers that a Kubernetes operator seems to manage.
+    pub ignore_operator: bool,
     /// What a promotion does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
     /// How much a promotion may lose without asking an operator.
@@ -27,6 +32,27 @@ pub struct PostgresOptions {
     pub without_synchronous_standby: WithoutStandby,
     /// The roles that applications write as.
     pub application: Application,
+}
+
+/// A system that runs the servers of a database, and would undo a change of roles that it was not asked for.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DatabaseProvider {
+    /// A distributed topology of CloudNativePG: the `Cluster` of each region, by the region's name.
+    CloudnativePg(BTreeMap<String, KubernetesObject>),
+}
+
+/// An object in a Kubernetes cluster, and the access to it.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub struct KubernetesObject {
+    /// The kubeconfig file; `None`: the service account of this pod.
+    pub kubeconfig: Option<SecretRef>,
+    /// The context in that file; `None`: its current one.
+    pub context: Option<String>,
+    /// The object's namespace.
+    pub namespace: String,
+    /// The object's name.
+    pub name: String,
 }
 
 /// The REST API of Patroni, on the host of each server that it runs.

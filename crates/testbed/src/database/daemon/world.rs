@@ -161,7 +161,7 @@ impl World {
                 continue;
             }
             let may_call = self.daemon.is_running && (!is_undone || self.assess().may_restore);
-            if may_call && self.cluster.answers(obligation.server) {
+            if may_call && (self.cluster.answers(obligation.server) || self.cluster.has_operator()) {
                 let op = DatabaseOp { promoted, ..obligation.op.clone() };
                 let end = self.call(op, obligation.act, obligation.key.clone(), Vec::new());
                 obligation.act = next_act(obligation.act, &end);

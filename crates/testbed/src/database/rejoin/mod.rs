@@ -48,6 +48,10 @@ impl World {
         let Some(at) = self.rng.choice(servers).filter(|_| !cluster.product.has_gtids()) else {
             return;
         };
+        if self.cluster.has_operator() {
+            self.rejoin_by_operator(at);
+            return;
+        }
         let at = self.rejoined_with(at)[0];
         let policy = if self.rng.u32(..3) == 0 { LostCommits::Save } else { LostCommits::Ask };
         self.rejoins.entry(at).or_insert(Rejoin::new(policy));
@@ -123,6 +127,10 @@ impl World {
 
     /// Runs a stage without faults. Returns whether the server follows the writer then.
     pub fn rejoin(&mut self, at: usize, writer: usize, approves: bool) -> bool {
+        if self.cluster.has_operator() {
+            return self.rejoin_by_operator(at) == Some(pointsman_promotion::provider::Rejoin::Done)
+                && self.cluster.has_prefix_of(at, writer);
+        }
         self.rejoins.insert(at, Rejoin::new(LostCommits::Ask));
         // The count after the server is detached may raise a second question.
         for _ in 0..if approves { 3 } else { 1 } {

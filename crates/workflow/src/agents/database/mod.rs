@@ -166,6 +166,8 @@ pub(crate) fn plan(
         mysql: None,
         redis: false,
         sentinels: None,
+        provider: None,
+        ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: failover.unreachable_writer,
         maximum_lag: failover.maximum_lag,
@@ -182,6 +184,8 @@ pub(crate) fn plan(
             ca: own.ca.as_deref().map(Box::from),
             identity: own.identity.clone().map(Box::new),
             patroni: own.patroni.clone().map(Box::new),
+            provider: own.provider.clone().map(Box::new),
+            ignore_operator: own.ignore_operator,
             may_commit_alone: own.without_synchronous_standby == WithoutStandby::Commit,
             application: ApplicationOp {
                 roles: own.application.roles.clone(),

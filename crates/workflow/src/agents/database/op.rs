@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use pointsman_base::{SecretRef, Token};
 use pointsman_cluster::WriterLog;
 use pointsman_config::{
-    DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, RedisSentinels, UnreachableWriter,
+    DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest, RedisSentinels,
+    UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,12 @@ pub struct DatabaseOp {
     /// How to reach Patroni, if it runs the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patroni: Option<Box<PatroniRest>>,
+    /// The provider that runs the servers. Each region then has one node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<Box<DatabaseProvider>>,
+    /// Roles are changed by SQL even on servers that a Kubernetes operator seems to manage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_operator: bool,
     /// Settings for MySQL and MariaDB; `None` for other products.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mysql: Option<Box<MysqlOp>>,
@@ -134,9 +141,15 @@ impl DatabaseOp {
         Self { writer_log: None, refusing: Vec::new(), rejoins: Vec::new(), ..self.clone() }
     }
 
-    /// Whether the servers are PostgreSQL, and Patroni does not run them.
+    /// Whether Patroni or a provider runs the servers. Either replaces a primary within its region, which begins a
+    /// timeline, and manages slots and synchronous standbys.
+    pub fn is_managed(&self) -> bool {
+        self.patroni.is_some() || self.provider.is_some()
+    }
+
+    /// Whether the servers are PostgreSQL, and not [managed](Self::is_managed).
     pub fn is_plain_postgres(&self) -> bool {
-        self.mysql.is_none() && !self.redis && self.patroni.is_none()
+        self.mysql.is_none() && !self.redis && !self.is_managed()
     }
 
     /// What to call a server: its region, with its address if the region has several.

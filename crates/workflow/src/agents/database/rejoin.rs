@@ -12,8 +12,8 @@ use crate::agents::{Op, Spec};
 use crate::unplannable::Unplannable;
 
 pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
-    if matches!(reader.config.clusters[cluster].kind, ClusterKind::Redis(_)) {
-        return bind_redis(reader, spec, cluster);
+    if reader.config.clusters[cluster].kind.rejoins_by_region() {
+        return bind_for_region(reader, spec, cluster);
     }
     if let Some(region) = &spec.region {
         reader
@@ -46,7 +46,15 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
     Some(Spec::Rejoin { cluster, lost_commits })
 }
 
-fn bind_redis(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
+fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
+    if let Some(policy) =
+        spec.lost_commits.as_ref().filter(|_| reader.config.clusters[cluster].kind.has_provider())
+    {
+        reader
+            .diagnostics
+            .error(&policy.place, "under CloudNativePG, the stage never gives up commits")
+            .help("leave out `lost_commits`");
+    }
     if let Some(region) = &spec.region {
         reader
             .diagnostics
@@ -74,8 +82,7 @@ pub(in crate::agents) fn plan(
     runs_on: Option<&str>,
 ) -> Result<Op, Unplannable> {
     let rejoin = |database| Op::Rejoin(Box::new(RejoinOp { database, lost_commits }));
-    // Redis needs no agent on its hosts, so the stage acts on all servers of a region.
-    if matches!(config.clusters[id].kind, ClusterKind::Redis(_)) {
+    if config.clusters[id].kind.rejoins_by_region() {
         return super::plan(config, id, DatabaseRole::Reader, target).map(rejoin);
     }
     if runs_on.is_none() {
@@ -97,7 +104,7 @@ pub(in crate::agents) fn plan(
 /// This moves no writer, so it does not claim the cluster: a copy that takes hours must not block a failover.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct RejoinOp {
-    /// The servers and the login. Its `region` is empty, except for Redis: all servers of that region then follow.
+    /// The servers and the login. If it has a `region`, all servers of that region follow.
     pub database: DatabaseOp,
     /// What to do about commits that the writer lacks.
     pub lost_commits: LostCommits,
@@ -120,8 +127,8 @@ impl Operation for RejoinOp {
     }
 
     fn describe(&self) -> String {
-        let DatabaseOp { cluster, region, redis, .. } = &self.database;
-        match redis {
+        let DatabaseOp { cluster, region, .. } = &self.database;
+        match !region.is_empty() {
             true => format!("makes the servers of `{cluster}` in {region} follow the writer"),
             false => format!("makes the agent's server of `{cluster}` follow the writer"),
         }

@@ -1,0 +1,80 @@
+//! The steps of an attempt that a provider performs.
+
+use std::time::Duration;
+
+use pointsman_promotion::provider::repointing;
+use pointsman_promotion::{Change, Plan, ServerId};
+use pointsman_workflow::{Act, Outcome, Retry};
+
+use super::Attempt;
+use crate::database::provider;
+use crate::database::server::Server;
+use crate::{CallResult, not_applied, unknown};
+
+/// Time between two observations while a provider works.
+const OBSERVE_EVERY: Duration = Duration::from_millis(400);
+
+impl<S: Server> Attempt<'_, S> {
+    pub(super) async fn ask_provider(
+        &mut self,
+        plan: &Plan,
+        id: ServerId,
+        change: &Change,
+    ) -> CallResult<()> {
+        let task = self.task;
+        let seen = self.survey.snapshot().clone();
+        let request = provider::request(task, &seen, id, change);
+        match change {
+            Change::Promote(_) | Change::Force => {
+                let session = self.survey.locked(id).await?;
+                let cut = session.promote_by(task, Box::pin(request), &mut self.report.requested).await?;
+                self.promoted(plan, cut);
+                if let Change::Promote(token) = change {
+                    self.report.output("demotion_token", token);
+                }
+            }
+            Change::SwitchOver(_) => {
+                // The request may take effect even if this future is dropped.
+                self.report.demoted = Some(id);
+                request.await.inspect_err(|outcome| {
+                    self.report.demoted.take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
+                })?;
+                // The server is about to stop answering, and will not return as the primary that it was.
+                self.fenced.retain(|(fenced, _)| *fenced != id);
+            }
+            Change::Fence(_) | Change::Rejoin(_) => {
+                let result = request.await;
+                self.remark_on(id, change, result);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn repoint(&mut self, id: ServerId, writer: ServerId) {
+        if let Some(change) = repointing(self.survey.snapshot(), id, writer) {
+            let result = provider::request(self.task, self.survey.snapshot(), id, &change).await;
+            self.remark_on(id, &change, result);
+        }
+    }
+
+    fn remark_on(&mut self, id: ServerId, change: &Change, result: CallResult<()>) {
+        let region = &self.task.op.nodes[id].region;
+        let source = if matches!(change, Change::Fence(_)) { "no server" } else { "the writer" };
+        self.report.remarks.push(match result {
+            Ok(()) => format!("{region} is declared as a replica of {source}"),
+            Err(outcome) => {
+                format!("{region} was not declared as a replica of {source}: {}", outcome.kind_and_text().1)
+            }
+        });
+    }
+
+    pub(super) async fn await_provider(&mut self, why: String) -> CallResult<()> {
+        self.survey.close();
+        if self.task.before_promotion().sleep(OBSERVE_EVERY).await.is_ok()
+            || std::mem::take(&mut self.patient)
+        {
+            return Ok(());
+        }
+        Err(if self.task.call.act == Act::Observe { unknown(why) } else { not_applied(why, Retry::Backoff) })
+    }
+}

@@ -1,0 +1,69 @@
+//! What a provider can do: report a [`Declaration`], apply a [`Change`], and explain a rebuild.
+
+mod cloudnative_pg;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pointsman_config::{DatabaseProvider, KubernetesObject};
+use pointsman_promotion::{Change, Declaration, Log, Role, ServerId, Snapshot};
+use pointsman_workflow::Retry;
+
+use super::task::Task;
+use crate::{CallResult, not_applied};
+
+/// Time limit of an observation. It may include a run of a credential plug-in.
+const PATIENCE: Duration = Duration::from_secs(6);
+/// The same while a failover or an SQL fence waits for an API that it can do without.
+const QUICK_TRY: Duration = Duration::from_millis(1500);
+
+fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
+    let region = &task.op.nodes[id].region;
+    let object =
+        task.op.provider.as_deref().and_then(|DatabaseProvider::CloudnativePg(objects)| objects.get(region));
+    object.ok_or_else(|| format!("`cloudnative_pg` names no Cluster in {region}"))
+}
+
+/// Reads the declarations for the servers of a snapshot. There are none without a provider.
+pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<Declaration, String>> {
+    let is_open = |id: ServerId| snapshot.state(id).is_some_and(|state| state.role == Role::Writer);
+    let is_own = |id: ServerId| task.op.nodes[id].region == task.op.region;
+    let servers = (0..task.op.nodes.len()).filter(|_| task.op.provider.is_some());
+    let fence_waits = task.op.owed.is_some() && servers.clone().any(|id| is_own(id) && is_open(id));
+    let each = servers.map(|id| async move {
+        let is_lost = !is_own(id) && snapshot.state(id).is_none();
+        let until = task.deadline.within(if is_lost || fence_waits { QUICK_TRY } else { PATIENCE });
+        let declared = cloudnative_pg::observe(task.net(), object(task, id)?, until).await?;
+        let has_system = |own| {
+            snapshot.reachable().any(|(_, it)| matches!(it.log, Log::Wal { system, .. } if system == own))
+        };
+        match declared.system.is_none_or(has_system) {
+            true => Ok(declared),
+            false => Err(format!(
+                "no server that answers has the system identifier of `{}`: check `cloudnative_pg`",
+                declared.name
+            )),
+        }
+    });
+    join_all(each).await
+}
+
+/// Requests a change, unless the declaration differs from the one in `seen`. The error is "not applied" only if the
+/// provider has certainly not accepted it.
+pub(super) async fn request(
+    task: Task<'_>,
+    seen: &Snapshot,
+    id: ServerId,
+    change: &Change,
+) -> CallResult<()> {
+    let object = object(task, id).map_err(|why| not_applied(why, Retry::Never))?;
+    let seen = seen.declarations[id].as_ref().map_err(|why| not_applied(why, Retry::Backoff))?;
+    pointsman_log::info!(region = task.op.nodes[id].region, ?change, "asking the provider");
+    cloudnative_pg::request(task.net(), object, seen, change, task.deadline.within(PATIENCE)).await
+}
+
+/// The steps with which an operator rebuilds a region as a copy of the writer, and keeps its data.
+pub(super) fn rebuild_steps(task: Task<'_>, seen: &Snapshot, id: ServerId, writer: ServerId) -> String {
+    let source = seen.declarations[writer].as_ref().map_or("NAME", |it| &it.name);
+    object(task, id).map_or_else(|why| why, |object| cloudnative_pg::rebuild_steps(object, source))
+}

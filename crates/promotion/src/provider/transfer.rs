@@ -1,0 +1,183 @@
+//! How a provider gives the writer role to the candidate.
+
+use pointsman_workflow::{Hazard, Retry};
+
+use crate::declaration::{Change, Declaration, DemotionToken};
+use crate::request::Case;
+use crate::snapshot::{Log, Reachable, ServerId, State};
+use crate::verdict::{Awaited, Plan, Step, Verdict};
+
+/// A shutdown checkpoint has at most this many bytes, with a page header.
+const LAST_RECORD_MAX: u64 = 200;
+
+/// The provider's next part in a promotion.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Transfer<'a> {
+    /// There is no provider, or the candidate is a primary already.
+    NotNeeded,
+    /// This writer must be demoted in favour of the candidate, which has this name.
+    SwitchOver(ServerId, &'a str),
+    /// The candidate has replayed all of a demoted writer's log.
+    Proven(&'a DemotionToken),
+    /// The writer is lost.
+    Forced,
+    /// A planned move cannot get a token, for this reason. Only an operator may force it.
+    Escalated(String),
+}
+
+fn wait(why: String) -> Verdict {
+    Verdict::Wait { awaited: Awaited::Provider, why }
+}
+
+/// Waits until the candidate has its declared role.
+pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Verdict> {
+    let name = case.name(id);
+    match case.snapshot.declarations.get(id) {
+        Some(Err(why)) if !state.is_primary() => Err(Verdict::Unreachable(format!("{name}: {why}"))),
+        Some(Ok(own)) if own.is_primary() && !state.is_primary() => {
+            Err(wait(format!("{name} is declared as the primary, and its operator has yet to promote it")))
+        }
+        Some(Ok(own)) if own.is_demoting || (state.is_primary() && !own.is_primary()) => {
+            Err(wait(format!("{name} is declared as a replica, and its operator has yet to demote it")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the provider may be about to promote a standby. While the writer is a primary, an attempt can have asked for
+/// that only with an approval.
+pub(crate) fn may_be_promoted(case: Case<'_>, id: ServerId) -> bool {
+    let may_be_forced = case.is_own(id) && case.request.approval.covers(&Hazard::WithoutDemotion);
+    case.declaration(id).map_or(may_be_forced, Declaration::is_primary)
+}
+
+/// Whether a standby's log ends with the record that a token names. A provider never accepts another token.
+fn ends_at(standby: &State, token: &DemotionToken) -> bool {
+    matches!(standby.log, Log::Wal { timeline, replayed, .. }
+        if timeline == token.timeline && (1..=LAST_RECORD_MAX).contains(&replayed.saturating_sub(token.last_record)))
+}
+
+/// Whether the last record of a server is this execution's fence of the current writer.
+fn has_own_fence(case: Case<'_>, state: &State) -> bool {
+    state.record.as_ref().is_some_and(|record| record.is_fence()) && !case.has_foreign_fence(state)
+}
+
+impl<'a> Transfer<'a> {
+    /// `source`: the primary that answers, and whose commits the candidate takes over.
+    pub fn of(
+        case: Case<'a>,
+        candidate @ (id, state): Reachable<'_>,
+        source: Option<ServerId>,
+    ) -> Result<Self, Verdict> {
+        if case.op().provider.is_none() {
+            return Ok(Self::NotNeeded);
+        }
+        settled(case, candidate)?;
+        for other in
+            case.others(id).filter(|(other, state)| !state.is_primary() && may_be_promoted(case, *other))
+        {
+            settled(case, other)?;
+        }
+        if state.is_primary() {
+            return Ok(Self::NotNeeded);
+        }
+        let own = case.changeable(id).and_then(|own| own.unpromotable.clone().map_or(Ok(own), Err));
+        let own = own.map_err(|why| {
+            Verdict::refuse(format!("{} cannot be promoted: {why}", case.name(id)), Retry::Backoff)
+        })?;
+        match source {
+            Some(writer) => Self::from_primary(case, writer, own),
+            None => Self::without_primary(case, candidate),
+        }
+    }
+
+    fn from_primary(case: Case<'a>, writer: ServerId, successor: &'a Declaration) -> Result<Self, Verdict> {
+        let name = case.name(writer);
+        let why = match case.changeable(writer) {
+            Ok(old) if !old.is_primary() => {
+                return Self::awaited(case, format!("{name} has yet to be shut down"));
+            }
+            Ok(old) if old.name == successor.name => format!("both regions have the name `{}`", old.name),
+            Ok(old) if !old.peers.contains(&successor.name) => {
+                format!("it has no external cluster `{}`", successor.name)
+            }
+            Ok(_) => return Ok(Self::SwitchOver(writer, &successor.name)),
+            Err(why) => why,
+        };
+        Ok(Self::Escalated(format!("{name} cannot be demoted: {why}")))
+    }
+
+    fn without_primary(case: Case<'a>, (id, state): Reachable<'_>) -> Result<Self, Verdict> {
+        let declared = (0..case.op().nodes.len()).filter_map(|at| Some((at, case.declaration(at)?)));
+        let demoted = declared.filter(|(_, it)| !it.is_primary());
+        let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
+        let has_demoted =
+            case.request.done.iter().any(|step| matches!(step, Step::Provider(_, Change::SwitchOver(_))));
+        if let Some((old, token)) = tokens.find(|(_, token)| ends_at(state, token)) {
+            // The other rules would take the restarting server for a lost writer.
+            if has_demoted
+                && !has_own_fence(case, state)
+                && case.snapshot.state(old).is_none()
+                && case.request.patient
+            {
+                return Err(wait(format!("{} has yet to start as a standby", case.name(old))));
+            }
+            return Ok(Self::Proven(token));
+        }
+        let Some(fence) = state.record.as_ref().filter(|record| record.is_fence()) else {
+            return Ok(Self::Forced);
+        };
+        let why =
+            format!("{} has issued no demotion token for the log that {} has", fence.region, case.name(id));
+        let old = case.op().nodes.iter().position(|node| node.region == fence.region);
+        match has_demoted || old.and_then(|old| case.declaration(old)).is_some_and(|old| !old.is_primary()) {
+            true => Self::awaited(case, why),
+            false => Ok(Self::Escalated(why)),
+        }
+    }
+
+    fn awaited(case: Case<'_>, why: String) -> Result<Self, Verdict> {
+        match case.request.patient && case.needs_approval(&[Hazard::WithoutDemotion]) {
+            true => Err(wait(why)),
+            false => Ok(Self::Escalated(why)),
+        }
+    }
+
+    /// Whether this execution has fenced and demoted the current writer, and the candidate has all of its log.
+    pub fn is_handed_over(&self, case: Case<'_>, candidate: &State) -> bool {
+        matches!(self, Self::Proven(_)) && has_own_fence(case, candidate)
+    }
+
+    /// The beginning of the question, if an operator must accept [`Hazard::WithoutDemotion`].
+    pub fn escalation(&self) -> Option<String> {
+        let Self::Escalated(why) = self else { return None };
+        Some(format!(
+            "{why}. With an approval, the promotion is forced unless a token is available by then. The old cluster \
+             may have to be rebuilt, and commits after its fence are lost. "
+        ))
+    }
+
+    /// The step that promotes the candidate, or the demotion that must come first.
+    pub fn step(&self, candidate: ServerId) -> Step {
+        match self {
+            Self::NotNeeded => Step::Promote,
+            Self::SwitchOver(writer, successor) => {
+                Step::Provider(*writer, Change::SwitchOver((*successor).to_owned()))
+            }
+            Self::Proven(token) => Step::Provider(candidate, Change::Promote(token.text.clone())),
+            Self::Forced | Self::Escalated(_) => Step::Provider(candidate, Change::Force),
+        }
+    }
+
+    /// Leaves every other primary to an obligation, which also counts its commits. A provider may undo an SQL fence.
+    pub fn owe_fences(case: Case<'_>, plan: &mut Plan) {
+        for id in (0..case.snapshot.declarations.len()).filter(|id| !case.is_own(*id)) {
+            let is_primary = case.snapshot.state(id).is_some_and(State::is_primary)
+                || case.declaration(id).is_some_and(Declaration::is_primary);
+            if is_primary && !plan.unfenced.contains(&id) {
+                plan.unfenced.push(id);
+                plan.steps.retain(|step| !matches!(step, Step::Count { server, .. } | Step::Follow(server) if *server == id));
+            }
+        }
+    }
+}
