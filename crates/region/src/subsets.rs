@@ -49,6 +49,18 @@ impl PoolAddresses {
         Cow::Owned(with_addresses(&service.answers[&region], self.members(pool).map(|member| member.address)))
     }
 
+    /// Whether a region answers with exactly its configured records, which need no [subsets](Self::subsets).
+    #[inline]
+    pub fn is_as_configured(&self, service: &Service, region: RegionId) -> bool {
+        service.pools.get(&region).is_none_or(|pool| {
+            let is_whole = |(rtype, rdatas): (RecordType, &[Box<[u8]>])| {
+                !rtype.is_binding() && rdatas.len() <= pool.answer_at_most
+            };
+            self.0.iter().all(|(lacking, _)| *lacking != region)
+                && service.answers[&region].sets().all(is_whole)
+        })
+    }
+
     /// The answers of regions that serve together, each with its weight.
     pub fn subsets(&self, service: &Service, regions: &[RegionId]) -> Vec<(Records, u32)> {
         let lines = regions.iter().map(|region| {

@@ -184,19 +184,20 @@ impl<'s> Encoding<'s> {
         if let Some((_, there)) = variants.iter().find(|(those, _)| known[those.clone()] == *regions) {
             return *there;
         }
-        let decision = match regions.iter().any(|region| self.service.pools.contains_key(region)) {
-            true => self.weighted(&self.addresses.subsets(self.service, regions), |this, records| {
-                this.subset(records, regions)
-            }),
-            false => self.fixed(regions),
-        };
+        let decision =
+            match regions.iter().any(|region| !self.addresses.is_as_configured(self.service, *region)) {
+                true => self.weighted(&self.addresses.subsets(self.service, regions), |this, records| {
+                    this.subset(records, regions)
+                }),
+                false => self.fixed(regions),
+            };
         let from = self.scratch.regions.len();
         self.scratch.regions.extend_from_slice(regions);
         self.scratch.variants.push((from..self.scratch.regions.len(), decision));
         decision
     }
 
-    /// The variant of regions without pools.
+    /// The variant of regions that answer with their configured records.
     fn fixed(&mut self, regions: &[RegionId]) -> Decision {
         let first = self.scratch.entries.len() / ENTRY;
         match regions {
