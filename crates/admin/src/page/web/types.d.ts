@@ -3,7 +3,7 @@
 type Child = Node | string | null | undefined | false | Child[];
 type Severity = "critical" | "warning" | "notice";
 type Tone = Severity | "good";
-type State = { tone: Tone; words: string };
+type State = { tone: Tone; caption: string };
 type Health = "healthy" | "degraded" | "no_quorum" | "unreachable" | "unknown";
 type Condition =
   | "no_answer"

@@ -218,11 +218,13 @@ class OrderDialog {
     const result = await request("v1/orders", ORDER_TIMEOUT, body);
     this.surroundings.refresh();
     if ("reply" in result) {
-      const said = message(result.reply.said);
+      const outcome = message(result.reply.said);
       const note = message("Nothing was done this time. The first answer follows, and may be out of date.");
       update(
         this.outcome,
-        result.reply.repeated ? callout("notice", "Accepted earlier", note, said) : callout("good", "Accepted", said),
+        result.reply.repeated
+          ? callout("notice", "Accepted earlier", note, outcome)
+          : callout("good", "Accepted", outcome),
       );
       this.enter("over");
     } else if ("failed" in result || isRepeated) {

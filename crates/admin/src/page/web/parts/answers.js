@@ -26,8 +26,8 @@ function intended({ targets }, region) {
   return `${target ? (target.percent ?? 100) : 0} % intended`;
 }
 
-/** @param {string} words */
-const note = (words) => html("p", { class: "footnote quiet" }, words, " ", NOT_LOAD);
+/** @param {string} caption */
+const note = (caption) => html("p", { class: "footnote quiet" }, caption, " ", NOT_LOAD);
 
 /** @param {ServiceAnswers} answers @param {Routing} routing */
 export const serviceAnswers = (answers, routing) =>

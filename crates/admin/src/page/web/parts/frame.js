@@ -26,8 +26,8 @@ export function showFrame(section, title, contact) {
   };
   update(fixed("#top nav"), SECTIONS.map(link));
   const connection = failure
-    ? state({ tone: "critical", words: "stale" })
-    : head && state({ tone: "good", words: "live" });
+    ? state({ tone: "critical", caption: "stale" })
+    : head && state({ tone: "good", caption: "live" });
   update(fixed("#site"), [
     head && [html("b", {}, head.site), html("span", { class: "quiet" }, `mode ${head.mode}`)],
     connection,

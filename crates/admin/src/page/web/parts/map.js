@@ -17,8 +17,8 @@ const CHARACTER = { width: 6.6, height: 14 };
 export function mapPanel(regions) {
   const dots = regions.flatMap((region) => {
     if (!region.location) return [];
-    const { tone, words } = ofRegion(region);
-    const text = tone === "good" ? region.name : `${region.name}: ${words}`;
+    const { tone, caption } = ofRegion(region);
+    const text = tone === "good" ? region.name : `${region.name}: ${caption}`;
     const x = (region.location.longitude + 180) * 2 * SCALE;
     const y = Math.min(Math.max((84 - region.location.latitude) * 2 * SCALE, 0), MAP.height);
     return [{ name: region.name, tone, text, x, y, width: text.length * CHARACTER.width, height: CHARACTER.height }];

@@ -11,9 +11,9 @@ const TONES = { failed: "critical", unknown: "warning", drained: "warning", heal
 
 /** @param {Pool} pool @returns {State} */
 function ofPool({ usable, total, below_minimum, addresses }) {
-  if (below_minimum) return { tone: "critical", words: `${usable} of ${total}, below minimum` };
+  if (below_minimum) return { tone: "critical", caption: `${usable} of ${total}, below minimum` };
   const isHealthy = addresses.every((address) => address.state === "healthy");
-  return { tone: isHealthy ? "good" : "warning", words: `${usable} of ${total} usable` };
+  return { tone: isHealthy ? "good" : "warning", caption: `${usable} of ${total} usable` };
 }
 
 /** @param {Page<unknown>} page */
@@ -44,7 +44,7 @@ export function poolsPanel(pools) {
 export function addressPanel(pool) {
   const rows = table(pool.addresses, [
     ["Address", (row) => row.address, "name"],
-    ["State", (row) => state({ tone: TONES[row.state], words: row.state }), "short"],
+    ["State", (row) => state({ tone: TONES[row.state], caption: row.state }), "short"],
     ["DNS", (row) => (row.answered ? "answered" : quiet("not answered")), "short"],
     ["Weight", (row) => number(row.weight), "short quiet minor"],
     ["Reason", (row) => prose(row.why), "long quiet"],

@@ -25,7 +25,7 @@ function item({ severity, about, summary, detail, commands, offers, needs_operat
   return html(
     "li",
     { class: needs_operator && (isLinked ? "waits linked" : "waits"), "aria-current": isLinked && "true" },
-    badge({ tone: severity, words: severity }),
+    badge({ tone: severity, caption: severity }),
     html("h3", {}, title),
     detail && html("p", {}, prose(detail)),
     actions(commands, offers),

@@ -25,8 +25,8 @@ const servicesOf = ({ name, services, configured }) =>
 
 /** @param {Target} target */
 function targetChip({ region, percent, by_location, condition }) {
-  const { tone, words } = CONDITIONS[condition];
-  const title = by_location ? `${words}; only for some locations or networks` : words;
+  const { tone, caption } = CONDITIONS[condition];
+  const title = by_location ? `${caption}; only for some locations or networks` : caption;
   const share = percent ? `${percent} %` : by_location && "geo";
   return html("a", { class: `chip ${tone}`, href: toItem("regions", region), title }, region, share && quiet(share));
 }

@@ -37,8 +37,8 @@ export function clock(at, now) {
   return `${today.startsWith(date) ? "" : `${date} `}${then.slice(11, 19)}`;
 }
 
-/** @param {string} at @param {string} words */
-export const time = (at, words) => html("time", { datetime: at, title: at }, words);
+/** @param {string} at @param {string} caption */
+export const time = (at, caption) => html("time", { datetime: at, title: at }, caption);
 
 /** @param {string} at @param {number} now */
 export const ago = (at, now) => time(at, `${span(now - Date.parse(at))} ago`);

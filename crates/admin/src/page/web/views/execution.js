@@ -53,8 +53,8 @@ function stageTable(stages, row, now) {
     if (!stage.began) return null;
     const [began, ended] = [Date.parse(stage.began), stage.ended ? Date.parse(stage.ended) : end];
     const share = (/** @type {number} */ at) => (at - start) / Math.max(1, end - start);
-    const words = ended - began < 1000 ? `${Math.max(0, ended - began)} ms` : span(ended - began);
-    return html("div", { class: "share" }, bar(share(began), share(ended + 1), ofStage(stage, isOver).tone), words);
+    const caption = ended - began < 1000 ? `${Math.max(0, ended - began)} ms` : span(ended - began);
+    return html("div", { class: "share" }, bar(share(began), share(ended + 1), ofStage(stage, isOver).tone), caption);
   };
   const remark = (/** @type {Stage} */ { why, waits_for, attempts }) => {
     const remarks = [

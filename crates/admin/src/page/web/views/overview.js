@@ -49,8 +49,14 @@ export function overview(data, { head, now }) {
 }
 
 /** @param {string} question @param {Answer} answer */
-const card = (question, { tone, words, detail, href }) =>
-  html("a", { class: `answer ${tone}`, href }, html("h2", {}, question), state({ tone, words }), html("p", {}, detail));
+const card = (question, { tone, caption, detail, href }) =>
+  html(
+    "a",
+    { class: `answer ${tone}`, href },
+    html("h2", {}, question),
+    state({ tone, caption }),
+    html("p", {}, detail),
+  );
 
 /** @param {Overview} data @param {Head} head @returns {Answer} */
 function clients({ conditions, services, serving, blind, affecting_clients }, { mode }) {
@@ -60,43 +66,48 @@ function clients({ conditions, services, serving, blind, affecting_clients }, { 
   const failing = (conditions.no_answer ?? 0) + (conditions.unhealthy_region ?? 0) + (conditions.short_pool ?? 0);
   const atRisk = (conditions.drained_region ?? 0) + (conditions.degraded_region ?? 0) + (conditions.own_checks ?? 0);
   const cause = affecting_clients && prose(affecting_clients.summary);
-  if (mode === "observe") return { tone: "notice", words: "Not by this site", detail: "Its mode is observe.", href };
-  if (!serving) return { tone: "warning", words: "Not yet", detail: "This site does not serve DNS yet.", href };
+  if (mode === "observe") return { tone: "notice", caption: "Not by this site", detail: "Its mode is observe.", href };
+  if (!serving) return { tone: "warning", caption: "Not yet", detail: "This site does not serve DNS yet.", href };
   if (failing > 0) {
-    const words = `No: ${some(failing)} affected`;
-    return { tone: "critical", words, detail: cause, href: toList("services", { only: "problems" }) };
+    const caption = `No: ${some(failing)} affected`;
+    return { tone: "critical", caption, detail: cause, href: toList("services", { only: "problems" }) };
   }
-  if (cause) return { tone: "critical", words: "Not all of them", detail: cause, href: toList("problems") };
-  if (blind) return { tone: "warning", words: "Unknown", detail: "This site is blind, and holds its answers.", href };
+  if (cause) return { tone: "critical", caption: "Not all of them", detail: cause, href: toList("problems") };
+  if (blind) return { tone: "warning", caption: "Unknown", detail: "This site is blind, and holds its answers.", href };
   if (conditions.unknown) {
     const detail = `The health behind ${some(conditions.unknown)} is unknown.`;
-    return { tone: "warning", words: "Not known for all", detail, href: toList("services", { condition: "unknown" }) };
+    return {
+      tone: "warning",
+      caption: "Not known for all",
+      detail,
+      href: toList("services", { condition: "unknown" }),
+    };
   }
   if (atRisk > 0) {
     const detail = "They use a drained or degraded region, or their own checks do not pass.";
-    return { tone: "warning", words: `Yes, ${some(atRisk)} at risk`, detail, href };
+    return { tone: "warning", caption: `Yes, ${some(atRisk)} at risk`, detail, href };
   }
   const detail = services.total > 0 ? "All clients are sent to healthy regions." : "No service is configured.";
-  return { tone: "good", words: services.total > 0 ? `Yes, ${some(services.total)}` : "Yes", detail, href };
+  return { tone: "good", caption: services.total > 0 ? `Yes, ${some(services.total)}` : "Yes", detail, href };
 }
 
 /** @param {Overview} data @param {Head} head @returns {Answer} */
 function wrong({ worst, regions }, { critical, warnings }) {
   const href = toList("problems");
   if (!worst || critical + warnings === 0) {
-    return { tone: "good", words: "Nothing", detail: `${count(regions.total, "region")}, no problems.`, href };
+    return { tone: "good", caption: "Nothing", detail: `${count(regions.total, "region")}, no problems.`, href };
   }
-  const words = [critical > 0 && `${number(critical)} critical`, warnings > 0 && count(warnings, "warning")];
+  const caption = [critical > 0 && `${number(critical)} critical`, warnings > 0 && count(warnings, "warning")];
   const tone = critical > 0 ? "critical" : "warning";
-  return { tone, words: words.filter(Boolean).join(", "), detail: prose(worst.summary), href };
+  return { tone, caption: caption.filter(Boolean).join(", "), detail: prose(worst.summary), href };
 }
 
 /** @param {Overview} data @param {string} href @returns {Answer} */
 function needed({ waiting }, href) {
   const [first] = waiting.rows;
-  if (!first) return { tone: "good", words: "Nothing", detail: "Pointsman waits for no command.", href };
+  if (!first) return { tone: "good", caption: "Nothing", detail: "Pointsman waits for no command.", href };
   const tone = first.severity === "critical" ? "critical" : "warning";
-  return { tone, words: count(waiting.total, "decision"), detail: prose(first.summary), href };
+  return { tone, caption: count(waiting.total, "decision"), detail: prose(first.summary), href };
 }
 
 /** @param {RegionRow[]} regions @param {number} total the number of services */
@@ -139,7 +150,7 @@ function siteList(sites) {
   const item = (/** @type {SiteRow} */ site) => {
     const roles = [site.here && "this site", site.leads && "leader"].filter(Boolean).join(", ");
     const name = html("span", {}, html("b", {}, site.name), " ", quiet(roles));
-    return html("li", {}, name, state({ tone: site.severity ?? "good", words: site.state }));
+    return html("li", {}, name, state({ tone: site.severity ?? "good", caption: site.state }));
   };
   return html("ul", { class: "brief" }, sites.map(item));
 }

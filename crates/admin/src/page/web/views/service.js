@@ -46,10 +46,10 @@ function regionTable({ service, routing, regions }) {
     const target = routing.targets.find((target) => target.region === name);
     const part = region?.severity === "critical" ? undefined : service.parts?.find((part) => part.region === name);
     if (part?.below_minimum) return state(CONDITIONS.short_pool);
-    if (part?.drained) return state({ tone: "warning", words: "drained for this service" });
+    if (part?.drained) return state({ tone: "warning", caption: "drained for this service" });
     const failsHere =
       target?.condition === "unhealthy_region" && region?.severity !== "critical" && region?.health !== "unknown";
-    return region && state(failsHere ? { tone: "critical", words: "fails for this service" } : ofRegion(region));
+    return region && state(failsHere ? { tone: "critical", caption: "fails for this service" } : ofRegion(region));
   };
   const clients = (/** @type {string} */ name) => {
     const target = routing.targets.find((target) => target.region === name);
@@ -57,8 +57,8 @@ function regionTable({ service, routing, regions }) {
     if (target.by_location) return "clients in some locations";
     const percent = target.percent ?? 100;
     const isShared = !target.percent && routing.targets.filter((other) => !other.by_location).length > 1;
-    const words = isShared ? "in every answer" : `${percent} %`;
-    return html("div", { class: "share" }, bar(0, percent / 100, CONDITIONS[target.condition].tone), words);
+    const caption = isShared ? "in every answer" : `${percent} %`;
+    return html("div", { class: "share" }, bar(0, percent / 100, CONDITIONS[target.condition].tone), caption);
   };
   return table(service.regions, [
     ["Region", (row) => link("regions", row.region), "name"],
@@ -79,6 +79,10 @@ const otherAnswers = (others) =>
 const aliasTable = (aliases) =>
   table(aliases, [
     ["Target", (alias) => alias.target, "name"],
-    ["State", (alias) => state({ tone: alias.state === "current" ? "good" : "warning", words: alias.state }), "short"],
+    [
+      "State",
+      (alias) => state({ tone: alias.state === "current" ? "good" : "warning", caption: alias.state }),
+      "short",
+    ],
     ["Addresses", (alias) => [alias.addresses.join(" "), " ", quiet(alias.why)], "long"],
   ]);
