@@ -17,6 +17,8 @@ pub struct Declaration {
     pub system: Option<u64>,
     /// The provider is demoting the server.
     pub is_demoting: bool,
+    /// A promotion happens only if the server matches a token, which it may never do.
+    pub requires_token: bool,
     /// The proof of the region's last demotion, which may be long ago.
     pub token: Option<DemotionToken>,
     /// Why the provider would refuse any change.
@@ -58,5 +60,10 @@ impl Declaration {
     /// Whether the server is a primary, or will become one.
     pub fn is_primary(&self) -> bool {
         self.primary == self.name
+    }
+
+    /// Whether it is the result of [`Change::Fence`].
+    pub fn is_fenced(&self) -> bool {
+        !self.is_primary() && self.source == self.name
     }
 }

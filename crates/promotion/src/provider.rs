@@ -13,4 +13,5 @@ mod transfer;
 
 pub(crate) use replaced::reader;
 pub use replaced::{Rejoin, rejoin, repointing};
+pub use transfer::demoted;
 pub(crate) use transfer::{Transfer, may_be_promoted, settled};

@@ -191,7 +191,8 @@ fn loss(
     };
     let is_contested =
         case.op().writer_log.as_ref().is_some_and(|log| log.is_contested()) && !candidate.is_primary();
-    if is_contested || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
+    let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
+    if is_contested || has_given_way || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
         estimate.doubt.get_or_insert(Doubt::Usurped);
     }
     // A fence proves nothing about a server that the same move may have promoted.

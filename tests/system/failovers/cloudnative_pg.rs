@@ -81,6 +81,7 @@ fn ten_planned_moves_under_load_lose_nothing() {
         for to in [1, 0].repeat(5) {
             start(&site, "failover", to);
             assert_moved_with_token(&topology, &site, to);
+            assert_eq!(site.execution()["stages"][0]["attempts"], 1);
         }
     });
     assert_eq!(site.daemon.executions().len(), 10, "no trigger takes a planned move for a failure");

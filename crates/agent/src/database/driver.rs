@@ -176,6 +176,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         let task = self.task;
         let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
         self.observe(false).await?;
+        self.note_earlier_demotion();
         loop {
             let (awaited, why) = match promotion::assess(self.survey.snapshot(), &self.request()) {
                 Verdict::Go(plan) | Verdict::Already(plan) => {

@@ -16,6 +16,8 @@ use crate::{CallResult, not_applied};
 const PATIENCE: Duration = Duration::from_secs(6);
 /// The same while a failover or an SQL fence waits for an API that it can do without.
 const QUICK_TRY: Duration = Duration::from_millis(1500);
+/// One in this many attempts of an obligation is patient even so, in case the API is only slow.
+const PATIENT_EVERY: u32 = 8;
 
 fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
     let region = &task.op.nodes[id].region;
@@ -26,10 +28,12 @@ fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
 
 /// Reads the declarations for the servers of a snapshot. There are none without a provider.
 pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<Declaration, String>> {
-    let is_open = |id: ServerId| snapshot.state(id).is_some_and(|state| state.role == Role::Writer);
+    let may_be_open = |id: ServerId| snapshot.state(id).is_none_or(|state| state.role == Role::Writer);
     let is_own = |id: ServerId| task.op.nodes[id].region == task.op.region;
     let servers = (0..task.op.nodes.len()).filter(|_| task.op.provider.is_some());
-    let fence_waits = task.op.owed.is_some() && servers.clone().any(|id| is_own(id) && is_open(id));
+    let fence_waits = task.op.owed.is_some()
+        && servers.clone().any(|id| is_own(id) && may_be_open(id))
+        && !task.call.attempt.is_multiple_of(PATIENT_EVERY);
     let each = servers.map(|id| async move {
         let is_lost = !is_own(id) && snapshot.state(id).is_none();
         let until = task.deadline.within(if is_lost || fence_waits { QUICK_TRY } else { PATIENCE });
@@ -58,7 +62,11 @@ pub(super) async fn request(
 ) -> CallResult<()> {
     let object = object(task, id).map_err(|why| not_applied(why, Retry::Never))?;
     let seen = seen.declarations[id].as_ref().map_err(|why| not_applied(why, Retry::Backoff))?;
-    pointsman_log::info!(region = task.op.nodes[id].region, ?change, "asking the provider");
+    pointsman_log::info!(
+        region = task.op.nodes[id].region,
+        ?change,
+        "a change is requested from the provider"
+    );
     cloudnative_pg::request(task.net(), object, seen, change, task.deadline.within(PATIENCE)).await
 }
 

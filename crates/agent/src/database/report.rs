@@ -77,7 +77,7 @@ impl<'a> Report<'a> {
         if op.patroni.is_some() { node.region.clone() } else { op.name_of(node) }
     }
 
-    pub fn output(&mut self, name: &str, value: &impl ToString) {
+    fn output(&mut self, name: &str, value: &impl ToString) {
         self.outputs.insert(name.to_owned(), value.to_string());
     }
 

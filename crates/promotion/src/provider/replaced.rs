@@ -113,13 +113,15 @@ pub fn rejoin(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
     if own.is_primary() || declared.is_demoting {
         return Ok(Rejoin::Wait(format!("its operator has yet to demote {name}")));
     }
-    let is_attached = declared.source != declared.name;
+
     let has_promotion = by_promotion(own, writers).is_eq();
     Ok(match repointing(snapshot, id, writer) {
         Some(change) => Rejoin::Request(change),
         None if is_contained(own, writers) && has_promotion && own.stalled.is_none() => Rejoin::Done,
         // A standby that is catching up may be on a timeline between the fork and the writer's.
-        None if is_attached => Rejoin::Wait(format!("{name} does not follow {} yet", case.name(writer))),
+        None if !declared.is_fenced() => {
+            Rejoin::Wait(format!("{name} does not follow {} yet", case.name(writer)))
+        }
         None => Rejoin::Rebuild(writer),
     })
 }

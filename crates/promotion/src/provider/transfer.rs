@@ -1,10 +1,11 @@
 //! How a provider gives the writer role to the candidate.
 
+use pointsman_base::Timestamp;
 use pointsman_workflow::{Hazard, Retry};
 
 use crate::declaration::{Change, Declaration, DemotionToken};
-use crate::request::Case;
-use crate::snapshot::{Log, Reachable, ServerId, State};
+use crate::request::{Case, Request};
+use crate::snapshot::{Log, Reachable, ServerId, Snapshot, State};
 use crate::verdict::{Awaited, Plan, Step, Verdict};
 
 /// A shutdown checkpoint has at most this many bytes, with a page header.
@@ -62,6 +63,15 @@ fn has_own_fence(case: Case<'_>, state: &State) -> bool {
     state.record.as_ref().is_some_and(|record| record.is_fence()) && !case.has_foreign_fence(state)
 }
 
+/// The writer that this execution has fenced and demoted, and that has no successor yet, with the time of its fence.
+pub fn demoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<(ServerId, Timestamp)> {
+    let case = Case { snapshot, request };
+    let (_, state) = case.candidate().ok().filter(|(_, state)| has_own_fence(case, state))?;
+    let fence = state.record.as_ref()?;
+    let old = request.op.nodes.iter().position(|node| node.region == fence.region)?;
+    (!case.declaration(old)?.is_primary()).then_some((old, fence.since))
+}
+
 impl<'a> Transfer<'a> {
     /// `source`: the primary that answers, and whose commits the candidate takes over.
     pub fn of(
@@ -71,6 +81,14 @@ impl<'a> Transfer<'a> {
     ) -> Result<Self, Verdict> {
         if case.op().provider.is_none() {
             return Ok(Self::NotNeeded);
+        }
+        if !state.is_primary()
+            && case.declaration(id).is_some_and(|own| own.is_primary() && own.requires_token)
+        {
+            return Self::awaited(
+                case,
+                format!("the operator has not accepted the demotion token for {}", case.name(id)),
+            );
         }
         settled(case, candidate)?;
         for other in
@@ -145,7 +163,9 @@ impl<'a> Transfer<'a> {
 
     /// Whether this execution has fenced and demoted the current writer, and the candidate has all of its log.
     pub fn is_handed_over(&self, case: Case<'_>, candidate: &State) -> bool {
-        matches!(self, Self::Proven(_)) && has_own_fence(case, candidate)
+        let has_rival = case.is_outdated(candidate)
+            || case.snapshot.declarations.iter().flatten().any(Declaration::is_primary);
+        matches!(self, Self::Proven(_)) && has_own_fence(case, candidate) && !has_rival
     }
 
     /// The beginning of the question, if an operator must accept [`Hazard::WithoutDemotion`].

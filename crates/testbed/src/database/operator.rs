@@ -27,6 +27,7 @@ impl Cluster {
             peers: self.all().map(|peer| peer.to_string()).collect(),
             version: object.generation.to_string(),
             is_demoting: object.is_demoting,
+            requires_token: object.promotion_token.is_some(),
             token: object.demotion_token.clone(),
             ..Declaration::default()
         })

@@ -24,7 +24,7 @@ use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
 use pointsman_config::BlankKey;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{self, Key, Node, Value};
-use pointsman_config::{ Config, WorkflowUse};
+use pointsman_config::{Config, WorkflowUse};
 
 use self::encode::{Place, Trust};
 use self::parameters::{Given, Parameters};

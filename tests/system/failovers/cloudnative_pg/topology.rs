@@ -90,7 +90,7 @@ impl Topology {
         });
         let setup = Setup {
             options: "cloudnative_pg: {fra: default/shop, ams: default/shop}, unreachable_writer: promote, \
-                      maximum_lag_on_failover: 100MB, maximum_lag_time_on_failover: 5m",
+                      maximum_lag_on_failover: 64MiB, maximum_lag_time_on_failover: 5m",
             triggers,
             other_workflow: Some((
                 "rejoin",

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use pointsman_promotion::provider::repointing;
+use pointsman_promotion::provider::{demoted, repointing};
 use pointsman_promotion::{Change, Plan, ServerId};
 use pointsman_workflow::{Act, Outcome, Retry};
 
 use super::Attempt;
 use crate::database::provider;
-use crate::database::server::Server;
+use crate::database::server::{Depth, Server};
 use crate::{CallResult, not_applied, unknown};
 
 /// Time between two observations while a provider works.
@@ -29,9 +29,8 @@ impl<S: Server> Attempt<'_, S> {
                 let session = self.survey.locked(id).await?;
                 let cut = session.promote_by(task, Box::pin(request), &mut self.report.requested).await?;
                 self.promoted(plan, cut);
-                if let Change::Promote(token) = change {
-                    self.report.output("demotion_token", token);
-                }
+                let how = if *change == Change::Force { "without" } else { "with" };
+                self.report.remarks.push(format!("the operator has promoted it {how} a demotion token"));
             }
             Change::SwitchOver(_) => {
                 // The request may take effect even if this future is dropped.
@@ -48,6 +47,15 @@ impl<S: Server> Attempt<'_, S> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn note_earlier_demotion(&mut self) {
+        if let Some((id, since)) =
+            demoted(self.survey.snapshot(), &self.request()).filter(|_| self.promotes())
+        {
+            self.report.demoted = Some(id);
+            self.report.shut_out(id, Vec::new(), since);
+        }
     }
 
     pub(super) async fn repoint(&mut self, id: ServerId, writer: ServerId) {
@@ -73,6 +81,7 @@ impl<S: Server> Attempt<'_, S> {
         if self.task.before_promotion().sleep(OBSERVE_EVERY).await.is_ok()
             || std::mem::take(&mut self.patient)
         {
+            self.survey.retry(Depth::State).await;
             return Ok(());
         }
         Err(if self.task.call.act == Act::Observe { unknown(why) } else { not_applied(why, Retry::Backoff) })

@@ -48,6 +48,7 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
         system: text(&status["systemID"]).and_then(|id| id.parse().ok()),
         is_demoting: status["switchReplicaClusterStatus"]["inProgress"] == true,
         token: text(&status["demotionToken"]).and_then(token),
+        requires_token: text(&replica["promotionToken"]).is_some(),
         unchangeable: None,
         unpromotable,
         notes: notes(cluster),
