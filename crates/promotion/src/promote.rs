@@ -304,8 +304,10 @@ impl<'a> Lineup<'a> {
             (log.was_rewound() && log.timeline >= state.timeline())
                 || (heads.is_primary() && log.timeline > heads.timeline())
         };
+        let is_demoted = self.case.declaration(standby.0).is_some() && has_all_of(self.candidate.1, state);
         matches!(state.log, Log::Wal { .. })
             && !state.is_primary()
+            && !is_demoted
             && log.is_some_and(is_doubtful)
             && [standby, self.candidate].into_iter().any(|one| self.case.detachment(one, head).is_some())
     }

@@ -35,6 +35,13 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
     let name = case.name(id);
     match case.snapshot.declarations.get(id) {
         Some(Err(why)) if !state.is_primary() => Err(Verdict::Unreachable(format!("{name}: {why}"))),
+        // A check must end, so that the next attempt can ask an operator.
+        Some(Ok(own)) if own.requires_token && !state.is_primary() && !case.request.patient => {
+            Err(Verdict::refuse(
+                format!("the operator has not accepted the demotion token for {name}"),
+                Retry::Backoff,
+            ))
+        }
         Some(Ok(own)) if own.is_primary() && !state.is_primary() => {
             Err(wait(format!("{name} is declared as the primary, and its operator has yet to promote it")))
         }
@@ -131,7 +138,9 @@ impl<'a> Transfer<'a> {
         let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
         let has_demoted =
             case.request.done.iter().any(|step| matches!(step, Step::Provider(_, Change::SwitchOver(_))));
-        if let Some((old, token)) = tokens.find(|(_, token)| ends_at(state, token)) {
+        // Two logs can have the same timeline, as after a restore.
+        let has_same_log = |old| case.snapshot.state(old).is_none_or(|old| old.record == state.record);
+        if let Some((old, token)) = tokens.find(|(old, token)| ends_at(state, token) && has_same_log(*old)) {
             // The other rules would take the restarting server for a lost writer.
             if has_demoted
                 && !has_own_fence(case, state)
