@@ -25,6 +25,8 @@ pub struct Declaration {
     pub unchangeable: Option<String>,
     /// Why the provider would not promote the server.
     pub unpromotable: Option<String>,
+    /// Why it would issue no demotion token.
+    pub undemotable: Option<String>,
     /// What a readiness test reports.
     pub notes: Vec<String>,
 }

@@ -227,7 +227,10 @@ impl<'a> Case<'a> {
 
     /// The step that has the provider fence a server, if that is needed and possible.
     pub fn provider_fence(self, id: ServerId, writer: Option<ServerId>) -> Option<Step> {
-        let own = self.changeable(id).ok().filter(|own| own.is_primary())?;
+        // A demotion that was overtaken by a forced promotion has left a source that the server must not follow.
+        let is_primary = self.snapshot.state(id).is_some_and(State::is_primary);
+        let own =
+            self.changeable(id).ok().filter(|own| own.is_primary() || (is_primary && !own.is_fenced()))?;
         // Any other name fences the server, so the writer's API need not answer.
         let successor = writer.and_then(|writer| self.declaration(writer)).map(|it| &it.name);
         let name =

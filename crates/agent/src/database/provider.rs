@@ -62,11 +62,6 @@ pub(super) async fn request(
 ) -> CallResult<()> {
     let object = object(task, id).map_err(|why| not_applied(why, Retry::Never))?;
     let seen = seen.declarations[id].as_ref().map_err(|why| not_applied(why, Retry::Backoff))?;
-    pointsman_log::info!(
-        region = task.op.nodes[id].region,
-        ?change,
-        "a change is requested from the provider"
-    );
     cloudnative_pg::request(task.net(), object, seen, change, task.deadline.within(PATIENCE)).await
 }
 

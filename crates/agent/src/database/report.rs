@@ -357,7 +357,8 @@ impl<'a> Report<'a> {
         if let Some(old) = self.demoted.map(|id| self.name(id)) {
             return Some(format!(
                 "Applications are without a writer{span}: the demotion of {old} was requested. To give the role back, \
-                 cancel this execution, and run the workflow with `--to {old}`"
+                 cancel this execution, and run the workflow with `--from {} --to {old}`",
+                op.region
             ));
         }
         let kept = match &self.given_back {

@@ -25,6 +25,8 @@ const ETCD_LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
 const POSTGRES_TIME_TO_TRUTH: Duration = Duration::from_secs(10);
 /// The port of Patroni's REST API.
 const PATRONI_PORT: u16 = 8008;
+/// An operator replaces a primary within its region, and restarts servers during a planned move.
+const PROVIDER_TIME_TO_TRUTH: Duration = Duration::from_secs(60);
 /// How long the lag must stay within its bound by default, so that a pause between two writes does not count.
 const LAG_FOR: Duration = Duration::from_secs(30);
 /// The minimum time between two canary writes to one endpoint, which keeps the load negligible.
@@ -179,8 +181,8 @@ impl Binder<'_> {
                 database: own.application.database,
             },
         };
-        let kind = ClusterKind::Postgres(options);
-        self.declare(name, kind, POSTGRES_TIME_TO_TRUTH, frame, place, Self::postgres_target);
+        let truth = if options.provider.is_some() { PROVIDER_TIME_TO_TRUTH } else { POSTGRES_TIME_TO_TRUTH };
+        self.declare(name, ClusterKind::Postgres(options), truth, frame, place, Self::postgres_target);
     }
 
     fn patroni_rest(&mut self, rest: spec::PatroniRest) -> PatroniRest {

@@ -104,8 +104,8 @@ pub fn rejoin(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
     let declared = case.changeable(id).map_err(|why| refuse(id, why))?;
     case.changeable(writer).map_err(|why| refuse(writer, why))?;
     // This stage does not hold the cluster, so a primary that no promotion has replaced may be the next writer.
-    if declared.is_primary() && by_promotion(writers, own).is_le() {
-        return Err(refuse(id, "it is declared as a primary, and no promotion has replaced it".to_owned()));
+    if (declared.is_primary() || own.is_primary()) && by_promotion(writers, own).is_le() {
+        return Err(refuse(id, "it is a primary, and no promotion has replaced it".to_owned()));
     }
     if let Some(Step::Provider(_, fence)) = case.provider_fence(id, Some(writer)) {
         return Ok(Rejoin::Request(fence));
@@ -115,11 +115,15 @@ pub fn rejoin(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
     }
 
     let has_promotion = by_promotion(own, writers).is_eq();
+    let fork = writers.record.as_ref().and_then(|record| record.notes.took_over.as_ref());
+    let has_diverged = !has_promotion
+        && own.stalled.is_some()
+        && fork.is_some_and(|fork| own.log.position() > fork.position);
     Ok(match repointing(snapshot, id, writer) {
         Some(change) => Rejoin::Request(change),
         None if is_contained(own, writers) && has_promotion && own.stalled.is_none() => Rejoin::Done,
         // A standby that is catching up may be on a timeline between the fork and the writer's.
-        None if !declared.is_fenced() => {
+        None if !declared.is_fenced() && !has_diverged => {
             Rejoin::Wait(format!("{name} does not follow {} yet", case.name(writer)))
         }
         None => Rejoin::Rebuild(writer),

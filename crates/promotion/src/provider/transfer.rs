@@ -4,6 +4,7 @@ use pointsman_base::Timestamp;
 use pointsman_workflow::{Hazard, Retry};
 
 use crate::declaration::{Change, Declaration, DemotionToken};
+use crate::record::Record;
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, Reachable, ServerId, Snapshot, State};
 use crate::verdict::{Awaited, Plan, Step, Verdict};
@@ -42,9 +43,10 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
                 Retry::Backoff,
             ))
         }
-        Some(Ok(own)) if own.is_primary() && !state.is_primary() => {
-            Err(wait(format!("{name} is declared as the primary, and its operator has yet to promote it")))
-        }
+        Some(Ok(own)) if own.is_primary() && !state.is_primary() => Err(wait(format!(
+            "{name} is declared as the primary, and its operator has yet to promote it. If that lasts, check \
+             that `cloudnative_pg` and the kubeconfig lead to the Cluster of that server"
+        ))),
         Some(Ok(own)) if own.is_demoting || (state.is_primary() && !own.is_primary()) => {
             Err(wait(format!("{name} is declared as a replica, and its operator has yet to demote it")))
         }
@@ -122,6 +124,7 @@ impl<'a> Transfer<'a> {
             Ok(old) if !old.is_primary() => {
                 return Self::awaited(case, format!("{name} has yet to be shut down"));
             }
+            Ok(Declaration { undemotable: Some(why), .. }) => why.clone(),
             Ok(old) if old.name == successor.name => format!("both regions have the name `{}`", old.name),
             Ok(old) if !old.peers.contains(&successor.name) => {
                 format!("it has no external cluster `{}`", successor.name)
@@ -151,7 +154,10 @@ impl<'a> Transfer<'a> {
             }
             return Ok(Self::Proven(token));
         }
-        let Some(fence) = state.record.as_ref().filter(|record| record.is_fence()) else {
+        // A later promotion by hand leaves the fence of an abandoned move as the last record.
+        let is_under_way =
+            |it: &&Record| it.is_fence() && (case.wrote(it) || it.timeline == state.timeline());
+        let Some(fence) = state.record.as_ref().filter(is_under_way) else {
             return Ok(Self::Forced);
         };
         let why =

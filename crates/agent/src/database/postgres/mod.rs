@@ -163,6 +163,10 @@ impl Server for Node {
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
+        // Without a fence applications can log in already, and the record is more urgent.
+        if self.record.as_ref().is_some_and(Record::is_fence) {
+            operators::await_restart(self, task).await?;
+        }
         let roles = takeover::give_logins(self, task, entry).await?;
         branch::forget(self);
         Ok(roles)
@@ -172,9 +176,7 @@ impl Server for Node {
         if entry.notes.lowered.is_some() {
             durability::lower(self, task).await?;
         }
-        if task.op.provider.is_some() {
-            operators::await_restart(self, task).await?;
-        }
+        operators::await_restart(self, task).await?;
         takeover::prove(self, task, entry).await
     }
 

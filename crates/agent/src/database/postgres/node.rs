@@ -33,6 +33,8 @@ pub(in crate::database) struct Node {
     pub(super) record: Option<Record>,
     /// Whether the session passes through a connection pooler; `None` until that was tested.
     pub(super) pooled: Option<bool>,
+    /// The wait for the operator's restart after a promotion is over.
+    pub(super) has_awaited_restart: bool,
 }
 
 /// What a node reports about itself.
@@ -124,7 +126,15 @@ impl Node {
             false => 0,
         };
         facts.timeline = facts.timeline.max(received_timeline);
-        Ok(Self { spec: spec.clone(), session, facts, received_timeline, record: None, pooled: None })
+        Ok(Self {
+            spec: spec.clone(),
+            session,
+            facts,
+            received_timeline,
+            record: None,
+            pooled: None,
+            has_awaited_restart: false,
+        })
     }
 
     /// Opens one more session at the same server, without settings of its own.

@@ -48,7 +48,7 @@ pub(super) async fn interference(node: &Node, task: Task<'_>) -> Result<Option<D
 /// until its sessions have ended, so clients must not be sent there before.
 pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let begun = task.deadline.within(RESTART_BEGINS_WITHIN.min(task.deadline.left() / 2));
-    if !needs_restart(node, task).await {
+    if task.op.provider.is_none() || node.has_awaited_restart || !needs_restart(node, task).await {
         return Ok(());
     }
     loop {
@@ -66,6 +66,7 @@ pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult
             }
         }
         if !has_time || (!node.facts.in_recovery && (begun.over() || !needs_restart(node, task).await)) {
+            node.has_awaited_restart = true;
             return node.take_lock(task).await;
         }
     }

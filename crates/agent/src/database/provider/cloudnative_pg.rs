@@ -65,7 +65,11 @@ pub(super) async fn request(
             "spec": {"replica": object::replica(&seen.name, change)},
         });
         return match kubernetes::merge(net, &access(object), &path(object), &patch, false, until).await {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                let primary = patch["spec"]["replica"]["primary"].as_str();
+                pointsman_log::info!(cluster = seen.name, primary, "a Cluster was changed");
+                Ok(())
+            }
             // The operator updates the status often, which is no reason to give up.
             Err(ApiError::Refused { status: 409, .. }) => continue,
             Err(error @ ApiError::Refused { status: 400..500, .. }) => {

@@ -34,6 +34,12 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
         .filter_map(|it| text(&it["name"]))
         .map(str::to_owned)
         .collect();
+    let annotated = |key: &str, value: &str| {
+        (cluster["metadata"]["annotations"][key] == value)
+            .then(|| format!("its Cluster has the annotation {key}: {value}"))
+    };
+    let stopped =
+        annotated("cnpg.io/hibernation", "on").or_else(|| annotated("cnpg.io/fencedInstances", r#"["*"]"#));
     let unpromotable = if !replica["minApplyDelay"].is_null() {
         Some("remove spec.replica.minApplyDelay from its Cluster".to_owned())
     } else {
@@ -48,9 +54,10 @@ pub(super) fn declaration(cluster: &Value) -> Result<Declaration, String> {
         system: text(&status["systemID"]).and_then(|id| id.parse().ok()),
         is_demoting: status["switchReplicaClusterStatus"]["inProgress"] == true,
         token: text(&status["demotionToken"]).and_then(token),
-        requires_token: text(&replica["promotionToken"]).is_some(),
+        requires_token: text(&replica["promotionToken"]).is_some_and(|it| status["lastPromotionToken"] != it),
         unchangeable: None,
-        unpromotable,
+        unpromotable: unpromotable.or(stopped.clone()),
+        undemotable: stopped.or_else(|| annotated("cnpg.io/reconciliationLoop", "disabled")),
         notes: notes(cluster),
     })
 }
@@ -150,6 +157,23 @@ mod tests {
         assert!(is_promotable(json!({"self": "us", "primary": "eu"})));
         assert!(!is_promotable(json!({"self": "us", "primary": "eu", "minApplyDelay": "1h"})));
         assert!(!is_promotable(json!({"primary": "eu"})));
+    }
+
+    #[test]
+    fn annotations_that_stop_the_operator_are_known_before_the_fence() {
+        let mut cluster = cluster(&json!({"self": "us", "primary": "eu"}));
+        cluster["metadata"]["annotations"] = json!({"cnpg.io/reconciliationLoop": "disabled"});
+        assert!(declaration(&cluster).is_ok_and(|it| it.undemotable.is_some() && it.unpromotable.is_none()));
+        cluster["metadata"]["annotations"] = json!({"cnpg.io/hibernation": "on"});
+        assert!(declaration(&cluster).unwrap().unpromotable.is_some());
+    }
+
+    #[test]
+    fn a_token_that_was_used_is_not_awaited() {
+        let mut cluster = cluster(&json!({"self": "us", "primary": "us", "promotionToken": "t"}));
+        assert!(declaration(&cluster).unwrap().requires_token);
+        cluster["status"] = json!({"lastPromotionToken": "t"});
+        assert!(!declaration(&cluster).unwrap().requires_token);
     }
 
     #[test]
