@@ -6,7 +6,7 @@ use pointsman_config::Source;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::held::{Holder, Offer};
-use super::kubernetes::Accesses;
+use super::kubernetes::{Accesses, Throttle};
 use super::tls::Trusts;
 use super::{Cleanups, Deadline, Failure, Resolver, Tokens, Trust, TrustFiles, Verification};
 
@@ -18,6 +18,7 @@ pub struct Net {
     trusts: Trusts,
     tokens: Tokens,
     pub(super) kubernetes: Accesses,
+    pub(super) kubernetes_throttle: Throttle,
     cleanups: Cleanups,
     source: Source,
     holder: Option<Holder>,

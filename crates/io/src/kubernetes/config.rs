@@ -6,22 +6,25 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
-use pointsman_base::{Secret, SecretRef, base64, from_base64};
+use pointsman_base::{Mono, Secret, SecretRef, Timestamp, base64, from_base64};
 use pointsman_config::HostPort;
 use reqwest::Url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::accesses::Api;
+use super::api::Api;
 use crate::program::{self, NotRun};
-use crate::{Deadline, Failure, Trust, Verification, http, read_secret};
+use crate::{Clock, Deadline, Failure, Trust, Verification, http, read_secret};
 
 /// Where a pod finds its service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Size limit of a credential plugin's output: a token, or a certificate and its key.
 const CREDENTIAL_BYTES_MAX: usize = 64 * 1024;
+/// A credential is renewed this long before it expires, or after half of its life if that is later.
+const RENEW_BEFORE: Duration = Duration::from_secs(120);
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "kebab-case", default)]
@@ -73,7 +76,7 @@ struct User {
 }
 
 /// A credential plugin, as cloud providers use.
-#[derive(Deserialize)]
+#[derive(Deserialize, Clone, PartialEq)]
 #[serde(rename_all = "camelCase")]
 struct Exec {
     api_version: String,
@@ -84,7 +87,7 @@ struct Exec {
     provide_cluster_info: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Clone, PartialEq)]
 struct Variable {
     name: String,
     value: String,
@@ -96,18 +99,75 @@ struct Credential {
     status: Issued,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Clone, Default)]
 #[serde(rename_all = "camelCase", default)]
 struct Issued {
+    expiration_timestamp: Option<String>,
     token: Option<String>,
     client_certificate_data: Option<String>,
     client_key_data: Option<String>,
 }
 
+/// What a credential plugin has issued, and for which settings.
+#[derive(Clone)]
+pub(super) struct Grant {
+    exec: Exec,
+    server: String,
+    issued: Issued,
+    at: Mono,
+    /// `None`: it is valid until the server refuses it.
+    life: Option<Duration>,
+}
+
+impl Grant {
+    fn new(exec: &Exec, cluster: &Cluster, issued: Issued) -> Self {
+        let now = Clock.now();
+        let end = issued.expiration_timestamp.as_ref().and_then(|it| it.parse::<Timestamp>().ok());
+        // An end in the past means that a clock is wrong, so the server decides.
+        let life = end.and_then(|end| Duration::try_from(end.duration_since(now.wall)).ok());
+        Self { exec: exec.clone(), server: cluster.server.clone(), issued, at: now.mono, life }
+    }
+
+    pub fn expires(&self) -> Option<Mono> {
+        self.life.map(|life| self.at + life)
+    }
+
+    pub fn renewal(&self) -> Option<Mono> {
+        self.life.map(|life| self.at + (life - RENEW_BEFORE.min(life / 2)))
+    }
+
+    fn serves(&self, exec: &Exec, cluster: &Cluster) -> bool {
+        self.exec == *exec
+            && self.server == cluster.server
+            && self.renewal().is_none_or(|at| Clock.mono() < at)
+    }
+}
+
+/// Omits the secrets.
+impl std::fmt::Debug for Grant {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Grant").field("life", &self.life).finish_non_exhaustive()
+    }
+}
+
+/// See [`Api::open`]. A plugin runs only if `grant` is not good enough, which is then replaced.
+pub(super) async fn load(
+    kubeconfig: Option<&SecretRef>,
+    context: Option<&str>,
+    grant: &mut Option<Grant>,
+    deadline: Deadline,
+) -> Result<Api, Failure> {
+    match kubeconfig {
+        Some(place) => by_file(place, context, grant, deadline).await,
+        None => by_pod(deadline).await,
+    }
+}
+
 /// Loads credentials from a context of a kubeconfig file; `None` selects the current context.
-pub(super) async fn by_file(
+async fn by_file(
     place: &SecretRef,
     context: Option<&str>,
+    grant: &mut Option<Grant>,
     deadline: Deadline,
 ) -> Result<Api, Failure> {
     let wrong = |why: String| Failure::unmeasured(format!("the kubeconfig in {place}: {why}"));
@@ -146,10 +206,14 @@ pub(super) async fn by_file(
         (None, None) => Ok(None),
     };
     let ca = pem(&cluster.certificate_authority_data, &cluster.certificate_authority)?;
-    let issued = match &user.exec {
-        Some(exec) => issue(exec, &cluster, ca.as_deref(), &home, deadline).await?,
-        None => Issued::default(),
+    *grant = match (&user.exec, grant.take()) {
+        (Some(exec), Some(grant)) if grant.serves(exec, &cluster) => Some(grant),
+        (Some(exec), _) => {
+            Some(Grant::new(exec, &cluster, issue(exec, &cluster, ca.as_deref(), &home, deadline).await?))
+        }
+        (None, _) => None,
     };
+    let issued = grant.as_ref().map(|grant| grant.issued.clone()).unwrap_or_default();
     let certificate = match &issued.client_certificate_data {
         Some(text) => Some(text.clone().into_bytes()),
         None => pem(&user.client_certificate_data, &user.client_certificate)?,
@@ -196,7 +260,7 @@ pub(super) async fn by_file(
 }
 
 /// Loads the credentials of the service account of this pod.
-pub(super) async fn by_pod(deadline: Deadline) -> Result<Api, Failure> {
+async fn by_pod(deadline: Deadline) -> Result<Api, Failure> {
     let wrong = |why: &str| Failure::unmeasured(format!("no access to Kubernetes as a pod: {why}"));
     let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
     else {
@@ -323,10 +387,7 @@ async fn issue(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
-    use crate::Clock;
 
     /// The headers that a kubeconfig with this user gives.
     async fn headers_of(user: &str) -> Vec<String> {
@@ -342,7 +403,7 @@ mod tests {
             std::fs::write(directory.join(name), text.replace("HERE", directory.to_str().unwrap())).unwrap();
         }
         let place = SecretRef::File(directory.join("config"));
-        let api = by_file(&place, None, Clock.deadline(Duration::from_secs(30))).await;
+        let api = by_file(&place, None, &mut None, Clock.deadline(Duration::from_secs(30))).await;
         std::fs::remove_dir_all(directory).unwrap();
         api.unwrap()
             .headers

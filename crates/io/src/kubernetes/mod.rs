@@ -1,18 +1,21 @@
 //! A minimal client for the Kubernetes API: it reads, lists and watches objects, and patches their fields.
 
 mod accesses;
+mod api;
 mod config;
+mod throttle;
 mod watch;
 
 pub(super) use accesses::Accesses;
-pub use accesses::Api;
+pub use api::Api;
+pub(super) use throttle::Throttle;
 pub use watch::{list, watch};
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::Bytes;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
 use hyper::{Method, StatusCode};
 use pointsman_base::SecretRef;
 use pointsman_config::Kubernetes;
@@ -21,11 +24,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
+use self::throttle::Lane;
 use super::http::{Request, exchange};
-use super::{Clock, Close, Contact, Deadline, Failure, Net, TrustFiles};
+use super::{Close, Contact, Deadline, Failure, Net, TrustFiles};
 
-/// How long cached credentials are used.
-const FRESH: Duration = Duration::from_secs(60);
+/// How long a request waits for a server that answers 429. After that it fails, so that the delay is reported.
+const THROTTLED_MAX: Duration = Duration::from_secs(5);
 /// Largest answer that is read: a list of some thousand objects.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Timeout of one request, so that a request that hangs leaves time for others.
@@ -64,6 +68,7 @@ struct Status {
 }
 
 /// A request to the API.
+#[derive(Clone)]
 struct Call<'a> {
     method: Method,
     path: &'a str,
@@ -93,10 +98,7 @@ impl Api {
         context: Option<&str>,
         deadline: Deadline,
     ) -> Result<Self, Failure> {
-        match kubeconfig {
-            Some(place) => config::by_file(place, context, deadline).await,
-            None => config::by_pod(deadline).await,
-        }
+        config::load(kubeconfig, context, &mut None, deadline).await
     }
 
     /// Reads an object or a list.
@@ -132,7 +134,30 @@ impl Api {
         serde_json::from_slice(body).map_err(invalid)
     }
 
+    /// Sends a request no sooner than the server has asked for, and again if it answers 429.
     async fn send(&self, net: &Net, call: Call<'_>, contact: &mut Contact) -> Result<Bytes, ApiError> {
+        let lane = Lane::of(&self.server, &call.method, call.path);
+        let patience = contact.deadline().within(THROTTLED_MAX);
+        let mut refusal = None;
+        loop {
+            if let Some(delay) = net.kubernetes_throttle.left(&lane) {
+                if delay >= patience.left() {
+                    return Err(refusal.unwrap_or_else(|| ApiError::Refused {
+                        status: StatusCode::TOO_MANY_REQUESTS.as_u16(),
+                        description: "the API server has answered 429, and its Retry-After has not passed"
+                            .to_owned(),
+                    }));
+                }
+                tokio::time::sleep(delay).await;
+            }
+            match Box::pin(self.send_once(net, call.clone(), contact)).await {
+                Err(why) if why.is(StatusCode::TOO_MANY_REQUESTS) => refusal = Some(why),
+                result => return result,
+            }
+        }
+    }
+
+    async fn send_once(&self, net: &Net, call: Call<'_>, contact: &mut Contact) -> Result<Bytes, ApiError> {
         let Call { method, path, body: change, sink } = call;
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
@@ -153,10 +178,15 @@ impl Api {
             sink,
             own_trust: Some(Arc::clone(&self.trust)),
             close: Close::Gracefully,
-            ..Request::new(method, &url, &files)
+            ..Request::new(method.clone(), &url, &files)
         };
         let answer = exchange(contact, net, request).await?;
         let host = url.host_str().unwrap_or_default();
+        if answer.status == StatusCode::TOO_MANY_REQUESTS {
+            let seconds =
+                answer.headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.trim().parse().ok());
+            net.kubernetes_throttle.delay(Lane::of(&self.server, &method, path), seconds);
+        }
         if answer.cut {
             let description = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
             return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), description });
@@ -226,22 +256,16 @@ async fn call_with_access(
     cluster: &Kubernetes,
     request: Call<'_>,
     contact: &mut Contact,
-) -> Result<(Api, Bytes), ApiError> {
-    let (key, now) = (format!("{:?} {:?}", cluster.kubeconfig, cluster.context), Clock.mono());
-    let known = net.kubernetes.lock().get(&key).cloned();
-    let api = match known.filter(|(_, since)| now.since(*since) < FRESH) {
-        Some((api, _)) => api,
-        None => {
-            let api = Api::open(cluster.kubeconfig.as_ref(), cluster.context.as_deref(), contact.deadline())
-                .await?;
-            net.kubernetes.lock().insert(key.clone(), (api.clone(), now));
-            api
+) -> Result<(Arc<Api>, Bytes), ApiError> {
+    let (access, mut may_repeat) = (net.kubernetes.of(cluster), true);
+    loop {
+        let api = access.api(cluster, contact.deadline()).await?;
+        match api.send(net, request.clone(), contact).await {
+            // The token was revoked, or had no known expiry.
+            Err(why) if why.is(StatusCode::UNAUTHORIZED) && may_repeat && access.refused(&api) => {
+                may_repeat = false
+            }
+            result => return Ok((api, result?)),
         }
-    };
-    let found = api.send(net, request, contact).await;
-    // The token may have expired early.
-    if found.as_ref().is_err_and(|trouble| trouble.is(StatusCode::UNAUTHORIZED)) {
-        net.kubernetes.lock().remove(&key);
     }
-    Ok((api, found?))
 }

@@ -13,8 +13,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
+use super::throttle::Lane;
 use super::{ApiError, BODY_BYTES_MAX, Call, call};
-use crate::{Contact, Failure, Net};
+use crate::{Clock, Contact, Failure, Net};
 
 const PAGE_OBJECTS: usize = 500;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -61,6 +62,7 @@ struct Head {
     metadata: Metadata,
     code: u16,
     message: String,
+    details: serde_json::Value,
 }
 
 fn with_query(path: &str, pairs: &[(&str, &str)]) -> String {
@@ -128,6 +130,9 @@ pub async fn watch(
     );
     let (sink, mut chunks) = mpsc::channel::<Bytes>(4);
     let request = Call { method: Method::GET, path: &query, body: None, sink: Some(sink) };
+    // A slow credential plugin must not use up the watch's time.
+    let api = net.kubernetes.of(cluster).api(cluster, Clock.deadline(PAGE_TIME_MAX)).await?;
+    let delay = |seconds| net.kubernetes_throttle.delay(Lane::of(&api.server, &Method::GET, path), seconds);
     let mut contact = Contact::new(WATCH_TIME + WATCH_GRACE);
     let read = async {
         let mut line = Vec::new();
@@ -138,7 +143,8 @@ pub async fn watch(
                     return Err(invalid(path));
                 }
                 if line.ends_with(b"\n") {
-                    pass_on(&std::mem::take(&mut line), version, each).ok_or_else(|| invalid(path))??;
+                    pass_on(&std::mem::take(&mut line), version, each, &delay)
+                        .ok_or_else(|| invalid(path))??;
                 }
             }
         }
@@ -147,16 +153,20 @@ pub async fn watch(
     tokio::try_join!(call(net, cluster, request, &mut contact), read).map(drop)
 }
 
-/// `None` if the line is not an event.
+/// `None` if the line is not an event. `delay` is given the seconds that an error with status 429 asks for.
 fn pass_on(
     line: &[u8],
     version: &mut String,
     each: &mut (dyn FnMut(&str, bool) + Send),
+    delay: &dyn Fn(Option<u64>),
 ) -> Option<Result<(), ApiError>> {
     let event: Event<'_> = serde_json::from_slice(line).ok()?;
     let head: Head = serde_json::from_str(event.object.get()).ok()?;
     match event.r#type {
         EventKind::Error => {
+            if head.code == StatusCode::TOO_MANY_REQUESTS {
+                delay(head.details["retryAfterSeconds"].as_u64());
+            }
             return Some(Err(ApiError::Refused { status: head.code, description: head.message }));
         }
         EventKind::Bookmark => {}

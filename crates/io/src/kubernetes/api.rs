@@ -1,0 +1,21 @@
+//! The address of a cluster's API, with the credentials for it.
+
+use std::sync::Arc;
+
+use hyper::header::HeaderMap;
+use pointsman_config::HostPort;
+use reqwest::Url;
+
+use crate::Trust;
+
+/// Access to the API of one cluster.
+#[derive(Clone, Debug)]
+pub struct Api {
+    pub(super) server: Url,
+    /// Where to connect to, if that is not the URL's host.
+    pub(super) connect: Option<HostPort>,
+    pub(super) trust: Arc<Trust>,
+    pub(super) headers: HeaderMap,
+    /// The default namespace.
+    pub namespace: String,
+}
