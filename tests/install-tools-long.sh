@@ -2,6 +2,7 @@
 # Fetches the programs that only the long tests (`make test-long`) use and that Debian 12 does not have:
 #   - programs from other Debian releases, from the mirror that this machine's apt uses
 #   - TiKV's PD, external-dns, an OpenTelemetry collector and new versions of etcd, built with Go (gigabytes in Go's caches)
+#   - the resource definitions of KEDA, Argo Rollouts and the Gateway API, from their Go modules
 #   - octoDNS, from PyPI
 #   - MongoDB, Valkey, MySQL 8.4 and 9, PostgreSQL 18, Kubernetes, Vault and Nomad, from conda-forge; without micromamba
 #     their tests are skipped
@@ -59,6 +60,18 @@ build_go otelcol . "" cp "$here/otel/go.mod" "$here/otel/main.go" .
 # A client of dynamic updates that keeps a zone like a Kubernetes cluster.
 dns=sigs.k8s.io/external-dns
 build_go external-dns "$dns" "" sh -c "go mod init pointsman.tests/external-dns && go get $dns@v0.20.0"
+# definitions NAME MODULE DIRECTORY: copies the CustomResourceDefinitions in a directory of a Go module.
+definitions() {
+    if [ -d "$cache/definitions/$1" ]; then
+        return
+    fi
+    mkdir -p "$cache/definitions"
+    (cd "$cache" && go mod download "$2" && cp -r --no-preserve=mode "$(go env GOMODCACHE)/$2/$3" "definitions/$1") ||
+        echo "tests: the definitions of $1 could not be fetched with Go; the tests that need them will fail"
+}
+definitions keda github.com/kedacore/keda/v2@v2.20.0 config/crd/bases
+definitions argo-rollouts github.com/argoproj/argo-rollouts@v1.9.0 manifests/crds
+definitions gateway-api sigs.k8s.io/gateway-api@v1.6.0 config/crd/standard
 # conda PREFIX PACKAGE…
 conda() {
     prefix=$1

@@ -80,7 +80,8 @@ stages:                         # required; by name, or a list of stages that ea
     spec:
       region: us-east           # default: the target region
       percent: ${percent}       # of its normal capacity; default: 100; 1 to 1000, or `forecast`: what the
-                                # expected load needs (docs/how-to/steer-by-load.md)
+                                # expected load needs (docs/how-to/steer-by-load.md), or `previous`: undo
+                                # earlier stages in Kubernetes, by default in the source region
       hook:                     # default: the region's `capacity_hook` or `kubernetes`
         url: "https://scale.example.com/${activate}"  # required; http or https
         headers: {authorization: {file: ../secrets/scale}}      # texts or secrets; default: none

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Program, Scratch, find, find_conda, ports, until};
+use super::{Program, Scratch, cache, find, find_conda, lacks, ports, until};
 
 const TOKEN: &str = "a-token-of-the-tests";
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -74,7 +74,8 @@ impl Kubernetes {
             ]),
         );
         let mut kubernetes = Self { programs: Vec::new(), scratch, port };
-        until("the Kubernetes API", PATIENCE, || kubernetes.curl("GET", "/readyz", "").contains("ok"));
+        // A server that is not ready lists its checks, most of them with "ok".
+        until("the Kubernetes API", PATIENCE, || kubernetes.curl("GET", "/readyz", "") == "ok");
         let config = kubernetes.kubeconfig(TOKEN);
         let log = home.join("controllers.log");
         let mut command = Command::new(controllers);
@@ -163,6 +164,28 @@ impl Kubernetes {
 
     pub fn get(&self, path: &str) -> Value {
         self.ask("GET", path, &Value::Null)
+    }
+
+    /// Installs a definition that `tests/install-tools-long.sh` has fetched. `None`: it is missing.
+    pub fn install_definition(&self, file: &str) -> Option<()> {
+        let Ok(text) = std::fs::read_to_string(cache().join("definitions").join(file)) else {
+            lacks(&format!("{file} (run tests/install-tools-long.sh)"));
+            return None;
+        };
+        // It can be too large for a command line.
+        let (definition, body) =
+            (serde_yaml::from_str::<Value>(&text).unwrap(), self.directory().join("body"));
+        std::fs::write(&body, definition.to_string()).unwrap();
+        let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+        let created: Value =
+            serde_json::from_str(&self.curl("POST", path, &format!("@{}", body.display()))).unwrap();
+        assert_ne!(created["status"], "Failure", "{created}");
+        let [group, version, plural] = ["/group", "/versions/0/name", "/names/plural"]
+            .map(|field| definition["spec"].pointer(field).unwrap().as_str().unwrap());
+        until(file, PATIENCE, || {
+            self.curl("GET", &format!("/apis/{group}/{version}/{plural}"), "").contains("\"items\"")
+        });
+        Some(())
     }
 
     /// Creates a deployment or stateful set with this number of pods.

@@ -19,6 +19,7 @@ mod bus;
 mod changes;
 mod checks;
 mod conformance;
+mod capacity;
 mod containers;
 mod convert;
 mod crashes;

@@ -43,7 +43,9 @@ impl Agents {
                     let url = Text::Plain(hook.url.clone());
                     answers(net, "the capacity hook", &url, hook.headers.values(), deadline).await
                 }
-                Provider::Kubernetes { kubernetes } => scale::ready(net, op, kubernetes, deadline).await,
+                Provider::Kubernetes { kubernetes } => {
+                    return scale::ready(net, op, kubernetes, deadline).await;
+                }
             },
             Op::Notify(op) => receives(net, op, deadline).await,
             Op::Http(op) => {

@@ -52,7 +52,7 @@ mod unplannable;
 mod view;
 
 pub use agents::approval::ApprovalOp;
-pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, Provider, Workloads};
+pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads};
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::{
     ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, PlannedRejoin, TookOver,

@@ -98,7 +98,9 @@ impl Execution {
         if self.stages.iter().all(|stage| self.is_as_before(stage, seen, now)) {
             let gone = self.reason_gone(seen, now).or_else(|| self.gives_way(seen));
             if let Some(why) = gone {
-                let made = |stage: &&Stage| matches!(stage.plan.op, Op::Capacity(_)) && stage.touched;
+                let made = |stage: &&Stage| {
+                    matches!(&stage.plan.op, Op::Capacity(op) if !op.restores()) && stage.touched
+                };
                 let room =
                     self.stages.iter().filter(made).map(|stage| {
                         format!(", and the capacity that `{}` has added stays", stage.plan.name)

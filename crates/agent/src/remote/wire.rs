@@ -42,10 +42,13 @@ pub struct Order {
 }
 
 /// Agents of earlier releases ignore `redis` in a `database` operation, and would take the servers for PostgreSQL. Such
-/// an operation is therefore sent under a name that they refuse.
+/// an operation is therefore sent under a name that they refuse. The same applies to `restore` in a `capacity` operation.
 pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
     match op {
         Op::Database(database) if database.redis => serializer.collect_map([("redis_database", database)]),
+        Op::Capacity(capacity) if capacity.restores() => {
+            serializer.collect_map([("previous_capacity", capacity)])
+        }
         other => other.serialize(serializer),
     }
 }
@@ -90,6 +93,18 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn earlier_agents_cannot_take_a_restore_for_a_request_of_capacity() {
+        for (restore, name) in [(false, "capacity"), (true, "previous_capacity")] {
+            let op =
+                json!({"region": "us", "percent": 0, "kubernetes": {"replicas": {}, "restore": restore}});
+            let op: Op = serde_json::from_value(json!({"capacity": op})).unwrap();
+            let sent = serialize_op(&op, serde_json::value::Serializer).unwrap();
+            assert!(sent[name].is_object(), "{sent}");
+            assert_eq!(serde_json::from_value::<Op>(sent).unwrap(), op);
+        }
+    }
 
     #[test]
     fn only_an_operation_on_redis_has_a_name_that_earlier_agents_refuse() {

@@ -1,139 +1,112 @@
-//! Which workloads have to be scaled, and to what size: a pure decision from what the cluster has.
+//! Which workloads have to be scaled, and to what size: a pure decision from the autoscalers of a namespace.
 
-use pointsman_workflow::Workloads;
-use serde::Deserialize;
+use std::collections::BTreeMap;
+
 use serde_json::Value;
+
+use super::note::{Note, Obstacle};
+use super::resource::{Kind, Resource};
 
 /// A workload, and the pods that it must have at least.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Goal {
-    /// Its name as users write it: `deployment/web`.
-    pub name: String,
-    /// Number of pods.
+    pub workload: Resource,
     pub pods: u32,
-    /// The autoscaler that would scale it down again.
-    pub autoscaler: Option<Autoscaler>,
+    /// The object that would scale it down again.
+    pub scaler: Option<Resource>,
 }
 
-/// A horizontal pod autoscaler, and the bounds that it must have at least.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Autoscaler {
-    pub name: String,
-    pub least: u32,
-    pub most: u32,
+/// A horizontal pod autoscaler or a `ScaledObject`.
+#[derive(Debug)]
+pub(super) struct Scaler {
+    pub resource: Resource,
+    /// See [`Resource::target_of`].
+    pub target: Result<Resource, String>,
+    /// An autoscaler that KEDA keeps equal to a `ScaledObject`, including the annotations.
+    pub is_derived: bool,
+    pub has_record: bool,
+    maximum: Option<u32>,
+    pause: Option<&'static str>,
 }
 
-#[derive(Deserialize)]
-struct Scaler {
-    metadata: Metadata,
-    spec: Spec,
+impl Scaler {
+    pub fn read(kind: Kind, object: &Value) -> Self {
+        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let maximum = spec["maxReplicas"].as_u64().or(spec["maxReplicaCount"].as_u64());
+        Self {
+            resource: Resource::of(kind, object),
+            target: Resource::target_of(object),
+            is_derived: owners.any(|owner| owner["kind"] == "ScaledObject"),
+            has_record: super::edit::has_record(object),
+            maximum: maximum.and_then(|it| u32::try_from(it).ok()),
+            pause: pause(&metadata["annotations"]).filter(|_| kind == Kind::ScaledObject),
+        }
+    }
+
+    /// Why a higher minimum would have no effect.
+    fn obstacle(&self) -> Option<Obstacle> {
+        match self.is_derived {
+            true => Some(Obstacle::NoAccess("its ScaledObject cannot be read".to_owned())),
+            false => self.pause.map(Obstacle::Paused),
+        }
+    }
 }
 
-#[derive(Deserialize)]
-struct Metadata {
-    name: String,
+/// The annotation that keeps KEDA from adding pods.
+fn pause(annotations: &Value) -> Option<&'static str> {
+    let is_on = |key: &&str| {
+        annotations[*key].as_str().is_some_and(|it| !["0", "f", "false"].contains(&&*it.to_ascii_lowercase()))
+    };
+    let fixed = Some("autoscaling.keda.sh/paused-replicas").filter(|key| annotations[*key].is_string());
+    fixed.or(["autoscaling.keda.sh/paused", "autoscaling.keda.sh/paused-scale-out"].into_iter().find(is_on))
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Spec {
-    scale_target_ref: Target,
-    max_replicas: u32,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    kind: String,
-    name: String,
-}
-
-/// The goals for a percentage of the full capacity. `autoscalers`: the items of the namespace's list.
-///
-/// # Errors
-/// There is nothing to scale.
-pub(super) fn goals(wanted: &Workloads, percent: u32, autoscalers: &Value) -> Result<Vec<Goal>, String> {
-    let items = autoscalers.as_array().into_iter().flatten();
-    let scalers = items.filter_map(|item| Scaler::deserialize(item).ok());
-    // Other kinds, such as Argo's rollouts, have a different API path.
-    let scalers: Vec<(String, Scaler)> = scalers
-        .filter(|scaler| matches!(&*scaler.spec.scale_target_ref.kind, "Deployment" | "StatefulSet"))
-        .map(|scaler| {
-            let Target { kind, name } = &scaler.spec.scale_target_ref;
-            (format!("{}/{name}", kind.to_ascii_lowercase()), scaler)
-        })
-        .collect();
+/// The goals for a percentage of the full capacity. `named`: the pods at 100 %; if it is empty, the scalers decide.
+pub(super) fn goals(
+    named: &BTreeMap<Resource, u32>,
+    percent: u32,
+    scalers: &[Scaler],
+    notes: &mut Vec<Note>,
+) -> Vec<Goal> {
     let part = |full: u32| {
         let pods = (u64::from(full) * u64::from(percent)).div_ceil(100);
         u32::try_from(pods).unwrap_or(u32::MAX).max(1)
     };
-    let bound = |scaler: &Scaler, pods: u32| Autoscaler {
-        name: scaler.metadata.name.clone(),
-        least: pods,
-        most: pods,
-    };
-    let goals: Vec<Goal> = match wanted.replicas.is_empty() {
-        false => {
-            let goal = |(name, full): (&String, &u32)| {
-                let scaler = scalers.iter().find(|(target, _)| target == name);
-                let pods = part(*full);
-                Goal { name: name.clone(), pods, autoscaler: scaler.map(|(_, scaler)| bound(scaler, pods)) }
-            };
-            wanted.replicas.iter().map(goal).collect()
-        }
-        true => {
-            let goal = |(name, scaler): &(String, Scaler)| {
-                // An autoscaler's maximum is raised only for workloads that the configuration names.
-                let pods = part(scaler.spec.max_replicas).min(scaler.spec.max_replicas);
-                Goal { name: name.clone(), pods, autoscaler: Some(bound(scaler, pods)) }
-            };
-            scalers.iter().map(goal).collect()
-        }
-    };
-    match goals.is_empty() {
-        true => Err("no workload there has an autoscaler, and `replicas` names none".to_owned()),
-        false => Ok(goals),
-    }
-}
-
-/// Why pods are not ready, the most frequent reason first. `pods`: the items of their list.
-pub(super) fn pending(pods: &Value) -> String {
-    let mut reasons: Vec<(usize, String)> = Vec::new();
-    for pod in pods.as_array().into_iter().flatten() {
-        let Some(reason) = reason(pod) else { continue };
-        match reasons.iter_mut().find(|(_, known)| *known == reason) {
-            Some((count, _)) => *count += 1,
-            None => reasons.push((1, reason)),
+    let mut by_target = BTreeMap::new();
+    for scaler in scalers {
+        let chosen = by_target.entry(scaler.target.as_ref()).or_insert(scaler);
+        if scaler.resource.kind == Kind::ScaledObject {
+            *chosen = scaler;
         }
     }
-    reasons.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
-    let describe = reasons.iter().take(2).map(|(count, reason)| format!("{count} × {reason}"));
-    describe.collect::<Vec<_>>().join("; ")
-}
-
-/// Why a pod is not ready; `None` if it is.
-fn reason(pod: &Value) -> Option<String> {
-    let condition = |kind: &str| {
-        let all = pod["status"]["conditions"].as_array().into_iter().flatten();
-        all.into_iter().find(|condition| condition["type"] == kind)
-    };
-    let describe = |about: &Value| {
-        let texts = ["reason", "message"].map(|key| about[key].as_str().unwrap_or_default());
-        let text = texts.iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
-        text.chars().take(200).collect::<String>()
-    };
-    if condition("Ready").is_some_and(|ready| ready["status"] == "True") {
-        return None;
+    let mut goals = Vec::new();
+    for (workload, full) in named {
+        let scaler = by_target.get(&Ok(workload));
+        let obstacle = scaler.and_then(|it| it.obstacle());
+        let scaler = scaler.filter(|_| obstacle.is_none()).map(|it| it.resource.clone());
+        notes.extend(obstacle.map(|why| Note::Unprotected(workload.clone(), why)));
+        goals.push(Goal { workload: workload.clone(), pods: part(*full), scaler });
     }
-    if let Some(scheduled) = condition("PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
-        return Some(describe(scheduled));
+    for scaler in by_target.into_values() {
+        match (scaler.target.clone(), scaler.obstacle(), scaler.maximum) {
+            (Err(name), ..) => notes.push(Note::UnknownKind(name)),
+            _ if !named.is_empty() => {}
+            (Ok(workload), Some(why), _) => notes.push(Note::LeftOut(workload, why)),
+            // KEDA's default of 100 pods says nothing about the workload.
+            (Ok(workload), None, None) => notes.push(Note::LeftOut(workload, Obstacle::NoMaximum)),
+            (Ok(workload), None, Some(0)) => notes.push(Note::SwitchedOff(workload)),
+            // A maximum is raised only for workloads that the configuration names.
+            (Ok(workload), None, Some(most)) => {
+                goals.push(Goal {
+                    workload,
+                    pods: part(most).min(most),
+                    scaler: Some(scaler.resource.clone()),
+                });
+            }
+        }
     }
-    let containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-    let waiting =
-        containers.map(|container| &container["state"]["waiting"]).find(|waiting| !waiting.is_null());
-    Some(match waiting {
-        Some(waiting) => describe(waiting),
-        None => pod["status"]["phase"].as_str().unwrap_or("not created").to_lowercase(),
-    })
+    goals
 }
 
 #[cfg(test)]
@@ -142,53 +115,67 @@ mod tests {
 
     use super::*;
 
-    fn scaler(name: &str, kind: &str, target: &str, most: u32) -> Value {
-        json!({
-            "metadata": {"name": name},
-            "spec": {"scaleTargetRef": {"kind": kind, "name": target}, "minReplicas": 2, "maxReplicas": most},
-        })
+    fn scaler(kind: Kind, metadata: Value, target: Value, most: Option<u32>) -> Scaler {
+        let key = if kind == Kind::Autoscaler { "maxReplicas" } else { "maxReplicaCount" };
+        Scaler::read(kind, &json!({"metadata": metadata, "spec": {"scaleTargetRef": target, key: most}}))
     }
 
-    fn sizes(replicas: &[(&str, u32)], percent: u32) -> Result<Vec<(String, u32, Option<u32>)>, String> {
-        let replicas = replicas.iter().map(|(name, pods)| ((*name).to_owned(), *pods)).collect();
-        let wanted = Workloads { replicas, ..Workloads::default() };
-        let scalers = json!([
-            scaler("web-scaler", "Deployment", "web", 12),
-            scaler("cart", "StatefulSet", "cart", 3),
-            scaler("odd", "Rollout", "odd", 5),
-        ]);
-        let goals = goals(&wanted, percent, &scalers)?;
-        Ok(goals.into_iter().map(|goal| (goal.name, goal.pods, goal.autoscaler.map(|it| it.least))).collect())
+    fn web() -> Resource {
+        Resource::workload("deployment/web").unwrap()
+    }
+
+    /// The pods and the scaler of each goal. `named`: the entry of `deployment/web` in `replicas`.
+    fn plan(named: Option<u32>, percent: u32, scalers: &[Scaler]) -> (Vec<(u32, Option<Kind>)>, Vec<Note>) {
+        let (named, mut notes) = (named.map(|pods| (web(), pods)).into_iter().collect(), Vec::new());
+        let goals = goals(&named, percent, scalers, &mut notes);
+        (goals.into_iter().map(|goal| (goal.pods, goal.scaler.map(|it| it.kind))).collect(), notes)
     }
 
     #[test]
-    fn an_autoscalers_maximum_is_all_that_a_workload_can_have() {
-        let goal = |name: &str, pods| (name.to_owned(), pods, Some(pods));
-        assert_eq!(sizes(&[], 100).unwrap(), [goal("deployment/web", 12), goal("statefulset/cart", 3)]);
-        assert_eq!(sizes(&[], 50).unwrap(), [goal("deployment/web", 6), goal("statefulset/cart", 2)]);
-        assert_eq!(sizes(&[], 300).unwrap(), [goal("deployment/web", 12), goal("statefulset/cart", 3)]);
+    fn only_a_named_workload_exceeds_its_maximum() {
+        let scalers = [scaler(Kind::Autoscaler, json!({}), json!({"name": "web"}), Some(3))];
+        for (named, percent, pods) in [(None, 100, 3), (None, 50, 2), (None, 300, 3), (Some(20), 50, 10)] {
+            assert_eq!(plan(named, percent, &scalers), (vec![(pods, Some(Kind::Autoscaler))], vec![]));
+        }
+        assert_eq!(plan(Some(4), 50, &[]).0, [(2, None)]);
     }
 
     #[test]
-    fn what_the_configuration_says_counts_first() {
-        let named = [("deployment/web", 20), ("deployment/api", 4)];
-        let all = sizes(&named, 50).unwrap();
-        assert_eq!(
-            all,
-            [("deployment/api".to_owned(), 2, None), ("deployment/web".to_owned(), 10, Some(10))]
-        );
-        assert!(goals(&Workloads::default(), 100, &json!([])).unwrap_err().contains("no workload"));
+    fn a_kind_is_known_by_its_group_too() {
+        for (version, count) in [("argoproj.io/v1alpha1", 1), ("rollouts.kruise.io/v1beta1", 0)] {
+            let target = json!({"apiVersion": version, "kind": "Rollout", "name": "api"});
+            let (goals, notes) = plan(None, 100, &[scaler(Kind::Autoscaler, json!({}), target, Some(3))]);
+            assert_eq!((goals.len(), notes.len()), (count, 1 - count));
+        }
     }
 
     #[test]
-    fn reports_why_pods_are_not_ready() {
-        let unscheduled = json!({"status": {"phase": "Pending", "conditions": [
-            {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no room"}]}});
-        let pulling = json!({"status": {"phase": "Pending", "containerStatuses": [
-            {"state": {"waiting": {"reason": "ImagePullBackOff"}}}]}});
-        let ready =
-            json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
-        let pods = json!([pulling, unscheduled, unscheduled, ready]);
-        assert_eq!(pending(&pods), "2 × Unschedulable: no room; 1 × ImagePullBackOff");
+    fn the_autoscaler_of_keda_is_never_changed() {
+        let owned = json!({"ownerReferences": [{"kind": "ScaledObject"}]});
+        let both = [
+            scaler(Kind::Autoscaler, owned, json!({"name": "web"}), Some(3)),
+            scaler(Kind::ScaledObject, json!({}), json!({"name": "web"}), Some(3)),
+        ];
+        assert_eq!(plan(None, 100, &both), (vec![(3, Some(Kind::ScaledObject))], vec![]));
+        assert_eq!(plan(Some(5), 100, &both[..1]).0, [(5, None)]);
+        let (goals, notes) = plan(None, 100, &both[..1]);
+        assert!(goals.is_empty() && notes[0].is_about_access());
+    }
+
+    #[test]
+    fn a_paused_or_unbounded_scaled_object_is_reported() {
+        for (annotation, value, most, count) in [
+            ("paused-replicas", "0", Some(3), 0),
+            ("paused", "true", Some(3), 0),
+            ("paused", "False", Some(3), 1),
+            ("paused-scale-in", "true", Some(3), 1),
+            ("paused", "false", None, 0),
+            ("paused", "false", Some(0), 0),
+        ] {
+            let metadata = json!({"annotations": {format!("autoscaling.keda.sh/{annotation}"): value}});
+            let (goals, notes) =
+                plan(None, 100, &[scaler(Kind::ScaledObject, metadata, json!({"name": "web"}), most)]);
+            assert_eq!((goals.len(), notes.len()), (count, 1 - count), "{annotation}: {value}");
+        }
     }
 }

@@ -360,7 +360,7 @@ impl<'a> Binder<'a> {
         for (name, _) in cluster.replicas.iter().filter(|(name, _)| !is_workload(&name.value)) {
             self.diagnostics
                 .error(&name.place, format!("`{}` is not a workload that can be scaled", name.value))
-                .help("write it like `deployment/web` or `statefulset/cart`");
+                .help("write it like `deployment/web`, `statefulset/cart` or `rollout/api`");
         }
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if let Some(name) = cluster.namespace.as_ref().filter(|name| !name.value.bytes().all(fits)) {

@@ -52,9 +52,10 @@ impl ExposedKind {
     }
 }
 
-/// Whether a text names a workload that can be scaled: `deployment/web` or `statefulset/cart`.
+/// Whether a text names a workload that can be scaled: `deployment/web`, `statefulset/cart` or `rollout/api`.
 pub fn is_workload(text: &str) -> bool {
-    let name = text.strip_prefix("deployment/").or_else(|| text.strip_prefix("statefulset/"));
+    let name =
+        ["deployment/", "statefulset/", "rollout/"].into_iter().find_map(|kind| text.strip_prefix(kind));
     // Names are those of DNS (RFC 1123), and become part of a URL.
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
     name.is_some_and(|name| !name.is_empty() && name.len() <= 253 && name.bytes().all(fits))

@@ -29,6 +29,17 @@ pub(super) const AGENT: Definition = Definition {
 /// A capacity stage below this percentage does not make room for another region's clients.
 const ROOM_PERCENT: u32 = 100;
 
+/// How much capacity a stage asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CapacitySize {
+    /// A percentage of the region's full capacity.
+    Percent(u32),
+    /// What the expected load needs.
+    Forecast,
+    /// What the workloads had before other stages scaled them up.
+    Previous,
+}
+
 /// Unknown keys are allowed here: they are passed on to the hook.
 #[derive(Deserialize, Debug)]
 struct Capacity {
@@ -53,7 +64,7 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("Capacity", "percent") => Some(Shape::Either(vec![
             shape_of::<u32>(forms),
-            Shape::matching("^forecast$", "a number, or `forecast`"),
+            Shape::matching("^(forecast|previous)$", "a number, `forecast` or `previous`"),
         ])),
         ("Hook", "headers") => Some(Shape::plain_or_secret(Shape::any_scalar())),
         _ => None,
@@ -64,7 +75,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Capacity = read(node, reader.diagnostics)?;
     let percent = match &spec.percent {
         Some(written) => percent(reader, written)?,
-        None => Some(100),
+        None => CapacitySize::Percent(100),
     };
     let extra = passed_on(reader, node);
     let named = spec.region.as_ref().and_then(|name| reader.region(name));
@@ -82,7 +93,8 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             format!("`cluster` stands for region `{other}`, and `region` says `{named}`"),
         );
     }
-    let region = named.or(by_cluster.map(|(_, region)| region)).map_or(Side::Activated, Side::Region);
+    let default = if percent == CapacitySize::Previous { Side::Deactivated } else { Side::Activated };
+    let region = named.or(by_cluster.map(|(_, region)| region)).map_or(default, Side::Region);
     let hook = spec.hook.map(|hook| {
         reader.template(&hook.url);
         (hook.url.value, reader.headers(&hook.headers))
@@ -90,9 +102,10 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     Some(Spec::Capacity { region, percent, hook, extra })
 }
 
-/// The inner `None` stands for `forecast`.
-#[allow(clippy::option_option, reason = "the outer one is for errors, as in all readers here")]
-fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<Option<u32>> {
+fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
+    if matches!(&written.value, Value::Text(text) if text == "previous") {
+        return Some(CapacitySize::Previous);
+    }
     if matches!(&written.value, Value::Text(text) if text == "forecast") {
         if reader.config.regions.values().filter(|region| region.load.is_some()).count() < 2 {
             reader
@@ -103,14 +116,14 @@ fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<Option<u32>> {
                 )
                 .help("give both regions `capacity` and `load` in the configuration, or write a number");
         }
-        return Some(None);
+        return Some(CapacitySize::Forecast);
     }
     let percent = read::<u32>(written, reader.diagnostics)?;
     let most = CapacityOp::PERCENT_MAX;
     if !(1..=most).contains(&percent) {
         reader.diagnostics.error(&written.place, format!("{percent} is not between 1 and {most} percent"));
     }
-    Some(Some(percent))
+    Some(CapacitySize::Percent(percent))
 }
 
 /// The keys of a capacity spec that Pointsman does not know, for the hook.
@@ -154,26 +167,43 @@ fn json(reader: &mut Reader<'_>, node: &Node) -> serde_json::Value {
 pub(super) fn hashed(
     config: &Config,
     region: Side,
-    percent: Option<u32>,
+    percent: CapacitySize,
     hook: Option<&(String, BTreeMap<String, Text>)>,
     extra: &BTreeMap<String, serde_json::Value>,
 ) -> serde_json::Value {
+    let percent = match percent {
+        CapacitySize::Percent(percent) => percent.into(),
+        CapacitySize::Forecast => serde_json::Value::Null,
+        CapacitySize::Previous => "previous".into(),
+    };
     serde_json::json!({ "region": region.hashed(config), "percent": percent, "hook": hook, "extra": extra })
 }
 
 pub(super) fn plan(
     config: &Config,
     region: RegionId,
-    percent: Option<u32>,
+    percent: CapacitySize,
     hook: Option<&(String, BTreeMap<String, Text>)>,
     extra: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Op, Unplannable> {
     let name = config.regions.name(region);
     let settings = &config.regions[region];
-    // Without a forecast, the region gets its full capacity.
+    let restore = percent == CapacitySize::Previous;
+    if restore && (hook.is_some() || settings.kubernetes.is_none()) {
+        return Err(Unplannable::new(format!(
+            "`percent: previous` needs the Kubernetes cluster of region `{name}`"
+        ))
+        .help("give the region `kubernetes: {…}` and the stage no `hook`, or write a number"));
+    }
+    let number = match percent {
+        CapacitySize::Percent(percent) => percent,
+        // Without a forecast, the region gets its full capacity.
+        CapacitySize::Forecast => 100,
+        CapacitySize::Previous => 0,
+    };
     let op = |from| {
-        let fixed = CapacityOp::new(name.to_string(), percent.unwrap_or(100), from);
-        Op::Capacity(CapacityOp { by_forecast: percent.is_none(), ..fixed })
+        let fixed = CapacityOp::new(name.to_string(), number, from);
+        Op::Capacity(CapacityOp { by_forecast: percent == CapacitySize::Forecast, ..fixed })
     };
     let (url, headers) = match (hook, &settings.capacity_hook, &settings.kubernetes) {
         (Some((url, headers)), ..) => (url.clone(), headers.clone()),
@@ -188,7 +218,8 @@ pub(super) fn plan(
             (url.clone(), headers.collect())
         }
         (None, None, Some(kubernetes)) => {
-            return Ok(op(Provider::Kubernetes { kubernetes: workloads(kubernetes, extra)? }));
+            let kubernetes = Workloads { restore, ..workloads(kubernetes, extra)? };
+            return Ok(op(Provider::Kubernetes { kubernetes }));
         }
         (None, None, None) => {
             return Err(Unplannable::new(format!("there is no capacity hook for region `{name}`")).help(format!(
@@ -205,7 +236,7 @@ fn workloads(
     stage: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Workloads, Unplannable> {
     let Kubernetes { kubeconfig, context, namespace, replicas } = region.clone();
-    let mut workloads = Workloads { kubeconfig, context, namespace, replicas };
+    let mut workloads = Workloads { kubeconfig, context, namespace, replicas, restore: false };
     for (key, value) in stage {
         match (key.as_str(), value) {
             ("namespace", serde_json::Value::String(namespace)) => {
@@ -218,7 +249,7 @@ fn workloads(
                 };
                 workloads.replicas = entries.iter().map(read).collect::<Option<_>>().ok_or_else(|| {
                     Unplannable::new("`replicas` must map workloads to numbers of pods")
-                        .help("write it like `{deployment/web: 12, statefulset/cart: 3}`")
+                        .help("write it like `{deployment/web: 12, statefulset/cart: 3, rollout/api: 6}`")
                 })?;
             }
             // An alias for the region, as in other agents' specs.
@@ -268,6 +299,11 @@ impl CapacityOp {
     /// Requests a fixed percentage.
     pub fn new(region: String, percent: u32, from: Provider) -> Self {
         Self { region, percent, by_forecast: false, need: None, from }
+    }
+
+    /// Whether it undoes earlier stages instead of adding capacity.
+    pub fn restores(&self) -> bool {
+        matches!(&self.from, Provider::Kubernetes { kubernetes } if kubernetes.restore)
     }
 
     /// Records the expected load. `size`: the multiple of the region's capacity that carries it at the target.
@@ -321,6 +357,10 @@ pub struct Workloads {
     /// How many pods each has at 100 %, by names like `deployment/web`. Empty: all that have an autoscaler, at its
     /// maximum.
     pub replicas: BTreeMap<String, u32>,
+    /// They get back the values that earlier stages have raised. Earlier releases ignore this, and read a request for
+    /// 0 %.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restore: bool,
 }
 
 impl Operation for CapacityOp {
@@ -329,6 +369,9 @@ impl Operation for CapacityOp {
     }
 
     fn describe(&self) -> String {
+        if self.restores() {
+            return format!("restores the previous capacity of {}, in Kubernetes", self.region);
+        }
         let by = match &self.from {
             Provider::Hook(hook) => format!("by {}", without_query(&hook.url)),
             Provider::Kubernetes { .. } => "in Kubernetes".to_owned(),
@@ -365,7 +408,7 @@ impl Operation for CapacityOp {
     }
 
     fn refuses_old_tokens(&self) -> bool {
-        // Workloads are never scaled down, so that a late call does no harm.
+        // A late call only adds pods, or restores values that no stage has asked for since it began.
         matches!(self.from, Provider::Kubernetes { .. })
     }
 
@@ -397,6 +440,18 @@ impl Directed for CapacityOp {
 
     fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
         let PlanContext { from, to, .. } = *plan;
+        if self.restores() {
+            let moves = |op: &&Op| op.operation().directed().is_some_and(|op| op.moves(to));
+            let is_dial = |op: &&Op| matches!(op, Op::Dial(_));
+            let what = if self.region == to && plan.all.iter().any(moves) {
+                format!("removes capacity in {to}, but {to} is the target region")
+            } else if self.region == from && plan.later.iter().any(is_dial) {
+                format!("removes capacity in {from}, so it must come after the last `dial` stage")
+            } else {
+                return None;
+            };
+            return Some(Objection { what, harms: true });
+        }
         let makes_room = plan.all.iter().any(|op| matches!(op, Op::Capacity(op) if op.region == to));
         (self.region == from && self.percent >= ROOM_PERCENT && !makes_room).then(|| Objection {
             what: format!("adds capacity in {from}, but {from} is the source region"),

@@ -97,8 +97,8 @@ pub enum Spec {
     Capacity {
         /// The region.
         region: Side,
-        /// Percentage of the region's full capacity; `None`: what the expected load needs.
-        percent: Option<u32>,
+        /// How much.
+        percent: capacity::CapacitySize,
         /// URL and headers of the hook; `None`: the region's own hook.
         hook: Option<(String, BTreeMap<String, Text>)>,
         /// Further keys, passed on to the hook as they are.
@@ -168,6 +168,11 @@ impl Spec {
         }
     }
 
+    /// Whether it scales workloads down.
+    pub(crate) fn removes_capacity(&self) -> bool {
+        matches!(self, Self::Capacity { percent: capacity::CapacitySize::Previous, .. })
+    }
+
     /// What the stage adds to the workflow's hash. Journals store the hash, so this form must not change.
     pub(crate) fn hashed(&self, config: &Config) -> serde_json::Value {
         match self {
@@ -210,6 +215,7 @@ pub enum Op {
     /// Bootstraps a Galera cluster that has lost its quorum.
     Bootstrap(Box<bootstrap::BootstrapOp>),
     /// Requests capacity in a region.
+    #[serde(alias = "previous_capacity")]
     Capacity(capacity::CapacityOp),
     /// Gives a database's writer role to a region, or takes it away.
     #[serde(alias = "redis_database")]

@@ -367,6 +367,13 @@ impl Parser<'_> {
             );
         }
         self.check_cleanup_stage(&stage.agent, stage.rollback.as_ref(), stage.on_failure.as_ref(), last);
+        if spec.iter().filter(|_| last).chain(&rollback).any(Spec::removes_capacity) {
+            self.diagnostics
+                .error(&stage.agent.place, "`finally` and `rollback` take no `percent: previous`")
+                .help(
+                    "after a failed move the region may still have clients: make it the last of the `stages`",
+                );
+        }
         let limits = Limits {
             timeout: stage.timeout,
             attempt_timeout: stage.attempt_timeout,

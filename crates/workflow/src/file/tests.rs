@@ -940,3 +940,35 @@ fn a_stage_may_be_called_a_rollback_where_nothing_is_undone() {
         "{found:?}"
     );
 }
+
+#[test]
+fn capacity_is_restored_only_where_the_clients_have_left() {
+    let of_a = "capacity_hook: {url: \"http://127.0.0.1:9/a\", headers: {authorization: {file: /run/a}}}";
+    let of_b = "capacity_hook: {url: \"http://127.0.0.1:9/b\"}";
+    let config = config(&CONFIG.replace(of_a, "kubernetes: {}").replace(of_b, "kubernetes: {}"));
+    let dial = "{agent: dial, spec: {service: petstore, region: region-a}}";
+    let restore = "{agent: capacity, spec: {percent: previous}}";
+    let in_target = restore.replace("percent", "region: region-a, percent");
+    for (first, second, harms) in [(dial, restore, false), (restore, dial, true), (dial, &in_target, true)] {
+        let (workflow, _) = load_with(&format!("{}  next: {second}\n", one(first)), &config).unwrap();
+        let plan = plan_of(&workflow, &config);
+        assert_eq!(plan.contradictions(&config).iter().any(|it| it.harms), harms, "{first}, {second}");
+        assert!(
+            harms
+                || matches!(&plan.stages[1].op, Op::Capacity(op) if op.restores() && op.region == "region-b")
+        );
+    }
+    for text in [
+        format!("{}finally:\n  last: {restore}\n", one(dial)),
+        one(&format!("{{agent: capacity, rollback: {restore}}}")),
+        one(&restore.replace("percent", "hook: {url: 'http://127.0.0.1:9/'}, percent")),
+    ] {
+        let found = messages(&load_with(&text, &config));
+        assert!(
+            found
+                .iter()
+                .any(|(severity, it)| *severity == Severity::Error && it.contains("`percent: previous`")),
+            "{found:?}"
+        );
+    }
+}
