@@ -43,7 +43,12 @@ fn everything() -> Value {
     let on = json!({"enabled": true});
     json!({
         "config": SITES, "replicas": 2, "secrets": ["etcd.login"], "rbac": {"watch": true},
-        "service": {"sites": [{"annotations": {"example.com/pool": "a"}}]},
+        "service": {"sites": [{"annotations": {"example.com/pool": "a"}}], "ipFamilies": ["IPv4"],
+            "loadBalancerSourceRanges": ["192.0.2.0/24"], "labels": {"public": "yes"}},
+        "commonLabels": {"team": "edge"}, "podLabels": {"tier": "0", "app.kubernetes.io/name": "other"},
+        "extraArgs": ["--log", "text"], "podSecurityContext": {"runAsUser": null},
+        "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}],
+        "cloudnativePG": {"clusters": [{"namespace": "default", "name": "db"}]},
         "serviceMonitor": on, "prometheusRule": on, "dashboard": on,
     })
 }
@@ -106,12 +111,67 @@ fn the_objects_follow_the_configuration_and_the_shipped_files() {
     assert_eq!(*rules, file("deploy/kubernetes-watch-rbac.yaml")[0]["rules"]);
 
     let plain = helm.render(&json!({}));
-    assert!(plain.iter().all(|object| object["kind"] != "ClusterRole"));
+    assert!(plain.iter().all(|object| object["kind"] != "ClusterRole" && object["kind"] != "Role"));
     let template = &object(&plain, "StatefulSet", "dns")["spec"]["template"];
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
     // A changed file must not replace the pod, which would not start if the file is invalid.
     let changed = helm.render(&json!({"files": {"more.zone": "invalid"}}));
     assert_eq!(object(&changed, "StatefulSet", "dns")["spec"]["template"], *template);
+}
+
+#[test]
+fn the_usual_values_reach_their_objects() {
+    let Some(helm) = Helm::find() else { return };
+    let mut values = everything();
+    values["initContainers"] = json!([{"name": "plugins", "image": "none"}]);
+    values["securityContext"] = json!({"readOnlyRootFilesystem": false});
+    let objects = helm.render(&values);
+    assert!(objects.iter().all(|it| it["metadata"]["labels"]["team"] == "edge"));
+    let set = &object(&objects, "StatefulSet", "dns")["spec"];
+    let (labels, pod) = (&set["template"]["metadata"]["labels"], &set["template"]["spec"]);
+    assert_eq!(
+        ["team", "tier", "app.kubernetes.io/name"].map(|key| &labels[key]),
+        ["edge", "0", "pointsman"]
+    );
+    assert_eq!(pod["topologySpreadConstraints"][0]["labelSelector"], set["selector"]);
+    assert_eq!(pod["initContainers"], values["initContainers"]);
+    assert!(pod["securityContext"]["runAsUser"].is_null() && pod["securityContext"]["runAsNonRoot"] == true);
+    assert_eq!(pod["containers"][0]["args"], json!(["serve", "--log", "text"]));
+    assert_eq!(pod["containers"][0]["securityContext"]["readOnlyRootFilesystem"], false);
+    let service = object(&objects, "Service", "dns-dns-1");
+    assert_eq!(service["metadata"]["labels"]["public"], "yes");
+    for key in ["ipFamilies", "loadBalancerSourceRanges"] {
+        assert_eq!(service["spec"][key], values["service"][key]);
+    }
+
+    // As after `helm upgrade --reuse-values` from a chart without these values.
+    let earlier = json!({"podSecurityContext": null, "securityContext": null, "commonLabels": null, "podLabels": null,
+        "cloudnativePG": null, "serviceAccount": {"create": null, "name": null},
+        "service": {"labels": null, "ipFamilies": null, "ipFamilyPolicy": null}});
+    assert_eq!(helm.render(&earlier), helm.render(&json!({})));
+}
+
+#[test]
+fn only_the_named_database_clusters_are_granted() {
+    let Some(helm) = Helm::find() else { return };
+    let clusters = [("a", "one"), ("b", "two"), ("a", "three")]
+        .map(|(space, name)| json!({"namespace": space, "name": name}));
+    let account = json!({"create": false, "name": "own"});
+    let objects = helm.render(&json!({"cloudnativePG": {"clusters": clusters}, "serviceAccount": account}));
+    let by_namespace = |kind: &str, field: &str| -> Value {
+        let all = objects.iter().filter(|it| it["kind"] == kind);
+        all.map(|it| (it["metadata"]["namespace"].as_str().unwrap(), it[field].clone())).collect()
+    };
+    let rules = |names: &[&str]| {
+        json!([{"apiGroups": ["postgresql.cnpg.io"], "resources": ["clusters"],
+        "resourceNames": names, "verbs": ["get", "patch"]}])
+    };
+    assert_eq!(by_namespace("Role", "rules"), json!({"a": rules(&["one", "three"]), "b": rules(&["two"])}));
+    let subjects = json!([{"kind": "ServiceAccount", "name": "own", "namespace": "default"}]);
+    assert_eq!(by_namespace("RoleBinding", "subjects"), json!({"a": subjects, "b": subjects}));
+    assert!(objects.iter().all(|it| it["kind"] != "ServiceAccount"));
+    let pod = &object(&objects, "StatefulSet", "dns")["spec"]["template"]["spec"];
+    assert!(pod["serviceAccountName"] == "own" && pod["automountServiceAccountToken"] == true);
 }
 
 #[test]
@@ -121,6 +181,13 @@ fn values_that_cannot_work_are_refused() {
     let secret_keys = "zones: [{name: a.test, dnssec: {directory: /etc/pointsman-secrets/keys}}]\nmode:";
     for (values, expected) in [
         (json!({"replica": 2}), "replica"),
+        (json!({"cloudnativePG": {"clusters": [{"namespace": "a", "name": ""}]}}), "cloudnativePG"),
+        (json!({"service": {"ipFamilyPolicy": "PreferDualStack"}}), "listen.dns"),
+        (
+            json!({"service": {"type": "NodePort", "loadBalancerSourceRanges": ["10.0.0.0/8"]}}),
+            "service.type",
+        ),
+        (json!({"serviceAccount": {"create": false, "annotations": {"a": "b"}}}), "serviceAccount.create"),
         (json!({"replicas": 0}), "replicas"),
         (json!({"image": {"digest": "latest"}}), "digest"),
         (json!({"files": {"zones/a.zone": ""}}), "zones/a.zone"),
@@ -199,14 +266,17 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
     until("the second pod", PATIENCE, || {
         kubernetes.get("/api/v1/namespaces/edge/pods")["items"][1]["metadata"]["name"] == "dns-1"
     });
-    let may_list = |group: &str, resource: &str| {
+    let may = |verb: &str, group: &str, resource: &str, name: &str| {
         let review = json!({"spec": {
             "user": "system:serviceaccount:edge:dns",
-            "resourceAttributes": {"verb": "list", "group": group, "resource": resource},
+            "resourceAttributes": {"verb": verb, "group": group, "resource": resource, "namespace": "default", "name": name},
         }});
         kubernetes.ask("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", &review)["status"]["allowed"]
             == true
     };
-    until("the role", PATIENCE, || may_list("pointsman.io", "globalservices"));
-    assert!(!may_list("", "secrets"));
+    until("the role", PATIENCE, || may("list", "pointsman.io", "globalservices", ""));
+    assert!(!may("list", "", "secrets", ""));
+    let on_cluster = |verb, name| may(verb, "postgresql.cnpg.io", "clusters", name);
+    until("the role for the database", PATIENCE, || on_cluster("patch", "db"));
+    assert!(!on_cluster("patch", "other") && !on_cluster("delete", "db"));
 }

@@ -43,6 +43,10 @@ service:                        # the DNS Service of each site
   type: LoadBalancer
   externalTrafficPolicy: Local  # preserves client addresses, which policies, views and rate limits use
   loadBalancerClass: ""
+  loadBalancerSourceRanges: []  # networks that may send queries; default: all
+  ipFamilyPolicy: ""            # SingleStack, PreferDualStack or RequireDualStack
+  ipFamilies: []                # IPv4 and IPv6, the primary one first; `listen` needs an address of each family
+  labels: {}
   annotations: {}
   sites: []                     # for each pod in order: {annotations: {…}, loadBalancerIP: 192.0.2.53}
 
@@ -51,10 +55,14 @@ persistence:                    # the state: orders, serials, DNSSEC keys and th
   storageClass: ""              # default: that of the cluster
 
 serviceAccount:
+  create: true                  # false: use an existing account
+  name: ""                      # default: the name of the StatefulSet
   annotations: {}
   mountToken: false             # for `kubernetes` agents without a kubeconfig; bind their roles yourself
 rbac:
   watch: false                  # lets the pods watch GlobalServices in this cluster, and mounts the token
+cloudnativePG:
+  clusters: []                  # {namespace: …, name: …} of each Cluster that the pods may read and patch; mounts the token
 
 podDisruptionBudget:
   enabled: true                 # at most one site is evicted at a time
@@ -73,12 +81,28 @@ dashboard:                      # a ConfigMap for Grafana's sidecar
 resources:
   requests: {cpu: 100m, memory: 128Mi}
   limits: {memory: 1Gi}
+commonLabels: {}                # for all objects and the pods
+podLabels: {}
 podAnnotations: {}
+podSecurityContext:             # on OpenShift, set runAsUser, runAsGroup and fsGroup to null
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:                # of the daemon's container
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}                    # default: sites prefer different zones and nodes
+topologySpreadConstraints: []   # one without `labelSelector` selects the sites of this release
 sysctls: []                     # `icmp` checks need {name: net.ipv4.ping_group_range, value: "65532 65532"}
+initContainers: []              # for example, to copy a credential plugin into one of the `extraVolumes`
+extraArgs: []                   # of `pointsman serve`
 extraEnv: []
 extraVolumes: []                # for included directories and geo databases
 extraVolumeMounts: []

@@ -63,11 +63,27 @@
 {{- end -}}
 {{- include "pointsman.validateSites" . -}}
 {{- include "pointsman.validateToken" . -}}
+{{- include "pointsman.validateService" . -}}
+{{- end -}}
+
+{{- define "pointsman.validateService" -}}
+{{- $service := .Values.service -}}
+{{- if and $service.loadBalancerSourceRanges (ne $service.type "LoadBalancer") -}}
+{{- fail "service.loadBalancerSourceRanges needs service.type: LoadBalancer" -}}
+{{- end -}}
+{{- $isDual := hasSuffix "DualStack" ($service.ipFamilyPolicy | default "") -}}
+{{- range $family, $address := dict "IPv4" "0.0.0.0:" "IPv6" "[::]:" -}}
+{{- range $key, $addresses := pick ((fromYaml $.Values.config).listen | default dict) "dns" "tls" "https" "quic" -}}
+{{- if and $addresses (or $isDual (has $family $service.ipFamilies)) (not (contains $address (toJson $addresses))) -}}
+{{- fail (printf "config: the Service gets an %s address, so add \"%sPORT\" to listen.%s" $family $address $key) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{/* A region with `kubernetes` and no kubeconfig uses the pod's token, which is not mounted by default. */}}
 {{- define "pointsman.validateToken" -}}
-{{- if not (or .Values.rbac.watch .Values.serviceAccount.mountToken) -}}
+{{- if ne (include "pointsman.mountsToken" .) "true" -}}
 {{- range $name, $region := (fromYaml .Values.config).regions -}}
 {{- if and (hasKey ($region | default dict) "kubernetes") (not ($region.kubernetes).kubeconfig) -}}
 {{- fail (printf "config: regions.%s.kubernetes has no kubeconfig, so it needs the pod's token; set rbac.watch for GlobalService objects, or serviceAccount.mountToken" $name) -}}

@@ -1,13 +1,18 @@
 {{- $name := include "pointsman.name" . -}}
+{{- $account := include "pointsman.serviceAccount" . -}}
+{{- if ne (toString .Values.serviceAccount.create) "false" -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ $account }}
   labels: {{- include "pointsman.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false
+{{- else if .Values.serviceAccount.annotations }}
+{{- fail "serviceAccount.annotations needs serviceAccount.create; annotate the existing account instead" }}
+{{- end }}
 {{- if .Values.rbac.watch }}
 {{- $role := printf "%s:%s:watch" .Release.Namespace $name }}
 ---
@@ -31,5 +36,5 @@ metadata:
   labels: {{- include "pointsman.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ quote $role }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}
 {{- end }}

@@ -1,14 +1,13 @@
 {{- $name := include "pointsman.name" . -}}
 {{- $ports := include "pointsman.ports" . | fromYamlArray -}}
 {{- $service := .Values.service -}}
+{{- $labels := include "pointsman.labels" . | fromYaml -}}
 # Status, metrics and the API, for inside the cluster.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-status
-  labels:
-    {{- include "pointsman.labels" . | nindent 4 }}
-    app.kubernetes.io/component: status
+  labels: {{- merge (dict "app.kubernetes.io/component" "status") $labels | toYaml | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -28,9 +27,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-dns-{{ $nth }}
-  labels:
-    {{- include "pointsman.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: dns
+  labels: {{- merge (dict "app.kubernetes.io/component" "dns") $labels ($service.labels | default dict) | toYaml | nindent 4 }}
   {{- with merge dict ($site.annotations | default dict) $service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -39,8 +36,10 @@ spec:
   {{- if ne $service.type "ClusterIP" }}
   externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
   {{- end }}
-  {{- with $service.loadBalancerClass }}
-  loadBalancerClass: {{ quote . }}
+  {{- range $key, $value := pick $service "loadBalancerClass" "loadBalancerSourceRanges" "ipFamilyPolicy" "ipFamilies" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
   {{- end }}
   {{- with $site.loadBalancerIP }}
   loadBalancerIP: {{ quote . }}

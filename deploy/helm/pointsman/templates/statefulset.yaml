@@ -1,5 +1,6 @@
 {{- include "pointsman.validate" . -}}
 {{- $name := include "pointsman.name" . -}}
+{{- $selector := include "pointsman.selector" . | fromYaml -}}
 {{- $scheme := include "pointsman.scheme" . | upper -}}
 # The pod template has no checksum of the configuration: a daemon refuses an invalid change and keeps answering, but a new
 # pod would not start.
@@ -18,13 +19,13 @@ spec:
     matchLabels: {{- include "pointsman.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "pointsman.selector" . | nindent 8 }}
+      labels: {{- merge dict $selector (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
-      automountServiceAccountToken: {{ or .Values.rbac.watch .Values.serviceAccount.mountToken }}
+      serviceAccountName: {{ include "pointsman.serviceAccount" . }}
+      automountServiceAccountToken: {{ include "pointsman.mountsToken" . }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ include "pointsman.gracePeriod" . }}
       {{- with .Values.image.pullSecrets }}
@@ -56,20 +57,25 @@ spec:
                   matchLabels: {{- include "pointsman.selector" $ | nindent 20 }}
             {{- end }}
         {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-        {{- with .Values.sysctls }}
-        sysctls: {{- toYaml . | nindent 10 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default (dict "matchLabels" $selector)) | toJson }}
         {{- end }}
+      {{- end }}
+      {{- $security := include "pointsman.podSecurityContext" . | fromYaml }}
+      {{- with .Values.sysctls }}{{ $security = set $security "sysctls" (concat . ($security.sysctls | default list)) }}{{ end }}
+      securityContext: {{- toYaml $security | nindent 8 }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: pointsman
           image: {{ include "pointsman.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.extraArgs }}
+          args: {{ prepend . "serve" | toJson }}
+          {{- end }}
           env:
             {{- if .Values.siteName }}
             - {name: POINTSMAN_SITE, value: {{ quote .Values.siteName }}}
@@ -94,10 +100,7 @@ spec:
             periodSeconds: 2
             failureThreshold: 300
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "pointsman.securityContext" . | nindent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/pointsman, readOnly: true}
             - {name: state, mountPath: /var/lib/pointsman}
