@@ -931,6 +931,7 @@ regions:
                                 # with an autoscaler, at its maximum
         deployment/web: 12
         statefulset/cart: 3
+        rollout/api: 6          # of Argo Rollouts
     layers:
       reach:
         any:                    # one is enough
@@ -978,6 +979,13 @@ global_services:                # default: no cluster is watched
     - namespaces: [petstore]    # required; "*" is every namespace
       names: ["*.apps.gtm.example.com"]      # required; `*.` stands for all names below, at any depth
   per_namespace_max: 100        # most objects of one namespace; default: 100; 1 to 100000
+  gateways:                     # shared proxies that objects can name as their `gateway`; default: none
+    istio:
+      service: istio-system/istio-ingressgateway     # required; NAMESPACE/NAME of its Service
+      namespaces: [petstore]    # required; which namespaces may use it; "*" is every namespace
+  public_addresses:             # for clusters behind NAT; default: addresses are answered as reported
+    us-east:
+      10.8.0.0/24: [198.51.100.80]           # an address or network, and what is answered instead
 
 # Tests the site's own network. Without anchors, a timeout counts once an unrelated region has responded. If
 # regions that share no address stop responding together, the site is blind: it keeps its answers and starts

@@ -21,7 +21,7 @@ rules:
     resources: [ingresses]
     verbs: [list, watch]
   - apiGroups: [gateway.networking.k8s.io]
-    resources: [gateways, httproutes, grpcroutes]
+    resources: [gateways, listenersets, httproutes, grpcroutes, tcproutes, tlsroutes]
     verbs: [list, watch]
   - apiGroups: [""]
     resources: [events]

@@ -62,6 +62,7 @@ gdnsd:gdnsd
 pdns-server:pdns_server
 pdns-backend-sqlite3:/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql
 sqlite3:sqlite3
+lua5.1:lua5.1
 bind9:named
 zonemaster-cli:zonemaster-cli
 dnsviz:dnsviz

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::object::{Key, Spec, Target};
+use super::attachment::Attachment;
+use super::object::{Key, Spec, Target, TargetKind};
+use super::sighting::{Earlier, Readiness, Sighting};
 
 /// The accepted objects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -33,16 +35,74 @@ pub(crate) struct Entry {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LastKnown {
     pub digest: u64,
-    pub target: Option<Target>,
+    target: Option<Target>,
+    /// Replaces `target` if earlier releases would refuse the whole ledger for it, or answer other addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    extended_target: Option<Target>,
+    /// As the cluster reports them. They outlast their Gateways, for the case that no region is better.
     pub addresses: Vec<String>,
+    /// `addresses` are those of a load balancer that was deleted or replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_former_addresses: bool,
+    /// The Gateways of a route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    attachments: Option<Vec<Attachment>>,
     pub is_ready: Option<bool>,
     /// The cluster does not confirm `is_ready` at present.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_remembered: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_target: bool,
+    lacks_target: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_gateway: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Missing>,
+}
+
+impl LastKnown {
+    pub fn earlier(&self) -> Earlier<'_> {
+        Earlier { addresses: &self.addresses, attachments: self.attachments.as_deref() }
+    }
+
+    pub fn target(&self) -> Option<&Target> {
+        self.extended_target.as_ref().or(self.target.as_ref())
+    }
+
+    /// Records what the cluster says now. What it does not say stays as it was.
+    pub fn update(&mut self, Sighting { readiness, addresses, attachments }: Sighting) {
+        let is_detached = matches!(readiness, Readiness::Detached(_));
+        self.attachments = attachments.or(self.attachments.take());
+        // Controllers clear the status while they restart.
+        match addresses.is_empty() {
+            true => self.has_former_addresses |= is_detached || readiness == Readiness::NoTarget,
+            false => (self.addresses, self.has_former_addresses) = (addresses, false),
+        }
+        self.is_ready = match readiness {
+            Readiness::Unreadable(_) => return,
+            // A server that has lost the object has lost its target too, while the pods may still run.
+            Readiness::NoTarget if self.missing.is_some_and(|missing| !missing.was_reported) => return,
+            _ if self.has_former_addresses => Some(false),
+            Readiness::Unmeasured => None,
+            Readiness::Ready => Some(true),
+            Readiness::Detached(_) | Readiness::Unready(_) | Readiness::NoTarget => Some(false),
+        };
+        self.is_remembered = false;
+        self.lacks_target = readiness == Readiness::NoTarget;
+        self.lacks_gateway = is_detached || self.has_former_addresses;
+    }
+
+    pub fn set_target(&mut self, target: &Target) {
+        if self.target().is_some_and(|old| {
+            (old.kind, &old.name, &old.gateway) != (target.kind, &target.name, &target.gateway)
+        }) {
+            self.has_former_addresses = true;
+            self.attachments = target.kind.watched().is_route().then(Vec::new);
+        }
+        let is_extended =
+            target.gateway.is_some() || matches!(target.kind, TargetKind::TcpRoute | TargetKind::TlsRoute);
+        let target = Some(target.clone());
+        (self.target, self.extended_target) = if is_extended { (None, target) } else { (target, None) };
+    }
 }
 
 /// The cluster no longer has the object.
@@ -91,7 +151,11 @@ impl Ledger {
         self.entries.iter().flat_map(|(key, entry)| {
             let unready = entry.copies.iter().filter(|(_, copy)| copy.is_ready == Some(false));
             unready.map(move |(region, copy)| {
-                let why = if copy.lacks_target { "the target does not exist" } else { "no ready endpoints" };
+                let why = match (copy.lacks_target, copy.lacks_gateway) {
+                    (true, _) => "the target does not exist",
+                    (_, true) => "no gateway or load balancer serves the target",
+                    _ => "no ready endpoints",
+                };
                 (key.service(), region.as_str(), why)
             })
         })

@@ -11,17 +11,22 @@
 //! - A name belongs to at most one entry, and to none while the files have it.
 //! - The text of an object is untrusted. An object that cannot be read or served affects no other object.
 
+mod attachment;
 mod cluster;
 mod deletions;
+mod kind;
 mod ledger;
 mod object;
 mod reconcile;
+mod resource;
 mod rules;
+mod sighting;
 mod status;
 mod status_fields;
 mod view;
 
-pub use cluster::{Cluster, Kind, Update};
+pub use cluster::{Cluster, Update};
+pub use kind::Kind;
 pub use ledger::Ledger;
 pub use object::{Key, Object};
 pub use reconcile::{Inputs, Outcome, reconcile};

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::kind::Kind;
 use super::status_fields::Status;
 
 const SPEC_BYTES_MAX: usize = 16 * 1024;
@@ -65,6 +66,9 @@ pub(crate) struct Target {
     pub name: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub required: Vec<String>,
+    /// The entry of `global_services.gateways` that gives the addresses instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -74,7 +78,30 @@ pub(crate) enum TargetKind {
     HttpRoute,
     #[serde(rename = "GRPCRoute")]
     GrpcRoute,
+    #[serde(rename = "TCPRoute")]
+    TcpRoute,
+    #[serde(rename = "TLSRoute")]
+    TlsRoute,
     Service,
+}
+
+impl TargetKind {
+    pub fn watched(self) -> Kind {
+        match self {
+            Self::Ingress => Kind::Ingress,
+            Self::HttpRoute => Kind::HttpRoute,
+            Self::GrpcRoute => Kind::GrpcRoute,
+            Self::TcpRoute => Kind::TcpRoute,
+            Self::TlsRoute => Kind::TlsRoute,
+            Self::Service => Kind::Service,
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind.watched().as_str(), self.name)
+    }
 }
 
 #[derive(Deserialize, Default)]
@@ -84,7 +111,7 @@ pub(crate) struct Metadata {
     pub namespace: String,
     uid: String,
     resource_version: String,
-    generation: i64,
+    pub generation: i64,
     creation_timestamp: Option<Timestamp>,
     pub labels: Labels,
 }
@@ -120,6 +147,7 @@ struct Written {
     ttl: Option<Value>,
     failback_after: Option<Value>,
     target_ref: TargetRef,
+    gateway: Option<String>,
     #[serde(default)]
     required_services: Vec<String>,
 }
@@ -201,7 +229,7 @@ fn written(name: &str, text: &str) -> Result<(Spec, Target), String> {
     let TargetRef { kind, name } = written.target_ref;
     Ok((
         Spec { names, routing: routing.to_string() },
-        Target { kind, name, required: written.required_services },
+        Target { kind, name, required: written.required_services, gateway: written.gateway },
     ))
 }
 

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use pointsman_base::{Timestamp, listed};
-use pointsman_config::Config;
+use pointsman_config::{Config, GlobalServices};
 use pointsman_table::Image;
 use pointsman_wire::Name;
 
 use super::cluster::Cluster;
 use super::deletions::{Deletions, region_of};
+use super::kind::Kind;
 use super::ledger::{Entry, LastKnown, Ledger, Missing};
 use super::object::{Key, Object, Spec};
-use super::rules::{Reason, Rejection, Rules};
+use super::rules::{Reason, Rejection, Rules, check_gateway};
+use super::sighting::{Observer, Readiness};
 use super::view::HeldDeletion;
 
 /// What a ledger is updated from.
@@ -48,6 +50,10 @@ pub struct Outcome {
     pub shrunk: BTreeSet<String>,
     /// Some deletions wait for their time, so the next result may differ with the same clusters.
     pub is_waiting: bool,
+    /// By region: the kinds that objects depend on and that cannot be read, with the reason.
+    pub unreadable: BTreeMap<String, BTreeMap<Kind, String>>,
+    /// The settings that it was decided with.
+    pub section: Option<GlobalServices>,
 }
 
 /// The copies of one object with their regions, the oldest first.
@@ -72,11 +78,14 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
         Some(region) => Some(format!("listed the cluster of {region}")),
         None => (!inputs.has_updates).then(|| "read the dynamic updates".to_owned()),
     };
+    let mut outcome = Outcome { section: Some(rules.section.clone()), ..Outcome::default() };
     for (key, entry) in &mut ledger.entries {
         entry.copies.retain(|region, _| regions.contains(&region.as_str()));
-        observe(key, entry, clusters, now);
+        for (region, kind) in observe(key, entry, rules.section, inputs) {
+            let kinds = outcome.unreadable.entry(region.to_owned()).or_default();
+            kinds.entry(kind).or_insert_with(|| clusters[region].why_unreadable(kind).to_owned());
+        }
     }
-    let mut outcome = Outcome::default();
     for region in regions {
         let cluster = clusters.get(region).map(|cluster| &**cluster);
         let deletions = Deletions { region, cluster, limits: config.reload_guard, accepted, now };
@@ -107,15 +116,26 @@ pub fn reconcile(ledger: &Ledger, inputs: Inputs<'_>) -> Outcome {
     Outcome { ledger: Arc::new(admission.ledger), ..outcome }
 }
 
-/// Records what the watched clusters say about an entry. What they do not say stays as it was.
-fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster>>, now: Timestamp) {
+/// Records what the watched clusters say about an entry. What they do not say stays as it was. Returns the kinds
+/// that the entry depends on and that cannot be read, with their regions.
+fn observe<'a>(
+    key: &Key,
+    entry: &mut Entry,
+    section: &GlobalServices,
+    inputs: Inputs<'a>,
+) -> Vec<(&'a str, Kind)> {
+    let (Inputs { clusters, now, .. }, mut unreadable) = (inputs, Vec::new());
     entry.copies.values_mut().for_each(|copy| copy.is_remembered = true);
     for (region, cluster) in clusters {
         let copy = match (cluster.objects.get(key), entry.copies.get_mut(region)) {
             (Some(object), _) => {
                 let copy = entry.copies.entry(region.clone()).or_default();
                 (copy.digest, copy.missing) = (object.digest, None);
-                copy.target = object.target.clone().or_else(|| copy.target.take());
+                if let Some(target) = &object.target
+                    && check_gateway(section, key, object).is_ok()
+                {
+                    copy.set_target(target);
+                }
                 copy
             }
             (None, Some(copy)) => {
@@ -125,19 +145,18 @@ fn observe(key: &Key, entry: &mut Entry, clusters: &BTreeMap<String, Arc<Cluster
             }
             (None, None) => continue,
         };
-        let Some(target) = &copy.target else { continue };
-        let sighting = cluster.sight(key.namespace(), target, &entry.spec.names);
-        // A server that has lost the object has lost its target too, while the pods may still run.
-        if sighting.exists || copy.missing.is_none_or(|missing| missing.was_reported) {
-            copy.is_ready = sighting.is_ready.or(copy.is_ready);
-            copy.is_remembered = !sighting.exists && sighting.is_ready.is_none();
-            copy.lacks_target = !sighting.exists && sighting.is_ready.is_some();
+        let Some(target) = copy.target() else { continue };
+        let observer = Observer { cluster, section, namespace: key.namespace(), names: &entry.spec.names };
+        let sighting = observer.sight(target, copy.earlier());
+        // An object that names a kind which was never installed concerns only its owner.
+        if let Readiness::Unreadable(kind) = sighting.readiness
+            && !(kind.is_optional() && copy.addresses.is_empty())
+        {
+            unreadable.push((region.as_str(), kind));
         }
-        // Controllers clear the status while they restart.
-        if !sighting.addresses.is_empty() {
-            copy.addresses = sighting.addresses;
-        }
+        copy.update(sighting);
     }
+    unreadable
 }
 
 /// Decides which form of each object is served.
@@ -185,6 +204,7 @@ impl<'a> Admission<'a> {
             let spec = object.spec.as_ref().map_err(|why| Reason::Invalid.with(why));
             let result = spec.and_then(|spec| {
                 self.check(key, spec)?;
+                check_gateway(self.rules.section, key, object)?;
                 match self.ledger.entries.get(key) {
                     Some(entry) if entry.spec == *spec => return Ok(()),
                     Some(entry) => ensure_agreement(&entry.copies, object.digest)?,
@@ -268,7 +288,7 @@ impl<'a> Admission<'a> {
             Entry { spec: Arc::clone(spec), copies: BTreeMap::new() }
         });
         entry.spec = Arc::clone(spec);
-        observe(key, entry, self.inputs.clusters, self.inputs.now);
+        observe(key, entry, self.rules.section, self.inputs);
     }
 }
 

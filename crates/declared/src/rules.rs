@@ -1,6 +1,6 @@
 //! Checks objects against the files, and turns those in the ledger into services.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
 use pointsman_base::{SourceSpan, SourceText, legible, show_span, stable_hash};
@@ -9,7 +9,8 @@ use pointsman_table::{Found, Image, Node};
 use pointsman_wire::{Name, RecordType};
 
 use super::ledger::{Entry, Ledger};
-use super::object::{Key, Spec, host_name};
+use super::object::{Key, Object, Spec, host_name};
+use super::resource::ADDRESSES_MAX;
 
 /// Why an object is not served as it is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,6 +21,8 @@ pub enum Reason {
     NameNotAllowed,
     /// A file, a dynamic update or another object has one of its names.
     NameTaken,
+    /// Its namespace may not use its `gateway`.
+    GatewayNotAllowed,
     /// Its namespace has too many objects.
     TooManyObjects,
     /// Another cluster has another spec.
@@ -33,6 +36,7 @@ impl Reason {
             Self::Invalid => "Invalid",
             Self::NameNotAllowed => "NameNotAllowed",
             Self::NameTaken => "NameTaken",
+            Self::GatewayNotAllowed => "GatewayNotAllowed",
             Self::TooManyObjects => "TooManyObjects",
             Self::ClustersDisagree => "ClustersDisagree",
         }
@@ -182,8 +186,9 @@ impl<'a> Rules<'a> {
         for (region, records) in
             service.answers.iter_mut().filter(|(id, _)| self.section.regions.contains(id))
         {
-            let Some(copy) = entry.copies.get(&**self.config.regions.name(*region)) else { continue };
-            for address in copy.addresses.iter().filter_map(|address| address.parse().ok()) {
+            let name = &**self.config.regions.name(*region);
+            let Some(copy) = entry.copies.get(name) else { continue };
+            for address in public_addresses(self.section, name, &copy.addresses) {
                 match address {
                     IpAddr::V4(address) => records.add(RecordType::A, &address.octets()),
                     IpAddr::V6(address) => records.add(RecordType::AAAA, &address.octets()),
@@ -199,6 +204,23 @@ impl<'a> Rules<'a> {
         let has_address = !service.aliases.is_empty() || service.answers.values().any(|it| !it.is_empty());
         let salt = stable_hash(key.service().as_bytes());
         (has_address && !service.names.is_empty()).then_some(Service { salt, place, ..service })
+    }
+}
+
+/// The IP addresses that are answered for those that a region's cluster reports.
+pub(crate) fn public_addresses(section: &GlobalServices, region: &str, reported: &[String]) -> Vec<IpAddr> {
+    let public = reported.iter().filter_map(|it| it.parse().ok()).flat_map(|it| section.public(region, it));
+    let mut seen = BTreeSet::new();
+    public.filter(|address| seen.insert(*address)).take(ADDRESSES_MAX).collect()
+}
+
+pub(crate) fn check_gateway(section: &GlobalServices, key: &Key, object: &Object) -> Result<(), Rejection> {
+    let namespace = key.namespace();
+    match object.target.as_ref().and_then(|target| target.gateway.as_ref()) {
+        Some(name) if section.gateway_for(namespace, name).is_none() => Err(Reason::GatewayNotAllowed.with(
+            &format!("namespace {namespace} may not use a gateway `{name}`: see `global_services.gateways`"),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -6,8 +6,11 @@ use pointsman_base::{Timestamp, legible};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::object::{Key, Object};
+use super::ledger::LastKnown;
+use super::object::{Key, Object, Target};
 use super::reconcile::Outcome;
+use super::rules::{Reason, public_addresses};
+use super::sighting::{Observer, Readiness, Sighting};
 use super::status_fields::{ACCEPTED, Condition, Status};
 
 /// Where the names of an object point.
@@ -96,28 +99,74 @@ fn status(
         },
     );
     let names = entry.map_or(&[][..], |entry| entry.spec.names.as_slice());
-    let sighting = object.target.as_ref().map(|target| cluster.sight(key.namespace(), target, names));
-    let ready = match sighting.as_ref().map(|it| (it.is_ready, it.trouble.as_str())) {
-        Some((Some(true), "")) => condition("Ready", "True", "Ready", "this cluster has ready endpoints"),
-        Some((Some(true), trouble)) => condition("Ready", "False", "NoAddress", trouble),
-        Some((Some(false), trouble)) => condition("Ready", "False", "NoReadyEndpoints", trouble),
-        Some((None, trouble)) => condition("Ready", "Unknown", "Unknown", trouble),
-        None => condition("Ready", "Unknown", "Unknown", "the spec cannot be read"),
-    };
     let regions = pointing.map_or(&[][..], |it| it.regions.as_slice());
-    let copies = regions.iter().filter_map(|region| entry?.copies.get(region));
-    let addresses: Vec<&str> = copies.flat_map(|copy| &copy.addresses).map(String::as_str).collect();
+    let why = match pointing {
+        _ if rejection.is_some() => accepted.message.clone(),
+        Some(pointing) => pointing.why.clone(),
+        None => "not served: no region of the policy has a load balancer address".to_owned(),
+    };
+    let is_served = !regions.is_empty()
+        && object.spec.iter().flat_map(|spec| &spec.names).all(|name| names.contains(name))
+        && !rejection.is_some_and(|it| matches!(it.reason, Reason::NameTaken | Reason::NameNotAllowed));
+    let copy = |region: &str| entry?.copies.get(region);
+    let local = object.target.as_ref().zip(outcome.section.as_ref()).map(|(target, section)| {
+        let observer = Observer { cluster, section, namespace: key.namespace(), names };
+        readiness(
+            cluster,
+            target,
+            observer.sight(target, copy(region).map(LastKnown::earlier).unwrap_or_default()),
+        )
+    });
+    let ready = match local.unwrap_or((None, "Unknown", "the spec cannot be read".to_owned())) {
+        (Some(false), reason, message) => condition("Ready", "False", reason, &message),
+        (_, _, message) if !is_served => {
+            condition("Ready", "False", "NotServed", &format!("{why}; {message}"))
+        }
+        (Some(true), reason, message) => condition("Ready", "True", reason, &message),
+        (None, reason, message) => condition("Ready", "Unknown", reason, &message),
+    };
+    let addresses = regions.iter().filter_map(|region| {
+        let reported = &copy(region)?.addresses;
+        let public = public_addresses(outcome.section.as_ref()?, region, reported);
+        Some(if public.is_empty() {
+            reported.clone()
+        } else {
+            public.iter().map(ToString::to_string).collect()
+        })
+    });
     Status {
         observed_generation: object.generation,
         regions: regions.join(","),
-        addresses: addresses.join(","),
-        why: match pointing {
-            _ if rejection.is_some() => accepted.message.clone(),
-            Some(pointing) => pointing.why.clone(),
-            None => "not served: no region of the policy has a load balancer address".to_owned(),
-        },
+        addresses: addresses.flatten().collect::<Vec<_>>().join(","),
+        why,
         served: entry.map(|entry| entry.spec.json()).unwrap_or_default(),
         conditions: vec![accepted, ready],
+    }
+}
+
+/// Whether this cluster can serve clients, with the reason and the message of the condition.
+fn readiness(cluster: &Cluster, target: &Target, sighting: Sighting) -> (Option<bool>, &'static str, String) {
+    match sighting.readiness {
+        Readiness::NoTarget => (Some(false), "NoReadyEndpoints", format!("{target} does not exist")),
+        Readiness::Unready(why) => (Some(false), "NoReadyEndpoints", why),
+        Readiness::Detached(why) => (Some(false), "NoGateway", why),
+        Readiness::Unreadable(kind) => {
+            (None, "Unknown", format!("no {} can be read: {}", kind.as_str(), cluster.why_unreadable(kind)))
+        }
+        _ if sighting.addresses.is_empty() => {
+            let source =
+                target.gateway.as_ref().map_or_else(|| target.to_string(), |it| format!("gateway {it}"));
+            (Some(false), "NoAddress", format!("{source} has no load balancer address"))
+        }
+        Readiness::Unmeasured => {
+            let hint = "the region's checks decide, unless you set `requiredServices`";
+            (
+                None,
+                "NoOwnEndpoints",
+                format!("{target} has no backend with endpoints in this namespace: {hint}"),
+            )
+        }
+        Readiness::Ready => (Some(true), "Ready", "this cluster has ready endpoints".to_owned()),
     }
 }
 

@@ -1,5 +1,7 @@
 //! What operators see of the watches and objects.
 
+use std::collections::BTreeMap;
+
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +32,9 @@ pub struct ClusterView {
     /// Since when the watch has failed, and why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing: Option<(Timestamp, String)>,
+    /// The kinds that objects depend on and that cannot be read, with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreadable: BTreeMap<String, String>,
     /// Why the last status could not be written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status_error: Option<String>,

@@ -11,6 +11,8 @@ use super::object;
 use crate::common::Scratch;
 
 const PAGE: usize = 5;
+/// In seconds, with every response.
+pub const RETRY_AFTER: u64 = 8;
 
 #[derive(Default)]
 pub struct State {
@@ -22,6 +24,8 @@ pub struct State {
     pub refusal: Option<u16>,
     /// `Some`: watches are accepted and kept here without a response.
     pub silenced: Option<Vec<TcpStream>>,
+    /// The status of the responses to requests whose line or headers have this text.
+    pub faults: Vec<(&'static str, u16)>,
     pub requests: Vec<String>,
 }
 
@@ -95,13 +99,15 @@ impl Mock {
 fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     let mut lines = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let Some(request) = lines.next() else { return };
-    lines.for_each(drop);
+    let head = lines.fold(request.clone(), |head, line| head + &line);
     let (path, query) = request.split(' ').nth(1).unwrap().split_once('?').unwrap_or_default();
     let (resource, mut state) = (path.rsplit('/').next().unwrap(), state.lock().unwrap());
     state.requests.push(request.clone());
-    let (status, body) = match state.refusal {
+    let fault = state.faults.iter().find(|(text, _)| head.contains(text)).map(|(_, status)| *status);
+    let is_installed = !path.contains("gateway") || state.objects.iter().any(|(of, _)| *of == resource);
+    let (status, body) = match state.refusal.or(fault) {
         Some(status) => (status, json!({"message": "access denied"}).to_string()),
-        None if path.contains("gateway") || !request.starts_with("GET") => (404, String::new()),
+        None if !is_installed || !request.starts_with("GET") => (404, String::new()),
         None if query.contains("watch=") => {
             if let Some(silenced) = &mut state.silenced {
                 return silenced.push(stream);
@@ -118,5 +124,9 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
             (200, json!({"metadata": {"resourceVersion": "1", "continue": next}, "items": items}).to_string())
         }
     };
-    let _ = write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let _ = write!(
+        stream,
+        "HTTP/1.1 {status} X\r\nretry-after: {RETRY_AFTER}\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
 }

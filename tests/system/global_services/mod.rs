@@ -2,6 +2,8 @@
 //! servers (long tests).
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod access;
+mod argocd;
 mod lifecycle;
 pub mod mock;
 mod pauses;

@@ -182,3 +182,61 @@ fn a_new_object_is_answered_among_5000() {
     daemon.start();
     assert_eq!([answer(&daemon, "n0"), answer(&daemon, "n4999"), answer(&daemon, "e")], [US, US, EU]);
 }
+
+#[test]
+#[ignore = "long: part of `make test-long`"]
+fn routes_follow_the_real_gateway_api() {
+    const API: &str = "/apis/gateway.networking.k8s.io/v1/namespaces/shop";
+    let Some([(eu, of_eu), (us, of_us)]) = clusters() else { return };
+    let (mut daemon, _up) = prepare("objects-routes", [&of_eu, &of_us], "", "");
+    let config = std::fs::read_to_string(daemon.config()).unwrap();
+    daemon.write(
+        "pointsman.yaml",
+        &config.replace("claims:", "gateways: {mesh: {service: shop/web, namespaces: ['*']}}, claims:"),
+    );
+    daemon.start();
+    let create = |kind: &str, spec: Value, status: Value| {
+        let plural = format!("{}s", kind.to_lowercase());
+        eu.install_definition(&format!("gateway-api/gateway.networking.k8s.io_{plural}.yaml"))?;
+        let version = "gateway.networking.k8s.io/v1";
+        let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec});
+        eu.ask("POST", &format!("{API}/{plural}"), &object);
+        eu.expose(&format!("{API}/{plural}/web"), &status);
+        Some(())
+    };
+    let accepted = json!([{"type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
+        "observedGeneration": 1, "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+    let listeners = json!([{"name": "it", "port": 80, "protocol": "TCP"}]);
+    let spec = json!({"gatewayClassName": "any", "listeners": listeners});
+    let Some(()) = create("Gateway", spec, json!({"addresses": [{"value": "192.0.2.80"}]})) else { return };
+    create(
+        "ListenerSet",
+        json!({"parentRef": {"name": "web"}, "listeners": listeners}),
+        json!({"conditions": accepted}),
+    );
+    let routes = [
+        ("http", "HTTPRoute", "ListenerSet"),
+        ("tcp", "TCPRoute", "Gateway"),
+        ("tls", "TLSRoute", "Gateway"),
+    ];
+    for (name, kind, parent) in routes {
+        let (parent, rules) =
+            (json!({"kind": parent, "name": "web"}), json!([{"backendRefs": [{"name": "web", "port": 80}]}]));
+        let entry = json!({"parentRef": parent, "controllerName": "example.com/it", "conditions": accepted});
+        create(
+            kind,
+            json!({"parentRefs": [parent], "hostnames": ["a.test"], "rules": rules}),
+            json!({"parents": [entry]}),
+        );
+        let mut declared = object(name);
+        us.ask("POST", OBJECTS, &declared);
+        declared["spec"]["targetRef"]["kind"] = json!(kind);
+        eu.ask("POST", OBJECTS, &declared);
+    }
+    routes.iter().for_each(|(name, ..)| until_answer(&daemon, name, "192.0.2.80"));
+
+    eu.ask("DELETE", &format!("{API}/gateways/web"), &Value::Null);
+    routes.iter().for_each(|(name, ..)| until_answer(&daemon, name, US));
+    eu.ask("PATCH", &format!("{OBJECTS}/tcp"), &json!({"spec": {"gateway": "mesh"}}));
+    until_answer(&daemon, "tcp", EU);
+}

@@ -1,18 +1,19 @@
 //! `global_services`, and the policies of the objects that it admits.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use pointsman_base::{Diagnostics, RegionId, Severity, SourceSpan, SourceText};
+use pointsman_base::{Diagnostics, Prefix, RegionId, Severity, SourceSpan, SourceText};
 use pointsman_wire::Name;
 
 use super::policies::Bound;
 use super::services::DEFAULT_FAILBACK_AFTER;
 use super::{Binder, Environment};
 use crate::model::{
-    AllDown, Claim, Config, Failback, GlobalServices, Objectives, Records, Service, Steering, SwitchedBy,
-    ZoneFile,
+    AllDown, Claim, Config, Failback, GlobalServices, Objectives, Records, Service, SharedGateway, Steering,
+    SwitchedBy, ZoneFile,
 };
-use crate::read::{Placed, read};
+use crate::read::{Entries, Placed, read};
 use crate::spec;
 use crate::yaml::{Key, Node, Value};
 
@@ -47,26 +48,75 @@ impl Binder<'_> {
                     .help("an unreachable API server moves no traffic, so only `layers` can show that the region is lost");
             }
         }
+        for (name, _) in spec.public_addresses.iter() {
+            if self.region(name).is_some_and(|region| !regions.contains(&region)) {
+                self.diagnostics
+                    .warn(
+                        &name.place,
+                        format!("region `{}` is not watched, so these addresses are not used", name.value),
+                    )
+                    .help("add it to `global_services.regions`, or remove the addresses");
+            }
+        }
+        let (gateways, public) = (spec.gateways.iter(), spec.public_addresses.iter());
         GlobalServices {
             regions,
+            gateways: gateways.map(|(name, it)| (name.value.clone(), self.shared_gateway(it))).collect(),
+            public_addresses: public
+                .map(|(name, it)| (name.value.clone(), self.public_addresses(it)))
+                .collect(),
             claims: spec.claims.iter().map(|claim| self.namespace_claim(claim, zones)).collect(),
             per_namespace_max: self.within(&spec.per_namespace_max, 1..=100_000, 100),
         }
     }
 
-    fn namespace_claim(&mut self, claim: &spec::Claim, zones: &[ZoneFile]) -> Claim {
-        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        for name in claim.namespaces.iter().filter(|name| name.value != "*" && !name.value.bytes().all(fits))
-        {
+    fn shared_gateway(&mut self, spec: &spec::SharedGateway) -> SharedGateway {
+        let (namespace, service) = spec.service.split_once('/').unwrap_or_default();
+        if [namespace, service].into_iter().any(|part| part.is_empty() || !is_label(part)) {
+            self.diagnostics
+                .error(&spec.service.place, format!("`{}` cannot name a Service", spec.service.value))
+                .help("write NAMESPACE/NAME, such as `istio-system/istio-ingressgateway`");
+        }
+        let users = self.namespaces(&spec.namespaces);
+        SharedGateway { namespace: namespace.to_owned(), service: service.to_owned(), users }
+    }
+
+    fn public_addresses(&mut self, spec: &Entries<Vec<Placed<String>>>) -> BTreeMap<Prefix, Vec<IpAddr>> {
+        let mut networks = BTreeMap::new();
+        for (private, public) in spec.iter() {
+            let mut error = |text: &Placed<String>, what: &str| {
+                self.diagnostics
+                    .error(&text.place, format!("`{}` {what}", text.value))
+                    .help("write it like `10.0.0.5: [203.0.113.5]` or `10.0.0.0/24: [203.0.113.5]`");
+            };
+            let parsed =
+                public.iter().map(|it| it.parse::<IpAddr>().map_err(|_| error(it, "is not an IP address")));
+            let addresses: Vec<_> = parsed.flatten().collect();
+            match private.parse().map(Prefix::host).or_else(|_| private.parse::<Prefix>()) {
+                Err(_) => error(private, "is neither an IP address nor a network"),
+                Ok(_) if public.is_empty() => error(private, "has no public address"),
+                Ok(network) if networks.contains_key(&network) => error(private, "is listed twice"),
+                Ok(network) => drop(networks.insert(network, addresses)),
+            }
+        }
+        networks
+    }
+
+    fn namespaces(&mut self, names: &[Placed<String>]) -> Vec<String> {
+        for name in names.iter().filter(|name| name.value != "*" && !is_label(&name.value)) {
             self.diagnostics
                 .error(&name.place, format!("`{}` cannot name a namespace", name.value))
                 .help("use lower-case letters, digits and `-`, or \"*\" for every namespace");
         }
+        names.iter().map(|name| name.value.clone()).collect()
+    }
+
+    fn namespace_claim(&mut self, claim: &spec::Claim, zones: &[ZoneFile]) -> Claim {
         for name in &claim.names {
             self.check_claimed_name(name, zones);
         }
         Claim {
-            namespaces: claim.namespaces.iter().map(|name| name.value.clone()).collect(),
+            namespaces: self.namespaces(&claim.namespaces),
             names: claim.names.iter().map(|name| name.value.clone()).collect(),
         }
     }
@@ -91,6 +141,10 @@ impl Binder<'_> {
             }
         }
     }
+}
+
+fn is_label(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
 /// Reads the `policy`, `ttl` and `failbackAfter` of an object into a service without names and addresses. No other key

@@ -4,7 +4,7 @@ use pointsman_wire::Name;
 use serde::Deserialize;
 
 use super::{Span, Ttl};
-use crate::read::Placed;
+use crate::read::{Entries, Placed};
 use crate::yaml::Node;
 
 #[derive(Deserialize, Debug)]
@@ -13,6 +13,17 @@ pub struct GlobalServices {
     pub regions: Option<Vec<Placed<String>>>,
     pub claims: Vec<Claim>,
     pub per_namespace_max: Option<Placed<usize>>,
+    #[serde(default)]
+    pub gateways: Entries<SharedGateway>,
+    #[serde(default)]
+    pub public_addresses: Entries<Entries<Vec<Placed<String>>>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct SharedGateway {
+    pub service: Placed<String>,
+    pub namespaces: Vec<Placed<String>>,
 }
 
 #[derive(Deserialize, Debug)]

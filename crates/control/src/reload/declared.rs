@@ -145,6 +145,17 @@ impl State {
                 "objects have disappeared in {region}, and are still served; `pointsman status` shows how to accept that"
             );
         }
+        for (region, kinds) in &outcome.unreadable {
+            let known = self.outcome.unreadable.get(region);
+            for (kind, why) in kinds.iter().filter(|(kind, _)| !known.is_some_and(|it| it.contains_key(kind)))
+            {
+                let kind = kind.as_str();
+                warn!(
+                    event = "kubernetes.watch_failed", %region, kind,
+                    "{kind} objects in {region} cannot be watched, so their last known state is served: {why}"
+                );
+            }
+        }
         for namespace in &outcome.shrunk {
             warn!(
                 event = "kubernetes.namespace_shrunk", %namespace,
@@ -203,6 +214,14 @@ impl State {
             region: name.clone(),
             objects: region.seen.cluster.as_ref().map(|cluster| cluster.object_count()),
             failing: region.seen.failing.clone(),
+            unreadable: self
+                .outcome
+                .unreadable
+                .get(name)
+                .into_iter()
+                .flatten()
+                .map(|(kind, why)| (kind.as_str().to_owned(), why.clone()))
+                .collect(),
             status_error: region.writer.error.clone(),
             held: self.outcome.held.get(name).cloned(),
         });

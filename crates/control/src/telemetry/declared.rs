@@ -18,7 +18,8 @@ pub(super) fn refresh(daemon: &Daemon) {
     gauge!("pointsman_kubernetes_objects", "state" => "rejected").set(view.rejected.len() as f64);
     for cluster in &view.clusters {
         let labels = [("region", cluster.region.clone())];
-        gauge!("pointsman_kubernetes_watch_up", &labels).set(u8::from(cluster.objects.is_some()));
+        let is_up = cluster.objects.is_some() && cluster.unreadable.is_empty();
+        gauge!("pointsman_kubernetes_watch_up", &labels).set(u8::from(is_up));
         let held = cluster.held.as_ref().map_or(0, |held| held.objects);
         gauge!("pointsman_kubernetes_held_deletions", &labels).set(held as f64);
     }

@@ -186,7 +186,8 @@ impl<'a> Inventory<'a> {
             )
         });
         let watched = global_services.as_ref().map(|it| {
-            (it.regions.iter().map(|id| self.name(*id)).collect::<Vec<_>>(), &it.claims, it.per_namespace_max)
+            let regions: Vec<_> = it.regions.iter().map(|id| self.name(*id)).collect();
+            (regions, &it.claims, it.per_namespace_max, &it.gateways, &it.public_addresses)
         });
         let settings = [
             ("global_services", vec![hidden("rules", watched)]),

@@ -48,5 +48,9 @@ fn of_cluster(cluster: &ClusterView, now: Timestamp) -> impl Iterator<Item = Pro
     let unwritten = cluster.status_error.as_ref().map(|why| {
         problem(format!("the status of GlobalService objects in {region} cannot be written")).because(why)
     });
-    [failing, unlisted, held, unwritten].into_iter().flatten()
+    let unreadable = cluster.unreadable.iter().map(move |(kind, why)| {
+        problem(format!("{kind} objects in {region} cannot be read"))
+            .because(format!("{why}; names that use them keep their last known addresses and readiness"))
+    });
+    [failing, unlisted, held, unwritten].into_iter().flatten().chain(unreadable)
 }

@@ -61,8 +61,15 @@ spec:
                   type: object
                   required: [kind, name]
                   properties:
-                    kind: {type: string, enum: [Ingress, HTTPRoute, GRPCRoute, Service]}
+                    kind: {type: string, enum: [Ingress, HTTPRoute, GRPCRoute, TCPRoute, TLSRoute, Service]}
                     name: {type: string, minLength: 1, maxLength: 253}
+                gateway:
+                  description: >-
+                    A shared gateway from Pointsman's configuration. Its addresses are answered, and the target gives
+                    only the backends.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
                 requiredServices:
                   description: >-
                     Services in this namespace that must each have a ready endpoint. By default, one ready endpoint in

@@ -1,18 +1,19 @@
 //! Keeps a copy of one region's cluster up to date.
 //!
-//! All kinds are listed again when the watch of any kind fails. Otherwise old objects could be compared with the empty
-//! lists of a server that has lost its data, and would seem to have no endpoints.
+//! A kind that fails is marked as unreadable while the others are followed. When it works again, all kinds are listed
+//! again. Otherwise old objects could be compared with the empty lists of a server that has lost its data, and would
+//! seem to have no endpoints.
 
-use std::convert::Infallible;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::StatusCode;
-use pointsman_base::{Timestamp, legible};
+use pointsman_base::{Mono, Timestamp, legible};
 use pointsman_config::Kubernetes;
 use pointsman_declared::{Cluster, Kind, Update};
 use pointsman_io::kubernetes::{self, ApiError};
-use pointsman_io::{Clock, Net};
+use pointsman_io::{Clock, Contact, Net};
 use pointsman_log::{info, warn};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -24,6 +25,10 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 const RELIST_EVERY: Duration = Duration::from_secs(900);
 /// How often to test whether an optional kind was installed.
 const OPTIONAL_EVERY: Duration = Duration::from_secs(30);
+/// A kind works again when a watch of it has lasted this long.
+const TRIAL: Duration = Duration::from_secs(1);
+/// Time limit of the request that tells a failed kind from a failed server.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What is known of a cluster.
 #[derive(Clone, Default)]
@@ -48,6 +53,21 @@ struct Shared {
     seen: Mutex<Seen>,
     wake: Arc<Notify>,
 }
+
+/// Where a watch continues.
+struct Position {
+    path: &'static str,
+    version: String,
+}
+
+/// Why the task of a kind has ended.
+enum End {
+    Failed(ApiError),
+    Recovered,
+}
+
+/// The kinds that are not listed until they work again, so that a request that hangs delays no other kind.
+type Broken = BTreeMap<Kind, ApiError>;
 
 impl Watch {
     /// `wake` is notified of changes that may affect answers.
@@ -79,23 +99,23 @@ impl Shared {
     }
 
     async fn run(self: Arc<Self>) {
-        let mut pause = RETRY_MIN;
+        let (mut pause, mut broken) = (RETRY_MIN, Broken::new());
         loop {
             let began = Clock.mono();
-            let result = self.session().await;
-            let was_stable = Clock.mono().since(began) > RETRY_MAX * 4;
-            pause = if was_stable { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
-            match result {
-                Ok(()) => {}
-                // An expired version is routine, unless it recurs at once.
-                Err((_, why)) if why.is(StatusCode::GONE) && pause < RETRY_MAX => {}
-                Err((Kind::GlobalService, why)) if why.is(StatusCode::NOT_FOUND) => {
-                    self.fail("the CustomResourceDefinition globalservices.pointsman.io is not installed");
+            let result = self.session(&mut broken, pause).await;
+            pause = if is_stable(began) { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
+            let Err(why) = result else {
+                sleep(jittered(RETRY_MIN)).await;
+                continue;
+            };
+            match why.is(StatusCode::NOT_FOUND) {
+                true => {
+                    self.fail("the CustomResourceDefinition globalservices.pointsman.io is not installed")
                 }
-                Err((_, why)) => self.fail(&why.to_string()),
+                false => self.fail(&why.to_string()),
             }
-            // Sites must not all list at the moment when a server returns.
-            sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
+            broken.clear();
+            sleep(jittered(pause)).await;
         }
     }
 
@@ -110,39 +130,94 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Lists and then watches, until it is time to list again.
-    async fn session(self: &Arc<Self>) -> Result<(), (Kind, ApiError)> {
-        let (mut cluster, mut versions) = (Cluster::default(), Vec::new());
+    /// Lists and then watches, until it is time to list again. `pause` grows while sessions are short.
+    ///
+    /// # Errors
+    /// The `GlobalService` objects cannot be read.
+    async fn session(self: &Arc<Self>, broken: &mut Broken, pause: Duration) -> Result<(), ApiError> {
+        let mut tasks = JoinSet::new();
+        for (kind, position) in self.list_all(broken).await? {
+            tasks.spawn(Arc::clone(self).follow(kind, position));
+        }
+        for (kind, why) in &*broken {
+            tasks.spawn(Arc::clone(self).recover(*kind, why.clone(), pause));
+        }
+        let (began, deadline) = (Clock.mono(), Clock.deadline(RELIST_EVERY));
+        let result = loop {
+            let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else { break Ok(()) };
+            let End::Failed(why) = end else {
+                // Kinds are often installed or allowed together, and testing that takes no time.
+                broken.retain(|other, why| *other != kind && !is_absent(*other, why));
+                break Ok(());
+            };
+            let pause = if is_stable(began) { RETRY_MIN } else { pause };
+            // An expired version is routine, unless it recurs at once.
+            if why.is(StatusCode::GONE) && pause < RETRY_MAX {
+                break Ok(());
+            }
+            if let Err(why) = self.ensure_alone(kind, &why).await {
+                break Err(why);
+            }
+            self.mark_unreadable(kind, &why);
+            broken.insert(kind, why.clone());
+            tasks.spawn(Arc::clone(self).recover(kind, why, pause));
+        };
+        tasks.shutdown().await;
+        result
+    }
+
+    async fn list_all(&self, broken: &mut Broken) -> Result<Vec<(Kind, Position)>, ApiError> {
+        let (mut cluster, mut positions) = (Cluster::default(), Vec::new());
         for kind in Kind::ALL {
+            if broken.contains_key(&kind) {
+                continue;
+            }
             let mut add = |json: &str| {
                 cluster.apply(kind, json, false);
             };
-            match kubernetes::list(&self.net, &self.access, kind.path(), &mut add).await {
-                Ok(version) => versions.push((kind, Some(version))),
-                Err(why) if kind.is_optional() && is_unavailable(&why) => {
-                    cluster.lacks(kind);
-                    versions.push((kind, None));
+            match self.list(kind, &mut add).await {
+                Ok(position) => positions.push((kind, position)),
+                Err(why) => {
+                    self.ensure_alone(kind, &why).await?;
+                    broken.insert(kind, why);
                 }
-                Err(why) => return Err((kind, why)),
             }
         }
+        broken.iter().for_each(|(kind, why)| cluster.cannot_read(*kind, describe(why)));
         self.begin(cluster);
-        let mut tasks = JoinSet::new();
-        for (kind, version) in versions {
-            let shared = Arc::clone(self);
-            tasks.spawn(async move {
-                match version {
-                    Some(version) => shared.follow(kind, version).await.map(drop).map_err(|why| (kind, why)),
-                    None => {
-                        shared.wait_until_available(kind).await;
-                        Ok(())
-                    }
-                }
-            });
+        Ok(positions)
+    }
+
+    /// Lists a kind in the newest version of its API that the server has.
+    async fn list(&self, kind: Kind, each: &mut (dyn FnMut(&str) + Send)) -> Result<Position, ApiError> {
+        let mut paths = kind.paths();
+        loop {
+            match kubernetes::list(&self.net, &self.access, paths[0], each).await {
+                Err(why) if why.is(StatusCode::NOT_FOUND) && paths.len() > 1 => paths = &paths[1..],
+                result => return result.map(|version| Position { path: paths[0], version }),
+            }
         }
-        let first = timeout(RELIST_EVERY, tasks.join_next()).await;
-        tasks.shutdown().await;
-        first.ok().flatten().and_then(Result::ok).unwrap_or(Ok(()))
+    }
+
+    /// Fails unless the error of a kind leaves the rest of the cluster usable.
+    async fn ensure_alone(&self, kind: Kind, why: &ApiError) -> Result<(), ApiError> {
+        if kind == Kind::GlobalService {
+            return Err(why.clone());
+        }
+        if !is_absent(kind, why) {
+            let path = format!("{}?limit=1", Kind::GlobalService.paths()[0]);
+            kubernetes::read(&self.net, &self.access, &path, &mut Contact::new(RESPONSE_TIME_MAX)).await?;
+        }
+        Ok(())
+    }
+
+    fn mark_unreadable(&self, kind: Kind, why: &ApiError) {
+        let mut seen = self.lock();
+        if let Some(cluster) = &mut seen.cluster {
+            Arc::make_mut(cluster).cannot_read(kind, describe(why));
+        }
+        seen.revision += 1;
+        self.wake.notify_one();
     }
 
     fn begin(&self, cluster: Cluster) {
@@ -154,7 +229,7 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    async fn follow(&self, kind: Kind, mut version: String) -> Result<Infallible, ApiError> {
+    async fn follow(self: Arc<Self>, kind: Kind, Position { path, mut version }: Position) -> (Kind, End) {
         let mut apply = |json: &str, is_deleted: bool| {
             let mut seen = self.lock();
             let update = seen.cluster.as_mut().map(|it| Arc::make_mut(it).apply(kind, json, is_deleted));
@@ -166,21 +241,49 @@ impl Shared {
         loop {
             // A proxy may end every watch at once.
             let pace = sleep(RETRY_MIN);
-            kubernetes::watch(&self.net, &self.access, kind.path(), &mut version, &mut apply).await?;
+            if let Err(why) = kubernetes::watch(&self.net, &self.access, path, &mut version, &mut apply).await
+            {
+                return (kind, End::Failed(why));
+            }
             pace.await;
         }
     }
 
-    async fn wait_until_available(&self, kind: Kind) {
+    /// Ends when a kind can be listed and watched again.
+    async fn recover(self: Arc<Self>, kind: Kind, mut why: ApiError, mut pause: Duration) -> (Kind, End) {
         loop {
-            sleep(OPTIONAL_EVERY).await;
-            if kubernetes::list(&self.net, &self.access, kind.path(), &mut |_| {}).await.is_ok() {
-                return;
-            }
+            sleep(jittered(if is_absent(kind, &why) { OPTIONAL_EVERY } else { pause })).await;
+            pause = (pause * 2).min(RETRY_MAX);
+            let Err(again) = self.try_out(kind).await else { return (kind, End::Recovered) };
+            why = again;
         }
+    }
+
+    async fn try_out(&self, kind: Kind) -> Result<(), ApiError> {
+        let Position { path, mut version } = self.list(kind, &mut |_| {}).await?;
+        let mut ignore = |_: &str, _: bool| {};
+        let watch = kubernetes::watch(&self.net, &self.access, path, &mut version, &mut ignore);
+        timeout(TRIAL, watch).await.unwrap_or(Ok(()))
     }
 }
 
-fn is_unavailable(why: &ApiError) -> bool {
-    why.is(StatusCode::NOT_FOUND) || why.is(StatusCode::FORBIDDEN)
+fn is_stable(began: Mono) -> bool {
+    Clock.mono().since(began) > RETRY_MAX * 4
+}
+
+/// Sites must not all list at the moment when a server returns.
+fn jittered(pause: Duration) -> Duration {
+    pause.mul_f64(0.5 + fastrand::f64() / 2.0)
+}
+
+/// Whether an optional kind is not installed, or not allowed.
+fn is_absent(kind: Kind, why: &ApiError) -> bool {
+    kind.is_optional() && (why.is(StatusCode::NOT_FOUND) || why.is(StatusCode::FORBIDDEN))
+}
+
+fn describe(why: &ApiError) -> String {
+    match why.is(StatusCode::NOT_FOUND) {
+        true => "its CustomResourceDefinition is not installed".to_owned(),
+        false => legible(&why.to_string()).into_owned(),
+    }
 }

@@ -1,6 +1,9 @@
 //! Which `GlobalService` objects are served: claims, owners, agreement between clusters, and deletions.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod routes;
+mod targets;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +11,9 @@ use std::time::Duration;
 
 use pointsman_base::{SourceText, Timestamp};
 use pointsman_config::{Config, Environment};
-use pointsman_declared::{Cluster, Inputs, Key, Kind, Outcome, Reason, reconcile, services, status_writes};
+use pointsman_declared::{
+    Cluster, Inputs, Key, Kind, Outcome, Pointing, Reason, reconcile, services, status_writes,
+};
 use pointsman_table::Image;
 use pointsman_wire::Name;
 use serde_json::{Value, json};
@@ -25,6 +30,8 @@ regions:
 services: {file: {names: [file.apps.x.test], policy: eu, answers: {eu: {a: [192.0.2.9]}}}}
 global_services:
   per_namespace_max: 20
+  gateways: {mesh: {service: blog/web, namespaces: [shop]}}
+  public_addresses: {eu: {10.0.0.0/8: [203.0.113.1], 10.0.0.5: [203.0.113.5]}}
   claims: [{namespaces: [shop, blog], names: ['*.apps.x.test']}]
 ";
 const ZONE: &str = "$TTL 60\n@ SOA ns h 1 60 60 60 60\n@ NS ns\nns A 192.0.2.53\n\
@@ -129,6 +136,36 @@ impl Site {
 
     fn unready(&self) -> Vec<&str> {
         self.outcome.ledger.unready().map(|(_, region, _)| region).collect()
+    }
+
+    /// The status of an object in `eu`, if all services point there.
+    fn status(&self, namespace: &str, name: &str) -> Value {
+        let to_eu = Pointing { regions: vec!["eu".to_owned()], why: String::new() };
+        let served = services(&self.config, &self.image, &self.outcome.ledger).into_iter();
+        let pointing: HashMap<_, _> =
+            served.map(|(key, _)| (key.service().to_owned(), to_eu.clone())).collect();
+        let is_it = |key: &Key, _: &str| *key == Key::new(namespace, name);
+        let mut writes =
+            status_writes(("eu", &self.clusters["eu"]), &self.outcome, &pointing, is_it, self.now);
+        writes.next().unwrap().patch["status"].clone()
+    }
+
+    /// Checks the addresses of `shop/web` in `eu`, the reason of its condition `Ready`, and whether `eu` is withdrawn.
+    #[track_caller]
+    fn expect(&self, addresses: &str, reason: &str) {
+        let status = self.status("shop", "web");
+        assert_eq!(
+            [&status["addresses"], &status["conditions"][1]["reason"]],
+            [addresses, reason],
+            "{status}"
+        );
+        assert_eq!(self.unready() == ["eu"], matches!(reason, "NoGateway" | "NoReadyEndpoints"));
+        assert_eq!(self.outcome.ledger.remembered().count(), usize::from(reason == "Unknown"));
+    }
+
+    fn cannot_read(&mut self, kind: Kind) {
+        Arc::make_mut(self.clusters.get_mut("eu").unwrap()).cannot_read(kind, "it fails".to_owned());
+        self.after(0, &[]);
     }
 
     /// The objects with the status that this site would write in `eu`.
@@ -372,7 +409,8 @@ fn routes_give_addresses_and_backends() {
         "parentRef": {"namespace": "edge", "name": "public"}, "conditions": [{"type": "Accepted", "status": "True"}],
     });
     let route = json!({
-        "metadata": metadata, "spec": {"rules": [{"backendRefs": [{"name": "web"}, {"name": "canary"}]}]},
+        "metadata": metadata,
+        "spec": {"parentRefs": [parent["parentRef"]], "rules": [{"backendRefs": [{"name": "web"}, {"name": "canary"}]}]},
         "status": {"parents": [parent]},
     });
     let gateway = json!({"metadata": {"namespace": "edge", "name": "public"}, "status": {"addresses": [{"value": "2001:db8::1"}]}});
@@ -398,6 +436,12 @@ fn the_configuration_is_checked() {
         ("'*.apps.x.test'", "'*.y.test'", "is in none of the zones"),
         ("[shop, blog]", "[Shop]", "cannot name a namespace"),
         (", layers: {reach: [{tcp: {address: '127.0.0.1:2'}}]}", "", "but has no checks"),
+        ("blog/web", "web", "NAMESPACE/NAME"),
+        ("10.0.0.0/8", "10.0.0.0/80", "`10.0.0.0/80`"),
+        ("10.0.0.0/8", "10.0.0.5/32", "twice"),
+        ("[203.0.113.5]", "[lb.example.net]", "`lb.example.net`"),
+        ("[203.0.113.5]", "[]", "`10.0.0.5`"),
+        ("public_addresses: {eu", "public_addresses: {ue", "`ue`"),
         ("per_namespace_max: 20", "regions: []", "no region to watch"),
     ] {
         let error = parse(&CONFIG.replace(from, to)).unwrap_err();
