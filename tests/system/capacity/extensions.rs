@@ -87,7 +87,7 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
     let status = json!({"observedGeneration": "2", "availableReplicas": 3, "updatedReplicas": 2,
         "stableRS": "old", "currentPodHash": "new"});
     cluster.expose(&api, &status);
-    let outcome = perform(full.clone(), Act::Apply, 10);
+    let outcome = perform(full.clone(), Act::Apply, 30);
     let Outcome::NotApplied { reason, retry: Retry::Backoff, .. } = &outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("rollout/api: 1 of 3"), "{reason}");
     assert_eq!(specs().map(|it| it["minReplicaCount"].clone()), [3, 2]);
@@ -113,7 +113,7 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
 
     // A GitOps controller reverts the minimum while the stage waits.
     let worker = op(&guest, 100, &[("deployment/worker", 3)]);
-    let call = std::thread::spawn(|| perform(worker, Act::Apply, 10));
+    let call = std::thread::spawn(|| perform(worker, Act::Apply, 30));
     until("the minimum", PATIENCE, || specs()[1]["minReplicaCount"] == 3);
     cluster.ask("PATCH", &format!("{SCALED}/worker"), &json!({"spec": before[1]}));
     let outcome = call.join().unwrap();

@@ -58,7 +58,7 @@ impl fmt::Display for Note {
             Self::LeftOut(it, why) => write!(f, "{it} is left out: {why}"),
             Self::Unprotected(it, why) => write!(f, "KEDA may scale {it} down again: {why}"),
             Self::Unlisted(kind) => {
-                write!(f, "{} cannot be listed, so some may be left out: allow `list`", kind.plural())
+                write!(f, "{} were not listed, so some may be left out: is `list` allowed?", kind.plural())
             }
             Self::Unrecorded(it, why) => {
                 write!(

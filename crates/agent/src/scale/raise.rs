@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use pointsman_io::Clock;
 use pointsman_io::kubernetes::ApiError;
@@ -16,8 +17,8 @@ use super::note::Note;
 use super::resource::{Kind, Resource};
 use crate::{CallResult, not_applied};
 
-/// Time limit of a list that is only needed for a note.
-const LIST_TIME_MAX: Duration = Duration::from_secs(2);
+/// Time limit of the lists that are only needed for a note.
+const LIST_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the goals whose pods were requested.
 pub(super) async fn raise(
@@ -132,8 +133,9 @@ async fn note_others(
 ) {
     let scaled: BTreeSet<_> = scalers.iter().filter_map(|it| it.target.clone().ok()).collect();
     let mut others = scaled.clone();
-    for kind in Kind::WORKLOADS {
-        match Clock.deadline(LIST_TIME_MAX).bound(namespace.list(kind)).await {
+    let lists = Kind::WORKLOADS.map(|kind| Clock.deadline(LIST_TIME_MAX).bound(namespace.list(kind)));
+    for (kind, list) in Kind::WORKLOADS.into_iter().zip(join_all(lists).await) {
+        match list {
             Ok(Ok(objects)) => others.extend(objects.iter().map(|it| Resource::of(kind, it))),
             _ if named.is_empty() => report.notes.push(Note::Unlisted(kind)),
             _ => {}
