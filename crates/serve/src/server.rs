@@ -95,6 +95,10 @@ impl Server {
             };
             server.spawn(name.to_owned(), move || worker.run(runtime))?;
         }
+        if server.published.is_empty() {
+            // Without a listener, the dnstap thread has no sender and ends at once. That is not a failure.
+            server.threads.clear();
+        }
         server.answers = AnswerMeter::new(table, server.published.clone());
         Ok(server)
     }
