@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_admin::{self as admin, Ports};
+use pointsman_admin::{self as admin, Ports, ServingPorts};
 use pointsman_base::{Diagnostics, FileStamp, show_span};
 use pointsman_config::{Balanced, Carries, Config, Mode};
 use pointsman_control::{self as control, End, Handle, Options, Reloader, UPGRADE_WAIT_DEFAULT};
@@ -154,6 +154,17 @@ fn ports(config: &Config, passed: &mut PassedSockets) -> Result<Ports, Exit> {
     Ok(Ports {
         http: config.listen.http.map(|address| port("http", address, passed)).transpose()?,
         api: config.listen.api.map(|address| port("api", address, passed)).transpose()?,
+        serving: match config.mode {
+            Mode::Observe => ServingPorts::default(),
+            Mode::Answer | Mode::Act => ServingPorts {
+                http: config.listen.serving.map(|address| port("serving", address, passed)).transpose()?,
+                agent_check: config
+                    .listen
+                    .agent_check
+                    .map(|it| port("agent_check", it, passed))
+                    .transpose()?,
+            },
+        },
         certificate: certificate.transpose().map_err(|why| Exit::Missing(why.to_string()))?,
     })
 }
@@ -349,7 +360,9 @@ fn delay_stop(handle: &Handle, systemd: Systemd) -> Option<Pin<Box<Sleep>>> {
 /// Copies of all sockets, for a process that takes over later.
 fn succession(sockets: Option<&Sockets>, ports: &Ports) -> io::Result<Succession> {
     let mut descriptors = sockets.map_or(Ok(Vec::new()), Sockets::descriptors)?;
-    for listener in ports.http.iter().chain(&ports.api) {
+    for listener in
+        [&ports.http, &ports.api, &ports.serving.http, &ports.serving.agent_check].into_iter().flatten()
+    {
         descriptors.push(listener.as_fd().try_clone_to_owned()?);
     }
     Succession::of_this_process(descriptors)

@@ -1,5 +1,6 @@
 //! The daemon's HTTP interfaces: the HTTP port, the API listener, the control socket, and the listener of a remote
-//! agent. `routes` lists every route with its permission, and `access` checks it.
+//! agent. `routes` lists every route with its permission, and `access` checks it. `serving` has the public listeners
+//! for proxies and health checkers.
 //!
 //! Handlers own no state: they query the control loop by message and answer from copies. The HTTP port changes nothing
 //! without a token, which is checked before the body is read. All other orders need a credential on the API listener,
@@ -28,6 +29,7 @@ mod reporting;
 mod route;
 mod routes;
 mod secured;
+mod serving;
 mod socket;
 mod start;
 mod tls;
@@ -40,4 +42,5 @@ pub use order::OrderAnswer;
 pub use page::report;
 pub use ports::Ports;
 pub use routes::document as openapi;
+pub use serving::ServingPorts;
 pub use socket::serve as serve_control;

@@ -15,6 +15,7 @@ use super::limit::{self, Limits};
 use super::metrics::Metrics;
 use super::routes;
 use super::secured::Secured;
+use super::serving::ServingPorts;
 use super::shared::Shared;
 use super::tls::ApiTls;
 
@@ -36,6 +37,8 @@ pub struct Ports {
     pub http: Option<std::net::TcpListener>,
     /// `listen.api`.
     pub api: Option<std::net::TcpListener>,
+    /// The listeners for proxies and health checkers.
+    pub serving: ServingPorts,
     /// `api.tls`.
     pub certificate: Option<Arc<Certificate>>,
 }
@@ -46,6 +49,9 @@ impl Ports {
     /// # Errors
     /// The message names the listener that cannot be served.
     pub fn serve(self, handle: Handle, reloader: Arc<Reloader>, metrics: Metrics) -> Result<(), String> {
+        let serving = self.serving.serve(handle.feed());
+        serving
+            .map_err(|why| format!("`listen.serving` and `listen.agent_check` cannot be served: {why}"))?;
         let tls = self.certificate.map(|certificate| ApiTls::start(handle.clone(), certificate));
         let http_has_tls = handle.config().api.http_has_tls;
         let shared = Shared { handle, reloader, metrics };

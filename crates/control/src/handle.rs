@@ -21,6 +21,7 @@ use pointsman_workflow::{By, Readiness};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::beacon::Beacon;
+use super::feed::{Feed, FeedState};
 use super::pending_upgrade::UpgradeObstacle;
 
 /// Control messages that may be queued; further senders wait.
@@ -191,6 +192,7 @@ pub struct Handle {
     pub(super) tests: mpsc::Sender<TestRequest>,
     pub(super) config: watch::Sender<Arc<Config>>,
     pub(super) beacon: Beacon,
+    pub(super) feed: Feed,
 }
 
 impl Handle {
@@ -213,6 +215,11 @@ impl Handle {
     /// The advice for a BGP speaker. It is read without a message, so that a busy loop cannot withdraw the site.
     pub fn announcement(&self) -> Announcement {
         self.beacon.announcement()
+    }
+
+    /// Which regions serve the published services, now and after each change.
+    pub fn feed(&self) -> watch::Receiver<FeedState> {
+        self.feed.subscribe()
     }
 
     /// Whether DNS is served.
@@ -404,13 +411,14 @@ pub(super) struct WeakHandle {
     tests: mpsc::Sender<TestRequest>,
     config: watch::Sender<Arc<Config>>,
     beacon: Beacon,
+    feed: Feed,
 }
 
 impl WeakHandle {
     /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
     pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving, tests, config, beacon } = handle;
-        Self { messages: messages.downgrade(), inbox, serving, tests, config, beacon }
+        let Handle { messages, inbox, serving, tests, config, beacon, feed } = handle;
+        Self { messages: messages.downgrade(), inbox, serving, tests, config, beacon, feed }
     }
 
     pub(super) fn upgrade(&self) -> Option<Handle> {
@@ -423,6 +431,7 @@ impl WeakHandle {
             tests,
             config,
             beacon: self.beacon.clone(),
+            feed: self.feed.clone(),
         })
     }
 }

@@ -8,6 +8,7 @@
 //! - `run`: the loop itself
 //! - `handle`: how other tasks send it messages
 //! - `beacon`: publishes the advice for BGP speakers, and tests the DNS sockets
+//! - `feed`: publishes what the serving listeners answer
 //! - `calls`: agent calls in flight
 //! - `notices`: messages to notification channels in flight
 //! - `restore`: reads back what an earlier process stored
@@ -31,6 +32,7 @@ mod catch_up;
 mod change;
 mod event_log;
 mod exposed;
+mod feed;
 mod fences;
 mod file_change;
 mod geo;
@@ -56,6 +58,7 @@ mod zone_files;
 pub mod telemetry;
 
 pub use aliases::resolve;
+pub use feed::FeedState;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use history::HistorySource;
 pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};

@@ -36,6 +36,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
 use super::catch_up::CatchUp;
+use super::feed::Feed;
 use super::fences::Fences;
 use super::handle::{ControlMessage, Handle, MESSAGES_MAX, ReplySender, TraceEvent};
 use super::notices::Notices;
@@ -100,6 +101,7 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
     let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
     let config = watch::Sender::new(Arc::clone(&options.setup.config));
     let beacon = Beacon::default();
+    let feed = Feed::default();
     let handle = Handle {
         messages: sender,
         inbox: inbox.clone(),
@@ -107,6 +109,7 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
         tests,
         config,
         beacon: beacon.clone(),
+        feed: feed.clone(),
     };
     tokio::spawn(aliases::run(handle.clone()));
     tokio::spawn(keys::run(handle.clone()));
@@ -123,6 +126,7 @@ pub fn start(options: Options) -> (Handle, JoinHandle<End>) {
                 &inbox,
                 serving.clone(),
                 beacon.clone(),
+                feed.clone(),
                 updates.clone(),
                 service,
             )
@@ -187,6 +191,7 @@ struct Control {
     server: Option<Server>,
     socket_tests: Option<SocketTests>,
     beacon: Beacon,
+    feed: Feed,
     process: watch::Receiver<ProcessState>,
     notifier: Option<Notifier>,
     counts: Counts,

@@ -245,6 +245,10 @@ pub(super) fn describe() {
         "pointsman_probe_reports_dropped_total",
         "Probe results that were dropped because the control loop did not read them in time."
     );
+    describe_counter!(
+        "pointsman_serving_questions_total",
+        "Questions about a region on the serving listeners, by listener and result."
+    );
     describe_counter!("pointsman_push_reports_total", "Reports that targets have pushed.");
     describe_counter!(
         "pointsman_push_refused_total",

@@ -461,6 +461,11 @@ impl Aliases {
         Given { service: filled, audience, choice: Cow::Owned(choice) }
     }
 
+    /// A service with the addresses of its alias targets; `None` if it has no such targets.
+    pub fn filled(&self, id: ServiceId) -> Option<&Service> {
+        self.followers.get(&id).map(|follower| &follower.filled)
+    }
+
     /// For how many seconds caches may keep what a service answers.
     pub(crate) fn ttl(&self, service: &Service, choice: &Choice) -> u32 {
         let answered = service.aliases.iter().filter(|(region, _)| choice.has(**region));

@@ -404,6 +404,7 @@ mod tests {
         Service {
             pools: BTreeMap::new(),
             names: Vec::new(),
+            publish: Default::default(),
             answers: [A, B, C].map(|region| (region, Records::default())).into(),
             aliases: BTreeMap::new(),
             regions: policy.regions(),

@@ -5,6 +5,7 @@
 //! - [`console`]: the rows and buttons of the status page
 //! - [`history`]: orders, flips, reloads and executions, from the journal
 //! - [`past`]: what was answered at an earlier time
+//! - [`serving`]: which regions serve a service, for proxies and other DNS providers
 //! - [`report`]: the timeline and figures of one execution
 
 mod execution;
@@ -16,6 +17,7 @@ pub mod history;
 pub mod past;
 pub mod problems;
 pub mod console;
+pub mod serving;
 
 pub use execution::{Report, TimelineEntry, Written, report, report_begins};
 pub use live_state::live_state;

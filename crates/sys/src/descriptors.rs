@@ -3,7 +3,7 @@
 //! Programs started from a shell get 1024. Client connections could use those up, and leave none for checks,
 //! the API and the store.
 
-use pointsman_config::Config;
+use pointsman_config::{Config, Listen};
 use pointsman_log::warn;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -38,5 +38,7 @@ fn wanted(config: &Config) -> u64 {
     let kinds = if config.listen.proxy.is_empty() { 2 } else { 4 };
     let checks = config.checks.values().filter(|check| check.schedule.holds_connection()).count();
     let held = (checks + 2 * members).min(config.site.held_connections_max());
-    (kinds * config.dns.tcp_connections_max + config.checks.len() + members + held) as u64 + BESIDE
+    let pollers =
+        config.listen.serving.iter().chain(&config.listen.agent_check).count() * Listen::POLLERS_MAX;
+    (kinds * config.dns.tcp_connections_max + config.checks.len() + members + held + pollers) as u64 + BESIDE
 }

@@ -197,6 +197,7 @@ fn service_names<'s>(
         for (nth, (name, place)) in service.names.iter().enumerate() {
             match layout.zone_of(name.as_wire()) {
                 Some(zone) => by_zone[usize::from(zone)].push(ServiceName { service: id, nth, name, place }),
+                None if !service.publish.has_dns() => {}
                 None => drop(
                     diagnostics
                         .error(place, format!("{name} lies in none of the zones"))

@@ -114,6 +114,7 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
         let after = spec.failback_after.map_or(DEFAULT_FAILBACK_AFTER, |after| after.0);
         Some(Service {
             names: Vec::new(),
+            publish: Default::default(),
             answers: regions.iter().map(|region| (*region, Records::default())).collect(),
             policy,
             regions,

@@ -40,8 +40,28 @@ impl Binder<'_> {
         let http = listen.http.as_ref().and_then(|text| self.socket_address(text));
         tcp.extend(http);
         let api = self.claimed(listen.api.as_slice(), &mut [&mut tcp]).pop();
+        let serving = self.claimed(listen.serving.as_slice(), &mut [&mut tcp]).pop();
+        let agent_check = self.claimed(listen.agent_check.as_slice(), &mut [&mut tcp]).pop();
         let control = self.environment.control(listen.control.as_deref());
-        Listen { dns, tls, https, quic, proxy, http, api, control }
+        Listen { dns, tls, https, quic, proxy, http, api, serving, agent_check, control }
+    }
+
+    /// Warns of a serving listener without services, and the reverse. Of several sites, only some may need a listener.
+    pub(super) fn warn_of_unused_serving(&mut self, listen: &spec::Listen, sites: usize) {
+        let service = self.services.values().find(|service| service.publish.has_serving());
+        match (listen.serving.as_ref().or(listen.agent_check.as_ref()), service) {
+            (Some(address), None) if self.diagnostics.errors() == 0 => {
+                self.diagnostics
+                    .warn(&address.place, "this listener shows no service")
+                    .help("add `publish: both` to the services that others may ask about");
+            }
+            (None, Some(service)) if sites <= 1 => {
+                self.diagnostics
+                    .warn(&service.place, "this service sets `publish`, but no listener shows it")
+                    .help("set `listen.serving` or `listen.agent_check`");
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn certificate(&mut self, tls: Placed<spec::Certificate>) -> CertificateFiles {

@@ -246,6 +246,9 @@ impl<'a> Binder<'a> {
         self.declare_pools(file.pools);
         self.services(file.services, &zones);
         self.warn_of_unused_pools();
+        if let Some(listen) = &file.listen {
+            self.warn_of_unused_serving(listen, sites.len());
+        }
         let global_services = file.global_services.map(|spec| self.global_services(&spec, &zones));
         self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();

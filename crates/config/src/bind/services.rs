@@ -24,7 +24,14 @@ impl Binder<'_> {
         for (name, service) in services.0 {
             self.validate_name(&name, "a service");
             for owner in &service.names {
-                if !zones.iter().any(|zone| owner.value.is_at_or_under(&zone.name)) {
+                let zone = zones.iter().find(|zone| owner.value.is_at_or_under(&zone.name));
+                if let Some(zone) = zone.filter(|_| !service.publish.has_dns()) {
+                    let message =
+                        format!("{} is in the zone {}, but would get no answers", owner.value, zone.name);
+                    self.diagnostics.error(&owner.place, message).help(
+                        "write `publish: both`; `publish: serving` is for names that another DNS server has",
+                    );
+                } else if zone.is_none() && service.publish.has_dns() {
                     let help = match zones {
                         [zone, ..] if owner.value.labels().eq([b"@".as_slice()]) => {
                             format!("write the apex in full: {}", zone.name.to_string().trim_end_matches('.'))
@@ -35,6 +42,9 @@ impl Binder<'_> {
                                 owner.value,
                                 zone.name.to_string().trim_end_matches('.')
                             )
+                        }
+                        _ if service.publish.has_serving() => {
+                            "add its zone under `zones:`, or write `publish: serving`".to_owned()
                         }
                         _ => "add its zone under `zones:`".to_owned(),
                     };
@@ -149,6 +159,7 @@ impl Binder<'_> {
         let steering = self.steering(&service, &steered);
         Some(Service {
             names: service.names.into_iter().map(|name| (name.value, name.place)).collect(),
+            publish: service.publish,
             policy,
             regions,
             rules,

@@ -23,8 +23,17 @@ pub struct Listen {
     pub http: Option<SocketAddr>,
     /// HTTPS: everything that the control socket offers, for callers with a credential.
     pub api: Option<SocketAddr>,
+    /// HTTP: which regions serve the published services, for everybody.
+    pub serving: Option<SocketAddr>,
+    /// The same over HAProxy's agent check protocol.
+    pub agent_check: Option<SocketAddr>,
     /// The Unix socket that takes an operator's commands.
     pub control: PathBuf,
+}
+
+impl Listen {
+    /// Most concurrent connections on each of `serving` and `agent_check`.
+    pub const POLLERS_MAX: usize = 1024;
 }
 
 /// A listener for load balancers only, which first say for which client they connect (PROXY protocol, version 2).

@@ -15,8 +15,10 @@ use crate::policy::{Policy, Who};
 /// Dynamic names and the regions that serve them.
 #[derive(Clone, Debug)]
 pub struct Service {
-    /// The names, each inside one of the zones.
+    /// The names: each inside one of the zones, or with [`Publish::Serving`] outside all of them.
     pub names: Vec<(Name, SourceSpan)>,
+    /// Where its regions are published.
+    pub publish: Publish,
     /// Which region answers which client.
     pub policy: Policy,
     /// The regions of the policy, each once, in its order.
@@ -62,6 +64,7 @@ impl Service {
         let region = RegionId(0);
         Self {
             names: vec![(name, place.clone())],
+            publish: Publish::Dns,
             policy: Policy::Region(region),
             regions: vec![region],
             rules: Vec::new(),
@@ -80,6 +83,31 @@ impl Service {
             objectives: Objectives::default(),
             place,
         }
+    }
+}
+
+/// Where the regions of a service are published.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Publish {
+    /// In DNS answers.
+    #[default]
+    Dns,
+    /// On `listen.serving` and `listen.agent_check`. Another DNS server has the names.
+    Serving,
+    /// In both places.
+    Both,
+}
+
+impl Publish {
+    /// Whether DNS answers for the service.
+    pub fn has_dns(self) -> bool {
+        self != Self::Serving
+    }
+
+    /// Whether the serving listeners show the service.
+    pub fn has_serving(self) -> bool {
+        self != Self::Dns
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Listen {
     pub proxy: Vec<Balanced>,
     pub http: Option<Placed<String>>,
     pub api: Option<Placed<String>>,
+    pub serving: Option<Placed<String>>,
+    pub agent_check: Option<Placed<String>>,
     pub control: Option<PathBuf>,
 }
 

@@ -4,7 +4,7 @@ use pointsman_wire::Name;
 use serde::Deserialize;
 
 use super::{Layers, Span};
-use crate::model::{AllDown, SwitchedBy};
+use crate::model::{AllDown, Publish, SwitchedBy};
 use crate::read::{Entries, Placed};
 use crate::yaml::Node;
 
@@ -12,6 +12,8 @@ use crate::yaml::Node;
 #[serde(deny_unknown_fields)]
 pub struct Service {
     pub names: Vec<Placed<Name>>,
+    #[serde(default)]
+    pub publish: Publish,
     pub policy: Node,
     #[serde(default)]
     pub switched_by: SwitchedBy,

@@ -40,6 +40,7 @@ impl Control {
             probes.probe_early(effects.early_probes);
         }
         if self.server.is_some() {
+            self.feed.publish(&self.daemon);
             self.daemon.record_answers(now);
             self.log_gap();
         }

@@ -53,6 +53,7 @@ impl Control {
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
         }
         self.daemon.serves(true);
+        self.feed.publish(&self.daemon);
         self.daemon.record_answers(opened);
         // The next turn writes that frame.
         self.wake = Some(opened.mono);

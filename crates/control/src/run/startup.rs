@@ -21,6 +21,7 @@ use super::{Control, Inputs, LOG_TARGET, Options, Service, publish};
 use crate::beacon::Beacon;
 use crate::calls::Calls;
 use crate::catch_up::{self, CatchUp};
+use crate::feed::Feed;
 use crate::fences::Fences;
 use crate::notices::Notices;
 use crate::restore::{self, INSTANCE, Opened};
@@ -39,6 +40,7 @@ impl Control {
         inbox: &Inbox,
         serving: watch::Sender<bool>,
         beacon: Beacon,
+        feed: Feed,
         updates: UpdateSender,
         service: Option<Service>,
     ) -> Result<(Self, Inputs), StoreError> {
@@ -125,6 +127,7 @@ impl Control {
             socket_tests,
             process: beacon.process(),
             beacon,
+            feed,
             notifier: None,
             counts: Counts::default(),
             serving,

@@ -180,6 +180,7 @@ impl Control {
                 let took = rounded_span(Clock.mono().since(began));
                 info!(target: LOG_TARGET, event = "daemon.succeeded", successor = id, "process {id} serves; this one ends");
                 self.systemd.succeeded_by(id);
+                self.feed.report_replaced();
                 let _ =
                     reply.send(Ok(format!("process {id} has taken over; the store changed hands in {took}")));
                 self.socket_tests = None;

@@ -68,6 +68,8 @@ pub enum HazardKind {
     LostChecks,
     /// A service that workflows have switched follows health.
     FollowsHealth,
+    /// The serving listeners no longer show a service.
+    Unpublished,
     /// The daemon may do less.
     LowerMode,
     /// The guard itself allows more.
@@ -144,6 +146,7 @@ impl HazardKind {
                 | Self::EmptiedNetworks
                 | Self::LatencyMap
                 | Self::Incomparable
+                | Self::Unpublished
         )
     }
 }

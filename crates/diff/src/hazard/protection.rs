@@ -15,6 +15,7 @@ pub(super) fn hazards(change: ConfigChange<'_>) -> Vec<Hazard> {
         (HazardKind::LostTriggers, "removes all triggers for the loss of", untriggered_regions(old, new)),
         (HazardKind::LostChecks, "removes all deciding checks of", unchecked_layers(old, new)),
         (HazardKind::FollowsHealth, "removes `switched_by: workflow` from", unswitched_services(change)),
+        (HazardKind::Unpublished, "fails all external health checks of", unpublished_services(old, new)),
         (HazardKind::LowerMode, "lowers `mode`", Vec::from_iter(lower_mode(old, new))),
         (HazardKind::WeakerGuard, "weakens `reload_guard`:", weaker_settings(old, new)),
     ];
@@ -92,6 +93,13 @@ fn unswitched_services(ConfigChange { old, new, .. }: ConfigChange<'_>) -> Vec<S
         switched.flat_map(|it| &it.names).filter_map(|(name, _)| new.service_of(name)).collect();
     let following = now.into_iter().filter(|id| new.config.services[*id].switched_by == SwitchedBy::Health);
     following.map(|id| new.config.services.name(id).to_string()).collect()
+}
+
+/// Pollers ask by the name of the service, so a rename counts too.
+fn unpublished_services(old: &Config, new: &Config) -> Vec<String> {
+    let shows =
+        |config: &Config, name: &str| config.services.get(name).is_some_and(|it| it.publish.has_serving());
+    old.services.names().filter(|name| shows(old, name) && !shows(new, name)).map(str::to_owned).collect()
 }
 
 fn lower_mode(old: &Config, new: &Config) -> Option<String> {

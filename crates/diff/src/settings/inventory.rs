@@ -340,6 +340,7 @@ impl<'a> Inventory<'a> {
             policy,
             regions,
             ecs,
+            publish,
             switched_by,
             layers,
             ttl,
@@ -362,6 +363,7 @@ impl<'a> Inventory<'a> {
         let mut fields = vec![
             Field { shown: Shown::Policy, ..shown("policy", self.policy(policy)) },
             shown("ecs", ecs),
+            shown("publish", format!("{publish:?}").to_lowercase()),
             shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
             hidden("checks that must pass", votes.collect::<Vec<_>>()),
             shown("ttl.min", show_span(ttl.min)),

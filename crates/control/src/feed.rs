@@ -1,0 +1,39 @@
+//! Hands snapshots to the serving listeners, so that they never wait for the control loop.
+
+use std::sync::Arc;
+
+use pointsman_decide::Daemon;
+use pointsman_report::serving::Snapshot;
+use tokio::sync::watch;
+
+/// What the serving listeners answer from.
+#[derive(Clone, Debug, Default)]
+pub struct FeedState {
+    /// `None` until the daemon knows enough to answer DNS queries.
+    pub snapshot: Option<Arc<Snapshot>>,
+    /// Another process accepts connections on the same sockets, and this one gets no more orders.
+    pub is_replaced: bool,
+}
+
+/// The sending side. All clones share one state.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Feed(watch::Sender<FeedState>);
+
+impl Feed {
+    pub(super) fn subscribe(&self) -> watch::Receiver<FeedState> {
+        self.0.subscribe()
+    }
+
+    pub(super) fn publish(&self, daemon: &Daemon) {
+        let listen = &daemon.setup().config.listen;
+        let is_current = self.0.borrow().snapshot.as_ref().is_some_and(|last| last.is_current(daemon));
+        if !is_current && listen.serving.or(listen.agent_check).is_some() {
+            let snapshot = Arc::new(Snapshot::of(daemon));
+            self.0.send_modify(|state| state.snapshot = Some(snapshot));
+        }
+    }
+
+    pub(super) fn report_replaced(&self) {
+        self.0.send_modify(|state| state.is_replaced = true);
+    }
+}
