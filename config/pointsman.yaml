@@ -57,7 +57,7 @@ services:
     answers:
       eu-west: {a: [192.0.2.10], aaaa: ["2001:db8::10"]}
       us-east: {a: [198.51.100.10], aaaa: ["2001:db8:1::10"]}
-    ttl: {min: 5s, max: 60s}
+    ttl: {max: 60s}
     all_down: serve_all
     failback: {auto: {after: 1m, forgive: 15s}}
   petstore:                     # writes to petstore-db: only a workflow or an operator moves its clients
@@ -67,7 +67,7 @@ services:
     answers:
       eu-west: {a: [192.0.2.20], aaaa: ["2001:db8::20"]}
       us-east: {a: [198.51.100.20], aaaa: ["2001:db8:1::20"]}
-    ttl: {min: 5s, max: 60s}
+    ttl: {max: 60s}
     failback: manual
 
 workflows:

@@ -14,8 +14,12 @@ expect: |
   1m10s      flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: no answer within 2s
   1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m15s      answers  table 4: shop = ap-south for 15s (policy failover)
+  1m15s      answers  table 4: shop = ap-south for 15s (policy failover); ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m20s      trigger  move-ledger blocked: no possible target region is healthy
+  1m20s5ms   answers  table 8: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   1m30s      flip     ap-south healthy -> unreachable (generation 1): ap-south/reach/tcp: no answer within 2s
-  1m30s      answers  table 5: shop = eu-west + us-east + ap-south for 15s (no region is fit: all_down is serve_all)
+  1m30s      answers  table 9: shop = eu-west + us-east + ap-south for 15s (no region is fit: all_down is serve_all)

@@ -17,8 +17,13 @@ expect: |
   1m5s       flip     us-east healthy -> degraded (generation 1): us-east/quorum/ledger-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 does not answer: no answer
   1m5s       trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m5s       answers  table 3: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m10s      answers  table 4: ledger-api = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m11s      answers  table 5: ledger-api = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m12s      answers  table 6: ledger-api = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m13s      answers  table 7: ledger-api = eu-west for 1s (not dialled yet: the policy's first choice)
   1m15s10ms  call     ask (approval), attempt 1
   1m16s10ms  outcome  ask: asks: Give up eu-west? 2 persons must approve
+  1m16s15ms  answers  table 8: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m16s15ms  tell     on-call: move-14-xth3 (from eu-west to us-east) waits for an operator: ask is asking: Give up eu-west? 2 persons must approve
   2m         order    approve move
   2m5ms      reply    move-14-xth3
@@ -30,14 +35,20 @@ expect: |
   2m30s      world    the process is killed and started again
   2m30s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   2m30s      answers  table 1001: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
+  2m35s      answers  table 1002: ledger-api = eu-west for 4s (not dialled yet: the policy's first choice)
+  2m36s      answers  table 1003: ledger-api = eu-west for 3s (not dialled yet: the policy's first choice)
+  2m37s      answers  table 1004: ledger-api = eu-west for 2s (not dialled yet: the policy's first choice)
+  2m38s      answers  table 1005: ledger-api = eu-west for 1s (not dialled yet: the policy's first choice)
   2m40s      trigger  move ran: the workflow has already run for this health change of eu-west
+  2m40s      answers  table 1006: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   3m         order    approve move
+  3m5ms      answers  table 1007: ledger-api = eu-west for 1s (not dialled yet: the policy's first choice)
   3m5ms      reply    move-14-xth3
   3m10ms     call     ask (approval), attempt 2, approved
   3m1s10ms   outcome  ask: applied, it was approved
   3m1s20ms   call     promote (database), attempt 1
   3m2s20ms   outcome  promote: applied, done
-  3m2s30ms   answers  table 1002: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
-  3m2s35ms   answers  table 1003: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
+  3m2s30ms   answers  table 1008: ledger-api = us-east for 1s (dialled by move-14-xth3/dial: a workflow's stage)
+  3m2s35ms   answers  table 1009: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
   3m2s40ms   over     move succeeded
   3m2s40ms   tell     on-call: move-14-xth3 (from eu-west to us-east) has ended, succeeded

@@ -15,8 +15,13 @@ expect: |
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m15s      answers  table 4: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m20s10ms  call     tell (capacity), attempt 1
   1m21s10ms  outcome  tell: asks: may it be done?
+  1m21s15ms  answers  table 8: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m22s      world    ap-south/reach/tcp finds silent: no answer within 2s
   1m22s      world    eu-west/reach/tcp finds silent: no answer within 2s
   1m22s      world    eu-west/service/tcp finds silent: no answer within 2s
@@ -32,9 +37,10 @@ expect: |
   4m         world    us-east/reach/tcp finds pass
   4m18s      sighted  enough targets respond again
   4m18s5ms   call     tell (capacity), attempt 2, approved
+  4m18s5ms   answers  table 11: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   4m19s5ms   outcome  tell: applied, done
   4m19s15ms  call     settle (wait), attempt 1
   4m20s15ms  outcome  settle: applied, done
-  4m20s25ms  answers  table 6: ledger = us-east for 5s (dialled by move-ledger-11-xth3/dial: a workflow's stage)
-  4m20s30ms  answers  table 7: ledger = us-east for 10s (dialled by move-ledger-11-xth3/dial: a workflow's stage)
+  4m20s25ms  answers  table 12: ledger = us-east for 1s (dialled by move-ledger-11-xth3/dial: a workflow's stage)
+  4m20s30ms  answers  table 13: ledger = us-east for 10s (dialled by move-ledger-11-xth3/dial: a workflow's stage)
   4m20s35ms  over     move-ledger succeeded

@@ -17,7 +17,12 @@ expect: |
   20m15s     flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
   20m15s     trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   20m15s     answers  table 3: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  20m20s     answers  table 4: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  20m21s     answers  table 5: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  20m22s     answers  table 6: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  20m23s     answers  table 7: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   20m30s     trigger  move-ledger blocked: no possible target region is healthy
+  20m30s5ms  answers  table 8: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   20m33s     stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   22m        world    eu-west/reach/tcp finds pass
   22m        world    eu-west/service/tcp finds pass
@@ -25,35 +30,35 @@ expect: |
   22m10s     flip     eu-west unreachable -> healthy (generation 2): every layer passes
   22m10s     flip     us-east unreachable -> healthy (generation 2): every layer passes
   22m10s     trigger  move-ledger idle
-  22m10s     answers  table 4: ledger = eu-west for 10s (not dialled yet: the policy's first choice)
+  22m10s     answers  table 9: ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   22m10s     duty     eu-west active -> held
   22m10s     duty     us-east active -> held
-  22m10s5ms  answers  table 5: shop = ap-south for 29s (policy failover)
-  22m12s     answers  table 6: shop = ap-south for 28s (policy failover)
-  22m13s     answers  table 7: shop = ap-south for 27s (policy failover)
-  22m14s     answers  table 8: shop = ap-south for 26s (policy failover)
-  22m15s     answers  table 9: shop = ap-south for 25s (policy failover)
-  22m16s     answers  table 10: shop = ap-south for 24s (policy failover)
-  22m17s     answers  table 11: shop = ap-south for 23s (policy failover)
-  22m18s     answers  table 12: shop = ap-south for 22s (policy failover)
-  22m19s     answers  table 13: shop = ap-south for 21s (policy failover)
-  22m20s     answers  table 14: shop = ap-south for 20s (policy failover)
-  22m21s     answers  table 15: shop = ap-south for 19s (policy failover)
-  22m22s     answers  table 16: shop = ap-south for 18s (policy failover)
-  22m23s     answers  table 17: shop = ap-south for 17s (policy failover)
-  22m24s     answers  table 18: shop = ap-south for 16s (policy failover)
-  22m25s     answers  table 19: shop = ap-south for 15s (policy failover)
-  22m26s     answers  table 20: shop = ap-south for 14s (policy failover)
-  22m27s     answers  table 21: shop = ap-south for 13s (policy failover)
-  22m28s     answers  table 22: shop = ap-south for 12s (policy failover)
-  22m29s     answers  table 23: shop = ap-south for 11s (policy failover)
-  22m30s     answers  table 24: shop = ap-south for 10s (policy failover)
-  22m31s     answers  table 25: shop = ap-south for 9s (policy failover)
-  22m32s     answers  table 26: shop = ap-south for 8s (policy failover)
-  22m33s     answers  table 27: shop = ap-south for 7s (policy failover)
-  22m34s     answers  table 28: shop = ap-south for 6s (policy failover)
-  22m35s     answers  table 29: shop = ap-south for 5s (policy failover)
-  22m40s     answers  table 30: shop = eu-west for 10s (policy failover)
+  22m10s5ms  answers  table 10: shop = ap-south for 29s (policy failover)
+  22m12s     answers  table 11: shop = ap-south for 28s (policy failover)
+  22m13s     answers  table 12: shop = ap-south for 27s (policy failover)
+  22m14s     answers  table 13: shop = ap-south for 26s (policy failover)
+  22m15s     answers  table 14: shop = ap-south for 25s (policy failover)
+  22m16s     answers  table 15: shop = ap-south for 24s (policy failover)
+  22m17s     answers  table 16: shop = ap-south for 23s (policy failover)
+  22m18s     answers  table 17: shop = ap-south for 22s (policy failover)
+  22m19s     answers  table 18: shop = ap-south for 21s (policy failover)
+  22m20s     answers  table 19: shop = ap-south for 20s (policy failover)
+  22m21s     answers  table 20: shop = ap-south for 19s (policy failover)
+  22m22s     answers  table 21: shop = ap-south for 18s (policy failover)
+  22m23s     answers  table 22: shop = ap-south for 17s (policy failover)
+  22m24s     answers  table 23: shop = ap-south for 16s (policy failover)
+  22m25s     answers  table 24: shop = ap-south for 15s (policy failover)
+  22m26s     answers  table 25: shop = ap-south for 14s (policy failover)
+  22m27s     answers  table 26: shop = ap-south for 13s (policy failover)
+  22m28s     answers  table 27: shop = ap-south for 12s (policy failover)
+  22m29s     answers  table 28: shop = ap-south for 11s (policy failover)
+  22m30s     answers  table 29: shop = ap-south for 10s (policy failover)
+  22m31s     answers  table 30: shop = ap-south for 9s (policy failover)
+  22m32s     answers  table 31: shop = ap-south for 8s (policy failover)
+  22m33s     answers  table 32: shop = ap-south for 7s (policy failover)
+  22m34s     answers  table 33: shop = ap-south for 6s (policy failover)
+  22m35s     answers  table 34: shop = ap-south for 5s (policy failover)
+  22m40s     answers  table 35: shop = eu-west for 10s (policy failover)
   24m        world    ap-south/reach/tcp finds silent: no answer within 2s
   24m        world    eu-west/reach/tcp finds silent: no answer within 2s
   24m        world    eu-west/service/tcp finds silent: no answer within 2s

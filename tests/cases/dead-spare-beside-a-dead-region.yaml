@@ -12,10 +12,14 @@ expect: |
   1m10s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
   1m10s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m15s      answers  table 4: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m20s10ms  call     tell (capacity), attempt 1
   1m21s10ms  outcome  tell: applied, done
   1m21s20ms  call     settle (wait), attempt 1
   1m22s20ms  outcome  settle: applied, done
-  1m22s30ms  answers  table 4: ledger = us-east for 5s (dialled by move-ledger-10-xth3/dial: a workflow's stage)
-  1m22s35ms  answers  table 5: ledger = us-east for 10s (dialled by move-ledger-10-xth3/dial: a workflow's stage)
+  1m22s30ms  answers  table 8: ledger = us-east for 1s (dialled by move-ledger-10-xth3/dial: a workflow's stage)
+  1m22s35ms  answers  table 9: ledger = us-east for 10s (dialled by move-ledger-10-xth3/dial: a workflow's stage)
   1m22s40ms  over     move-ledger succeeded

@@ -10,6 +10,10 @@ expect: |
   1m10s      flip     eu-west healthy -> degraded (generation 1): eu-west/replication/tcp: behind
   1m10s      trigger  move holding: eu-west changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = eu-west + us-east + ap-south for 10s (policy all); ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
-  1m20s10ms  answers  table 4: ledger-api = us-east for 5s (dialled by move-14-xth3/dial: a workflow's stage)
-  1m20s15ms  answers  table 5: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
+  1m15s      answers  table 4: ledger-api = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger-api = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger-api = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger-api = eu-west for 1s (not dialled yet: the policy's first choice)
+  1m20s10ms  answers  table 8: ledger-api = us-east for 1s (dialled by move-14-xth3/dial: a workflow's stage)
+  1m20s15ms  answers  table 9: ledger-api = us-east for 10s (dialled by move-14-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded

@@ -14,10 +14,10 @@ expect: |
   31s30ms    over     catalogue-away-drill succeeded
   31s30ms    answers  table 3: catalogue = fra 70 + ams 30 for 10s (policy weighted)
   1m         order    run catalogue-away fra
-  1m5ms      answers  table 4: catalogue = fra 70 + ams 30 for 5s (policy weighted)
+  1m5ms      answers  table 4: catalogue = fra 70 + ams 30 for 1s (policy weighted)
   1m5ms      reply    catalogue-away-21-a325
   1m10ms     call     room (capacity), attempt 1
   1m1s10ms   outcome  room: applied, done
-  1m1s20ms   answers  table 5: catalogue = ams for 5s (dialled by catalogue-away-21-a325/dial: a workflow's stage)
+  1m1s20ms   answers  table 5: catalogue = ams for 1s (dialled by catalogue-away-21-a325/dial: a workflow's stage)
   1m1s25ms   answers  table 6: catalogue = ams for 10s (dialled by catalogue-away-21-a325/dial: a workflow's stage)
   1m1s30ms   over     catalogue-away succeeded

@@ -20,10 +20,14 @@ expect: |
   3m25s      flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: no answer within 2s
   3m25s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   3m25s      answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  3m30s      answers  table 5: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  3m31s      answers  table 6: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  3m32s      answers  table 7: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  3m33s      answers  table 8: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   3m35s10ms  call     tell (capacity), attempt 1
   3m36s10ms  outcome  tell: applied, done
   3m36s20ms  call     settle (wait), attempt 1
   3m37s20ms  outcome  settle: applied, done
-  3m37s30ms  answers  table 5: ledger = us-east for 5s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
-  3m37s35ms  answers  table 6: ledger = us-east for 10s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
+  3m37s30ms  answers  table 9: ledger = us-east for 1s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
+  3m37s35ms  answers  table 10: ledger = us-east for 10s (dialled by move-ledger-27-xth3/dial: a workflow's stage)
   3m37s40ms  over     move-ledger succeeded

@@ -15,13 +15,17 @@ expect: |
   2m10s616ms flip     eu-west healthy -> no_quorum (generation 1): eu-west/quorum/sessions: 2 of 3 voters answer and know of no leader (1 silent)
   2m10s616ms trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   2m10s616ms answers  table 6: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
+  2m15s      answers  table 7: petstore = eu-west for 4s (not dialled yet: the policy's first choice)
+  2m16s      answers  table 8: petstore = eu-west for 3s (not dialled yet: the policy's first choice)
+  2m17s      answers  table 9: petstore = eu-west for 2s (not dialled yet: the policy's first choice)
+  2m18s      answers  table 10: petstore = eu-west for 1s (not dialled yet: the policy's first choice)
   2m20s626ms call     prescale (capacity), attempt 1
   2m20s626ms call     promote-database (database), attempt 1
   2m21s626ms outcome  prescale: applied, done
   2m21s626ms outcome  promote-database: applied, done
   2m21s636ms call     demote-database (database), attempt 1
-  2m21s636ms answers  table 7: petstore = us-east for 5s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
-  2m21s641ms answers  table 8: petstore = us-east for 10s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
+  2m21s636ms answers  table 11: petstore = us-east for 1s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
+  2m21s641ms answers  table 12: petstore = us-east for 10s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
   2m22s636ms outcome  demote-database: applied, done
   2m22s646ms over     petstore-failover succeeded
   3m1s       world    sessions/eu-west is Lff

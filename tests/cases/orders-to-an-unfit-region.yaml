@@ -14,7 +14,7 @@ script:
   - {at: 130s, order: "run petstore-failover eu-west us-east"}
   - {at: 140s, order: "release us-east"}
   - {at: 150s, agents: {promote-database: [ask]}, order: "run petstore-failover eu-west us-east"}
-  - {at: 160s, checks: {us-east/service/http: "fail: status 500"}}
+  - {at: 165s, checks: {us-east/service/http: "fail: status 500"}}
   - {at: 3m, order: "approve petstore-failover promote-database"}
   - {at: 190s, order: "approve petstore-failover promote-database --even-if-unfit"}
 until: 200s
@@ -63,26 +63,30 @@ expect: |
   2m20s      duty     us-east drained -> active
   2m20s5ms   reply    us-east is released; it was: drain by alice until 1970-01-01T00:07:00Z: scenario; workflows may move back to it automatically
   2m30s      order    run petstore-failover eu-west us-east
-  2m30s5ms   answers  table 8: petstore = eu-west for 5s (dialled by alice: scenario)
+  2m30s5ms   answers  table 8: petstore = eu-west for 1s (dialled by alice: scenario)
   2m30s5ms   reply    petstore-failover-30-xth3
   2m30s10ms  call     prescale (capacity), attempt 1
-  2m30s10ms  call     promote-database (database), attempt 1
   2m31s10ms  outcome  prescale: applied, done
-  2m31s10ms  outcome  promote-database: asks: may it be done?
-  2m40s      world    us-east/service/http finds fail: status 500
-  2m40s900ms answers  table 9: storefront = us-east for 5s (dialled by alice: scenario)
-  2m41s200ms flip     us-east healthy -> unreachable (generation 3): us-east/service/http: status 500
-  2m41s200ms answers  table 10: storefront = eu-west for 10s (policy failover; the regions that alice dialled cannot serve)
+  2m39s10ms  call     promote-database.ttl (wait), attempt 1
+  2m40s10ms  outcome  promote-database.ttl: applied, done
+  2m40s20ms  call     promote-database (database), attempt 1
+  2m41s20ms  outcome  promote-database: asks: may it be done?
+  2m41s25ms  answers  table 9: petstore = eu-west for 5s (dialled by alice: scenario)
+  2m45s      world    us-east/service/http finds fail: status 500
+  2m45s900ms answers  table 10: storefront = us-east for 5s (dialled by alice: scenario)
+  2m46s200ms flip     us-east healthy -> unreachable (generation 3): us-east/service/http: status 500
+  2m46s200ms answers  table 11: storefront = eu-west for 10s (policy failover; the regions that alice dialled cannot serve)
   3m         order    approve petstore-failover promote-database
   3m         refused  us-east is not fit to take over: unreachable (us-east/service/http: status 500)
                       to do it anyway:
                         pointsman workflow approve petstore-failover-30-xth3 promote-database --even-if-unfit --reason scenario
   3m10s      order    approve petstore-failover promote-database --even-if-unfit
+  3m10s5ms   answers  table 12: petstore = eu-west for 1s (dialled by alice: scenario)
   3m10s5ms   reply    petstore-failover-30-xth3
   3m10s10ms  call     promote-database (database), attempt 2, approved
   3m11s10ms  outcome  promote-database: applied, done
   3m11s20ms  call     demote-database (database), attempt 1
-  3m11s20ms  answers  table 11: petstore = us-east for 5s (dialled by petstore-failover-30-xth3/dial: a workflow's stage)
-  3m11s25ms  answers  table 12: petstore = us-east for 15s (dialled by petstore-failover-30-xth3/dial: a workflow's stage)
+  3m11s20ms  answers  table 13: petstore = us-east for 1s (dialled by petstore-failover-30-xth3/dial: a workflow's stage)
+  3m11s25ms  answers  table 14: petstore = us-east for 15s (dialled by petstore-failover-30-xth3/dial: a workflow's stage)
   3m12s20ms  outcome  demote-database: applied, done
   3m12s30ms  over     petstore-failover succeeded

@@ -19,11 +19,11 @@ expect: |
   10m10s     answers  table 3: shop = eu-west for 5s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   10m15s     flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
   10m15s     trigger  move-ledger holding: eu-west changed health; the workflow starts in 2s
-  10m15s     answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  10m15s     answers  table 4: shop = us-east for 10s (policy failover); ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   10m17s10ms call     tell (capacity), attempt 1
   10m18s10ms outcome  tell: applied, done
   10m18s20ms call     settle (wait), attempt 1
   10m19s20ms outcome  settle: applied, done
-  10m19s30ms answers  table 5: ledger = us-east for 5s (dialled by move-ledger-31-xth3/dial: a workflow's stage)
+  10m19s30ms answers  table 5: ledger = us-east for 1s (dialled by move-ledger-31-xth3/dial: a workflow's stage)
   10m19s35ms answers  table 6: ledger = us-east for 10s (dialled by move-ledger-31-xth3/dial: a workflow's stage)
   10m19s40ms over     move-ledger succeeded

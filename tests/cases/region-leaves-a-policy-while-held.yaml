@@ -14,20 +14,24 @@ expect: |
   1m10s      flip     paris healthy -> unreachable (generation 1): paris/service/tcp: connection refused
   1m10s      trigger  move holding: paris changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = oslo for 10s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
-  1m20s10ms  answers  table 4: ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  1m20s15ms  answers  table 5: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m15s      answers  table 4: ledger-api = paris for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger-api = paris for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger-api = paris for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger-api = paris for 1s (not dialled yet: the policy's first choice)
+  1m20s10ms  answers  table 8: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m20s15ms  answers  table 9: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded
   2m         world    paris/service/tcp finds pass
   2m10s      flip     paris unreachable -> healthy (generation 2): every layer passes
   2m10s      trigger  move idle
   2m10s      duty     paris active -> held
   3m         world    reload/paris-serves-nothing.yaml is applied
-  3m         answers  table 6: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m         answers  table 10: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   3m         duty     paris held -> active
   4m         world    reload/pointsman.yaml is applied
-  4m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  4m         answers  table 11: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   4m         duty     paris active -> held
   5m         order    release paris
-  5m         answers  table 8: wallet = paris for 10s (policy failover)
+  5m         answers  table 12: wallet = paris for 10s (policy failover)
   5m         duty     paris held -> active
   5m5ms      reply    paris is released; it returns to wallet; ledger-api moves when it is dialled; workflows may move back to it automatically

@@ -16,8 +16,12 @@ expect: |
   1m10s      flip     paris healthy -> unreachable (generation 1): paris/service/tcp: connection refused
   1m10s      trigger  move holding: paris changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = oslo for 10s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
-  1m20s10ms  answers  table 4: ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  1m20s15ms  answers  table 5: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m15s      answers  table 4: ledger-api = paris for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger-api = paris for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger-api = paris for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger-api = paris for 1s (not dialled yet: the policy's first choice)
+  1m20s10ms  answers  table 8: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m20s15ms  answers  table 9: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded
   2m         world    paris/service/tcp finds pass
   2m10s      flip     paris unreachable -> healthy (generation 2): every layer passes
@@ -27,16 +31,16 @@ expect: |
   3m         duty     paris held -> drained
   3m5ms      reply    paris: drain by alice until 1970-01-01T00:23:00Z: scenario
   4m         world    reload/without-paris.yaml is applied
-  4m         answers  table 6: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  4m         answers  table 10: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   5m         world    reload/pointsman.yaml is applied
-  5m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  5m         answers  table 11: wallet = oslo for 10s (policy failover); ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   5m         duty     paris active -> drained
   6m         order    release paris
-  6m         answers  table 8: wallet = paris for 10s (policy failover)
+  6m         answers  table 12: wallet = paris for 10s (policy failover)
   6m         duty     paris drained -> active
   6m5ms      reply    paris is released; it was: drain by alice until 1970-01-01T00:23:00Z: scenario; workflows may move back to it automatically
   7m         world    paris/service/tcp finds fail: connection refused
-  7m         answers  table 9: wallet = paris for 5s (policy failover)
+  7m         answers  table 13: wallet = paris for 5s (policy failover)
   7m5s       flip     paris healthy -> unreachable (generation 3): paris/service/tcp: connection refused
   7m5s       trigger  move idle: nothing to move out of paris
-  7m5s       answers  table 10: wallet = oslo for 10s (policy failover)
+  7m5s       answers  table 14: wallet = oslo for 10s (policy failover)

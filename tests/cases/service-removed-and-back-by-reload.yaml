@@ -12,13 +12,21 @@ expect: |
   1m10s      flip     paris healthy -> unreachable (generation 1): paris/service/tcp: connection refused
   1m10s      trigger  move holding: paris changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = oslo for 10s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
-  1m20s10ms  answers  table 4: ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  1m20s15ms  answers  table 5: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m15s      answers  table 4: ledger-api = paris for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger-api = paris for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger-api = paris for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger-api = paris for 1s (not dialled yet: the policy's first choice)
+  1m20s10ms  answers  table 8: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m20s15ms  answers  table 9: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded
   2m         world    reload/without-ledger.yaml is applied
-  2m         answers  table 6: wallet = oslo for 10s (policy failover)
+  2m         answers  table 10: wallet = oslo for 10s (policy failover)
   3m         world    reload/pointsman.yaml is applied
   3m         trigger  move holding: paris changed health; the workflow starts in 10s
-  3m         answers  table 7: wallet = oslo for 10s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m         answers  table 11: wallet = oslo for 10s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m5s       answers  table 12: ledger-api = oslo for 4s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m6s       answers  table 13: ledger-api = oslo for 3s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m7s       answers  table 14: ledger-api = oslo for 2s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m8s       answers  table 15: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
   3m10s      trigger  move ran: the workflow has already run for this health change of paris
-  3m10s      answers  table 8: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  3m10s      answers  table 16: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)

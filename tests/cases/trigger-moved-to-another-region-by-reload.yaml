@@ -12,16 +12,24 @@ expect: |
   1m10s      flip     paris healthy -> unreachable (generation 1): paris/service/tcp: connection refused
   1m10s      trigger  move holding: paris changed health; the workflow starts in 10s
   1m10s      answers  table 3: wallet = oslo for 10s (policy failover); ledger-api = paris for 5s (not dialled yet: the policy's first choice)
-  1m20s10ms  answers  table 4: ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  1m20s15ms  answers  table 5: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m15s      answers  table 4: ledger-api = paris for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger-api = paris for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger-api = paris for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger-api = paris for 1s (not dialled yet: the policy's first choice)
+  1m20s10ms  answers  table 8: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m20s15ms  answers  table 9: ledger-api = oslo for 10s (dialled by move-10-xth3/dial: a workflow's stage)
   1m20s20ms  over     move succeeded
   1m30s      world    oslo/service/tcp finds fail: connection refused
-  1m30s      answers  table 6: wallet = oslo for 5s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m30s      answers  table 10: wallet = oslo for 5s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
   1m35s      flip     oslo healthy -> unreachable (generation 1): oslo/service/tcp: connection refused
-  1m35s      answers  table 7: wallet = rome for 10s (policy failover); ledger-api = oslo for 15s (dialled by move-10-xth3/dial: a workflow's stage)
+  1m35s      answers  table 11: wallet = rome for 10s (policy failover); ledger-api = oslo for 15s (dialled by move-10-xth3/dial: a workflow's stage)
   2m         world    reload/trigger-oslo.yaml is applied
   2m         trigger  move holding: oslo changed health; the workflow starts in 10s
-  2m         answers  table 8: wallet = rome for 10s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
-  2m10s10ms  answers  table 9: ledger-api = rome for 5s (dialled by move-22-a325/dial: a workflow's stage)
-  2m10s15ms  answers  table 10: ledger-api = rome for 10s (dialled by move-22-a325/dial: a workflow's stage)
+  2m         answers  table 12: wallet = rome for 10s (policy failover); ledger-api = oslo for 5s (dialled by move-10-xth3/dial: a workflow's stage)
+  2m5s       answers  table 13: ledger-api = oslo for 4s (dialled by move-10-xth3/dial: a workflow's stage)
+  2m6s       answers  table 14: ledger-api = oslo for 3s (dialled by move-10-xth3/dial: a workflow's stage)
+  2m7s       answers  table 15: ledger-api = oslo for 2s (dialled by move-10-xth3/dial: a workflow's stage)
+  2m8s       answers  table 16: ledger-api = oslo for 1s (dialled by move-10-xth3/dial: a workflow's stage)
+  2m10s10ms  answers  table 17: ledger-api = rome for 1s (dialled by move-22-a325/dial: a workflow's stage)
+  2m10s15ms  answers  table 18: ledger-api = rome for 10s (dialled by move-22-a325/dial: a workflow's stage)
   2m10s20ms  over     move succeeded

@@ -12,5 +12,10 @@ expect: |
   1m15s      flip     us-east healthy -> unreachable (generation 1): us-east/reach/tcp: no answer within 2s
   1m15s      trigger  move-ledger holding: eu-west changed health; the workflow starts in 10s
   1m15s      answers  table 2: shop = ap-south for 30s (policy failover); ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m20s      answers  table 3: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m21s      answers  table 4: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m22s      answers  table 5: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m23s      answers  table 6: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m30s      trigger  move-ledger blocked: no possible target region is healthy
+  1m30s5ms   answers  table 7: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   1m33s      stalled  test sees eu-west lost, and move-ledger has not failed over: no possible target region is healthy. To override: pointsman workflow run move-ledger --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'

@@ -16,8 +16,13 @@ expect: |
   1m12s      world    eu-west/reach/tcp finds silent: no answer within 2s
   1m12s      world    eu-west/service/tcp finds silent: no answer within 2s
   1m12s      world    us-east/reach/tcp finds silent: no answer within 2s
+  1m15s      answers  table 4: ledger = eu-west for 4s (not dialled yet: the policy's first choice)
+  1m16s      answers  table 5: ledger = eu-west for 3s (not dialled yet: the policy's first choice)
+  1m17s      answers  table 6: ledger = eu-west for 2s (not dialled yet: the policy's first choice)
+  1m18s      answers  table 7: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m28s      stalled  test sees eu-west lost, and move-ledger has not failed over: eu-west changed health; the workflow starts as soon as eu-west can be measured. To override: pointsman workflow run move-ledger --from eu-west --to us-east --reason 'eu-west is lost'
   1m30s      blind    eu-west, us-east, ap-south stopped responding together, and no other target responds
+  3m15s      answers  table 9: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
   4m         world    ap-south/reach/tcp finds pass
   4m         world    eu-west/reach/tcp finds fail: connection refused
   4m         world    eu-west/service/tcp finds pass
@@ -27,6 +32,6 @@ expect: |
   4m19s10ms  outcome  tell: applied, done
   4m19s20ms  call     settle (wait), attempt 1
   4m20s20ms  outcome  settle: applied, done
-  4m20s30ms  answers  table 6: ledger = us-east for 5s (dialled by move-ledger-20-xth3/dial: a workflow's stage)
-  4m20s35ms  answers  table 7: ledger = us-east for 10s (dialled by move-ledger-20-xth3/dial: a workflow's stage)
+  4m20s30ms  answers  table 11: ledger = us-east for 5s (dialled by move-ledger-20-xth3/dial: a workflow's stage)
+  4m20s35ms  answers  table 12: ledger = us-east for 10s (dialled by move-ledger-20-xth3/dial: a workflow's stage)
   4m20s40ms  over     move-ledger succeeded

@@ -17,19 +17,19 @@ expect: |
   45s        released cart: expired: scenario
   45s        answers  table 3: cart = eu-west for 10s (policy failover)
   1m         order    drill move eu-west whole 5m
-  1m5ms      answers  table 4: cart = eu-west for 5s (policy failover); checkout = eu-west for 5s (policy failover)
+  1m5ms      answers  table 4: cart = eu-west for 1s (policy failover); checkout = eu-west for 1s (policy failover)
   1m5ms      reply    move-9-xth3
   1m10ms     call     prepare (exec), attempt 1
   1m1s10ms   outcome  prepare: applied, done
-  1m1s20ms   answers  table 5: cart = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage)
+  1m1s20ms   answers  table 5: cart = us-east for 1s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 1s (dialled by move-9-xth3/dial: a workflow's stage)
   1m1s25ms   answers  table 6: cart = us-east for 10s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 10s (dialled by move-9-xth3/dial: a workflow's stage)
   1m1s30ms   over     move succeeded
   6m         clock    pointsman workflow run move --from us-east --to eu-west --reason 'the time of the drill is over'
-  6m5ms      answers  table 7: cart = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 5s (dialled by move-9-xth3/dial: a workflow's stage)
+  6m5ms      answers  table 7: cart = us-east for 1s (dialled by move-9-xth3/dial: a workflow's stage); checkout = us-east for 1s (dialled by move-9-xth3/dial: a workflow's stage)
   6m5ms      reply    move-18-a325
   6m10ms     call     prepare (exec), attempt 1
   6m1s10ms   outcome  prepare: applied, done
-  6m1s20ms   answers  table 8: cart = eu-west for 5s (dialled by move-18-a325/dial: a workflow's stage); checkout = eu-west for 5s (dialled by move-18-a325/dial: a workflow's stage)
+  6m1s20ms   answers  table 8: cart = eu-west for 1s (dialled by move-18-a325/dial: a workflow's stage); checkout = eu-west for 1s (dialled by move-18-a325/dial: a workflow's stage)
   6m1s25ms   answers  table 9: cart = eu-west for 10s (dialled by move-18-a325/dial: a workflow's stage); checkout = eu-west for 10s (dialled by move-18-a325/dial: a workflow's stage)
   6m1s30ms   over     move succeeded
   6m1s30ms   answers  table 10: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover)

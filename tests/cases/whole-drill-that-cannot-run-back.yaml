@@ -8,9 +8,9 @@ until: 10m
 expect: |
   0s         answers  table 1: cart = eu-west for 10s (policy failover); checkout = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   1m         order    drill ledger eu-west whole 5m
-  1m5ms      answers  table 2: ledger = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m5ms      answers  table 2: ledger = eu-west for 1s (not dialled yet: the policy's first choice)
   1m5ms      reply    ledger-5-xth3
-  1m10ms     answers  table 3: ledger = us-east for 5s (dialled by ledger-5-xth3/dial: a workflow's stage)
+  1m10ms     answers  table 3: ledger = us-east for 1s (dialled by ledger-5-xth3/dial: a workflow's stage)
   1m15ms     answers  table 4: ledger = us-east for 10s (dialled by ledger-5-xth3/dial: a workflow's stage)
   1m20ms     over     ledger succeeded
   3m         world    eu-west/reach/tcp finds fail: connection refused
@@ -26,9 +26,9 @@ expect: |
   7m20s      flip     eu-west unreachable -> healthy (generation 2): every layer passes
   7m20s      duty     eu-west active -> held
   8m         clock    pointsman workflow run ledger --from us-east --to eu-west --reason 'the time of the drill is over'
-  8m5ms      answers  table 7: ledger = us-east for 5s (dialled by ledger-5-xth3/dial: a workflow's stage)
+  8m5ms      answers  table 7: ledger = us-east for 1s (dialled by ledger-5-xth3/dial: a workflow's stage)
   8m5ms      reply    ledger-17-a325
-  8m10ms     answers  table 8: ledger = eu-west for 5s (dialled by ledger-17-a325/dial: a workflow's stage)
+  8m10ms     answers  table 8: ledger = eu-west for 1s (dialled by ledger-17-a325/dial: a workflow's stage)
   8m15ms     answers  table 9: ledger = eu-west for 10s (dialled by ledger-17-a325/dial: a workflow's stage)
   8m20ms     over     ledger succeeded
   8m11s      answers  table 10: cart = us-east for 9s (policy failover); checkout = us-east for 9s (policy failover)

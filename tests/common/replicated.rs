@@ -167,7 +167,8 @@ impl Replicated {
             ("defaults", "{check: {interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}"),
             ("clusters", &clusters),
             ("regions", &deployment.regions_with(", quorum: [db]")),
-            ("services", &deployment.shop_with(&["switched_by: workflow"])),
+            // With a minimum, planned moves do not wait for cached answers.
+            ("services", &deployment.shop_with(&["switched_by: workflow", "ttl: {min: 5s, max: 60s}"])),
             ("workflows", &format!("[{{file: failover.yaml, {when}}}{other}]")),
             ("channels", "{on-call: {webhook: {url: \"http://<fra>/told\"}}}"),
         ];

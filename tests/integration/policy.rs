@@ -219,7 +219,7 @@ fn scene<'a>(config: &'a Config, state: &'a State) -> Scene<'a> {
         members: &state.members,
         dial: state.dial.as_ref(),
         serving: Serving::Before(&state.serving),
-        change_ahead: false,
+        change_ahead: None,
         lacks_orders: false,
         stays_in: None,
         steer: pointsman_region::Steer::NONE,

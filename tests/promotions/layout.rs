@@ -200,7 +200,7 @@ defaults: {{check: {{interval: 2s, timeout: 1500ms, fall: 2, rise: 1, retry_inte
 clusters: {{db: {{{kind}: {{across: {{{members}}}, time_to_truth: 2s, silent_means: no_quorum, {options}}}}}}}
 regions: {{{regions}}}
 services:
-  shop: {{names: [{SERVICE_NAME}], policy: {{failover: [{order}]}}, switched_by: workflow, answers: {{{answers}}}}}
+  shop: {{names: [{SERVICE_NAME}], policy: {{failover: [{order}]}}, switched_by: workflow, ttl: 5s, answers: {{{answers}}}}}
 agents: {{{agents}}}
 workflows: [{{file: failover.yaml, when: [{triggers}]}}{rejoin}]
 channels: {{on-call: {{webhook: {{url: 'http://{channel}:80/'}}}}}}

@@ -183,6 +183,7 @@ services:
     names: [shop.gtm.example.com]
     policy: {{failover: [east, west]}}
     switched_by: workflow
+    ttl: 5s
     answers: {{east: 192.0.2.1, west: 192.0.2.2}}
 workflows: [{{file: move.yaml, when: {{region: west, turns: [unreachable], for: 1s, cooldown: 0s}}}}]
 "

@@ -267,7 +267,7 @@ pub fn led_beside(lines: &str) -> Table {
         members: &members,
         dial: None,
         serving: Serving::Before(&pointsman_region::Placement::default()),
-        change_ahead: false,
+        change_ahead: None,
         lacks_orders: false,
         stays_in: None,
         steer: pointsman_region::Steer::NONE,

@@ -292,7 +292,7 @@ impl Aliases {
         let given = given.map(|(id, service)| (id, service.clone()));
         let records = image.aliases().iter().enumerate().map(|(nth, alias)| {
             let seconds = |ttl: u32| Duration::from_secs(ttl.into());
-            let ttl = TtlBounds { min: seconds(alias.ttl.min(TTL_MIN)), max: seconds(alias.ttl) };
+            let ttl = TtlBounds::between(seconds(alias.ttl.min(TTL_MIN)), seconds(alias.ttl));
             let service = Service::of_alias(alias.name.clone(), alias.target.clone(), ttl);
             (ServiceId::from_position(services.len() + nth), service)
         });
@@ -378,7 +378,7 @@ impl Aliases {
             only_addresses: known.state == state,
         };
         let follows = |service: &Service| service.aliases.values().any(|(target, _)| *target == name);
-        let differs = |TtlBounds { min, max }: TtlBounds| {
+        let differs = |TtlBounds { min, max, .. }: TtlBounds| {
             let served = |ttl: u32| Duration::from_secs(ttl.into()).clamp(min, max);
             served(ttl) != served(new_ttl)
         };

@@ -50,7 +50,7 @@ use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_region::DrainTarget;
 use pointsman_region::{Duty, Known, Override};
 use pointsman_routing::{
-    HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
+    Countdowns, HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
 };
 use pointsman_stored::{SharedWork, StateKey};
 use pointsman_table::{Image, Table};
@@ -187,6 +187,7 @@ pub struct Daemon {
     /// Like `kept`, for each service that has its own layers in a region.
     kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
     outside: Outside,
+    countdowns: Countdowns,
     /// Services whose answers have changed since the last aftermath.
     moved: Moved,
     events: Vec<Event>,
@@ -292,6 +293,7 @@ impl Daemon {
             traffic,
             homes,
             balancer,
+            countdowns: Countdowns::default(),
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,

@@ -25,8 +25,8 @@ pub struct Scene<'a> {
     pub stays_in: Option<&'a Home>,
     /// What the service answered last.
     pub serving: Serving<'a>,
-    /// A workflow that will dial this service is running.
-    pub change_ahead: bool,
+    /// A workflow will dial this service, and not sooner than this.
+    pub change_ahead: Option<Duration>,
     /// The site has no shared state, so the service may have a dial that the site does not know.
     pub lacks_orders: bool,
     /// The state of its ramps, floor and spill.
@@ -356,13 +356,16 @@ fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pic
 /// The TTL is the time in which the answer cannot change, within the service's bounds. So a cache that honours it
 /// never adds more delay than detection itself takes. (gdnsd's monitors work this way.)
 fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
+    if let Some(left) = scene.change_ahead {
+        return left.clamp(service.ttl.before_move, service.ttl.min).as_secs() as u32;
+    }
     let ramp = service.steering.ramp.filter(|_| scene.steer.returns.any_ramps());
     let mut soonest = ramp.map_or(Duration::MAX, step_span);
     if service.steering.spill {
         soonest = soonest.min(SPILL_ROUND);
     }
     // A re-admitted region is withdrawn at its first failure without a reply.
-    if scene.change_ahead || !scene.steer.readmitted.is_empty() {
+    if !scene.steer.readmitted.is_empty() {
         soonest = Duration::ZERO;
     } else {
         for region in &service.regions {
@@ -415,7 +418,7 @@ mod tests {
             ecs: true,
             salt: 0,
             switched_by,
-            ttl: TtlBounds { min: 5 * SECOND, max: 60 * SECOND },
+            ttl: TtlBounds::between(5 * SECOND, 60 * SECOND),
             all_down: AllDown::ServeAll,
             failback: Failback::Auto { after: 30 * SECOND },
             steering: pointsman_config::Steering::default(),
@@ -468,7 +471,7 @@ mod tests {
             members: &members,
             dial,
             serving: Serving::Before(&crate::Placement::anywhere(serving.to_vec())),
-            change_ahead: false,
+            change_ahead: None,
             lacks_orders: false,
             stays_in: None,
             steer: Steer::NONE,
@@ -630,9 +633,9 @@ mod tests {
         assert_eq!(ttl("hhh"), 10, "A may break");
         assert_eq!(ttl("whh"), 10, "A returns in 20, B may break in 10");
         let mut slow = service(list(), SwitchedBy::Health);
-        slow.ttl = TtlBounds { min: 15 * SECOND, max: 60 * SECOND };
+        slow.ttl = TtlBounds::between(15 * SECOND, 60 * SECOND);
         assert_eq!(try_it(&slow, "hhh", None, &[]).1, 15, "never below the minimum");
-        slow.ttl = TtlBounds { min: SECOND, max: 3 * SECOND };
+        slow.ttl = TtlBounds::between(SECOND, 3 * SECOND);
         assert_eq!(try_it(&slow, "hhh", None, &[]).1, 3, "never above the maximum");
     }
 }

@@ -3,11 +3,13 @@
 //! [`Setup`] is everything that was loaded from files. [`HealthTracker`] turns samples into the health of regions.
 //! [`Traffic`] turns health and orders into choices. The crate knows neither stores nor other sites.
 
+mod countdown;
 mod dial_book;
 mod sense;
 mod setup;
 mod traffic;
 
+pub use countdown::Countdowns;
 pub use dial_book::{DialBook, StoredDial, displaced, is_unusable, missing_regions, names_of};
 pub use sense::{Change, GroupState, HealthTracker, place_name};
 pub use setup::returns::return_triggers;

@@ -9,6 +9,7 @@ mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
 use pointsman_config::{Config, SwitchedBy};
@@ -101,8 +102,8 @@ pub struct Outside {
     pub staying: BTreeMap<ServiceId, Home>,
     /// Regions that owe an obligation, and must not serve.
     pub quarantined: BTreeSet<RegionId>,
-    /// Services that will be dialled by a workflow which is running or about to start.
-    pub dialling: BTreeSet<ServiceId>,
+    /// Services that will be dialled by a workflow which is running or about to start; see [`Scene::change_ahead`].
+    pub dialling: BTreeMap<ServiceId, Duration>,
     /// Regions in which a service has no address any more, because its alias target is gone.
     pub nameless: BTreeSet<(ServiceId, RegionId)>,
 }
@@ -252,7 +253,7 @@ impl Traffic {
         let mut moved = Moved::default();
         for (id, service) in config.services.iter() {
             let state = &mut self.services[id];
-            let ahead = outside.dialling.contains(&id);
+            let ahead = outside.dialling.get(&id).copied();
             let waits = state.roster.members().values().any(Membership::is_held);
             let progress = state.roster.advance(service, now.wall);
             let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);

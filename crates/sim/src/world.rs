@@ -138,8 +138,10 @@ impl World {
                 *self.applied.entry(key).or_default() += 1;
                 Outcome::Unknown { reason: "the connection broke".to_owned(), shut: None }
             }
-            // A hook that is asked twice with one key acts once; sending a message twice does no harm.
-            _ if self.applied.contains_key(&key) && matches!(call.op, Op::Capacity(_) | Op::Notify(_)) => {
+            // A hook that is asked twice with one key acts once; sending a message or waiting twice does no harm.
+            _ if self.applied.contains_key(&key)
+                && matches!(call.op, Op::Capacity(_) | Op::Notify(_) | Op::Wait(_)) =>
+            {
                 applied("done already")
             }
             _ => {

@@ -314,6 +314,10 @@ impl Execution {
                         next.records.push(Record::Order(Order { of, what, by }));
                         continue;
                     }
+                    if stage.plan.awaits_ttls && stage.ttl_wait.is_none_or(|wait| context.now < wait.ends()) {
+                        stage.ttl_wait.inspect(|wait| next.wake(wait.ends()));
+                        continue;
+                    }
                     Act::Apply
                 }
                 Phase::Backoff { until } if !held && self.is_in_active_part(stage) => {

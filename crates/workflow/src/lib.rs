@@ -48,6 +48,7 @@ mod show;
 mod stage;
 mod template;
 mod trace;
+mod ttl_wait;
 mod unplannable;
 mod view;
 
@@ -74,8 +75,8 @@ pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;
 pub use ends::{Ends, Side, Wish};
 pub use engine::{
-    Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder, Implausible,
-    LateOutcome, Mark, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
+    Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
+    Implausible, LateOutcome, Mark, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
 };
 pub use fence::{Fence, Memory};
 pub use file::{parse, schema};

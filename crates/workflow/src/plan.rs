@@ -83,12 +83,23 @@ pub struct PlannedStage {
     /// The part of the stage's condition that is evaluated during the execution.
     #[serde(default, skip_serializing_if = "Only::is_empty")]
     pub only: Only,
+    /// The stage starts only after cached DNS answers have expired; see [`Plan::add_ttl_waits`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_ttls: bool,
 }
 
 impl PlannedStage {
     /// A stage without a condition.
     pub fn new(name: impl Into<String>, needs: Vec<usize>, policy: StagePolicy, op: Op) -> Self {
-        Self { name: name.into(), needs, policy, op, left_out: None, only: Only::default() }
+        Self {
+            name: name.into(),
+            needs,
+            policy,
+            op,
+            left_out: None,
+            only: Only::default(),
+            awaits_ttls: false,
+        }
     }
 }
 
@@ -106,7 +117,7 @@ impl Plan {
         self.stages.iter().chain(self.rollback.iter().map(|undo| &undo.stage)).chain(&self.finally)
     }
 
-    fn all_stages_mut(&mut self) -> impl Iterator<Item = &mut PlannedStage> {
+    pub(super) fn all_stages_mut(&mut self) -> impl Iterator<Item = &mut PlannedStage> {
         let Self { stages, rollback, finally, .. } = self;
         stages.iter_mut().chain(rollback.iter_mut().map(|undo| &mut undo.stage)).chain(finally)
     }

@@ -70,7 +70,7 @@ impl Workflow {
             let only = stage.when.only.clone();
             let name = stage.name.clone();
             let needs = stage.needs.clone();
-            Ok(PlannedStage { name, needs, policy: stage.policy, op, left_out, only })
+            Ok(PlannedStage { left_out, only, ..PlannedStage::new(name, needs, stage.policy, op) })
         };
         let each = self.stages.iter().enumerate();
         let stages: Vec<PlannedStage> = each

@@ -172,7 +172,9 @@ impl Execution {
             agent: stage.plan.op.agent().to_owned(),
             state: stage.state(),
             attempts: stage.attempts,
-            why: stage.description.clone(),
+            why: self
+                .describe_ttl_wait(stage, now.map(|now| now.mono))
+                .unwrap_or_else(|| stage.description.clone()),
             waits_for,
             began: stage.began,
             ended: stage.ended,

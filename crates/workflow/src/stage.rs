@@ -32,6 +32,7 @@ use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::outputs::has_fenced;
 use super::record::{Answer, Order, Record, Subject, Then};
+use super::ttl_wait::TtlWait;
 use super::{
     Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, Retry, StageState, Token,
 };
@@ -142,6 +143,8 @@ pub(super) struct Stage {
     pub waits_since: Option<Timestamp>,
     /// Why the stage's question is obsolete, if it is. This is not journaled.
     pub obsolete_question: Option<String>,
+    /// Set while the stage waits for cached DNS answers.
+    pub ttl_wait: Option<TtlWait>,
     /// What this process knows beyond the journal; gone after a restart.
     pub in_flight: InFlight,
 }
@@ -177,6 +180,7 @@ impl Stage {
             doubtful: false,
             waits_since: None,
             obsolete_question: None,
+            ttl_wait: None,
             in_flight: InFlight::default(),
         }
     }

@@ -20,6 +20,7 @@ services:
     names: [stall.gtm.example.com]
     policy: {failover: [fra, ams]}
     switched_by: workflow
+    ttl: {min: 5s, max: 60s}
     answers: {fra: {a: [192.0.2.11]}, ams: {a: [192.0.2.21]}}
 workflows:
   - file: failover.yaml

@@ -21,6 +21,7 @@ services:
     names: [ledger.gtm.example.com]
     policy: {failover: [eu-west, us-east]}
     switched_by: workflow
+    ttl: {min: 5s, max: 60s}
     answers:
       eu-west: {a: [192.0.2.11]}
       us-east: {a: [192.0.2.21]}

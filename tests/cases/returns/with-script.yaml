@@ -29,6 +29,7 @@ services:
     names: [ledger.gtm.example.com]
     policy: {failover: [fra, ams, lon]}
     switched_by: workflow
+    ttl: {min: 5s, max: 60s}
     answers: {fra: 192.0.2.11, ams: 192.0.2.21, lon: 192.0.2.31}
 workflows:
   - {file: move.yaml, when: {region: ams, turns: [no_quorum, unreachable], for: 2s}}

@@ -22,6 +22,7 @@ services:
     names: [ledger.gtm.example.com]
     policy: {failover: [fra, ams]}
     switched_by: workflow
+    ttl: {min: 5s, max: 60s}
     answers:
       fra: {a: [192.0.2.11]}
       ams: {a: [192.0.2.21]}

@@ -646,11 +646,7 @@ mod tests {
             ("sites: [fra1]", "sites: [ams1]", "does not list `fra1`"),
             ("aaaa: [\"2001:db8::10\"]}", "aaaa: []}", ""),
             ("{a: [192.0.2.10], aaaa: [\"2001:db8::10\"]}", "{}", "gives no records"),
-            (
-                "ttl: {min: 5s, max: 60s}\n    all",
-                "ttl: {min: 90s, max: 60s}\n    all",
-                "`max` is below `min`",
-            ),
+            ("ttl: {max: 60s}\n    all", "ttl: {min: 90s, max: 60s}\n    all", "`max` is below `min`"),
             ("names: [petstore.gtm.example.com]", "names: [petstore.example.com]", "is in none of the zones"),
             ("names: [petstore.gtm.example.com]", "names: [storefront.gtm.example.com]", "already belongs"),
         ] {

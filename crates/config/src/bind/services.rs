@@ -14,7 +14,11 @@ use crate::policy::Policy;
 use crate::read::{Entries, Placed};
 use crate::spec;
 
-const DEFAULT_TTL: TtlBounds = TtlBounds { min: Duration::from_secs(5), max: Duration::from_secs(60) };
+const DEFAULT_TTL: TtlBounds = TtlBounds {
+    before_move: Duration::from_secs(1),
+    min: Duration::from_secs(5),
+    max: Duration::from_secs(60),
+};
 const TTL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 pub(super) const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
@@ -182,7 +186,11 @@ impl Binder<'_> {
 
     pub(super) fn ttl(&mut self, ttl: Option<&Placed<spec::Ttl>>) -> TtlBounds {
         let Some(ttl) = ttl else { return DEFAULT_TTL };
-        let bounds = TtlBounds { min: ttl.value.min.0, max: ttl.value.max.0 };
+        let max = ttl.value.max.0;
+        let bounds = match ttl.value.min {
+            Some(min) => TtlBounds::between(min.0, max),
+            None => TtlBounds { min: DEFAULT_TTL.min.min(max), max, ..DEFAULT_TTL },
+        };
         let whole = |span: Duration| span.subsec_nanos() == 0;
         if bounds.min < Duration::from_secs(1) || !whole(bounds.min) || !whole(bounds.max) {
             self.diagnostics.error(&ttl.place, "a TTL is a whole number of seconds, at least 1s");

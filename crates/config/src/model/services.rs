@@ -174,10 +174,24 @@ impl Records {
 /// Bounds of a TTL. Between them, the TTL is the time in which the answer cannot change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TtlBounds {
-    /// The shortest TTL.
+    /// The TTL just before a workflow moves the service. It is below `min` only if the configuration sets no minimum.
+    pub before_move: Duration,
+    /// The shortest TTL at any other time.
     pub min: Duration,
     /// The longest TTL.
     pub max: Duration,
+}
+
+impl TtlBounds {
+    /// Bounds that also hold before a move.
+    pub const fn between(min: Duration, max: Duration) -> Self {
+        Self { before_move: min, min, max }
+    }
+
+    /// Whether the TTL falls below `min` before a move.
+    pub fn counts_down(self) -> bool {
+        self.before_move < self.min
+    }
 }
 
 /// What to answer when no region is fit. The first two never leave a name without records.

@@ -122,7 +122,7 @@ pub enum Exposed {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Ttl {
-    pub min: Span,
+    pub min: Option<Span>,
     pub max: Span,
 }
 

@@ -1,9 +1,8 @@
 //! Decides once for all inputs since the last conclusion, and reports what happened.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pointsman_base::{Mono, Now, RegionId, ServiceId};
+use pointsman_base::{Mono, Now, RegionId};
 use pointsman_config::Mode;
 use pointsman_region::Known;
 use pointsman_routing::{Moved, place_name, return_triggers};
@@ -38,7 +37,7 @@ impl Daemon {
         traffic_editor!(self).follow_forgotten(&self.senses, &mut self.arming, &self.nodes, now);
         let mut moved = Moved::default();
         for _ in 0..ROUNDS_MAX {
-            self.update_outside();
+            self.update_outside(now.mono);
             moved.extend(&self.step_traffic(now));
             if self.judge_moves(now) {
                 moved.extend(&self.step_traffic(now));
@@ -170,19 +169,15 @@ impl Daemon {
     }
 
     /// Derives from the engine's state which regions are quarantined, and which services will be dialled.
-    fn update_outside(&mut self) {
+    fn update_outside(&mut self, now: Mono) {
         let config = &self.setup.config;
         let owes = |region: &RegionId| self.engine.owes(config.regions.name(*region));
-        let mut dialling: BTreeSet<ServiceId> =
-            self.engine.dials_ahead().filter_map(|service| config.services.id(service)).collect();
-        // Services of workflows that are about to start count too, so that clients get a short TTL and ask again
-        // soon.
-        for watch in self.triggers.all().iter().filter(|watch| watch.state.waits()) {
-            let stages = self.setup.workflows[watch.workflow].stages.iter();
-            dialling.extend(stages.flat_map(|stage| stage.spec.services()).copied());
-        }
         self.outside.quarantined = config.regions.ids().filter(owes).collect();
-        self.outside.dialling = dialling;
+        let running =
+            self.engine.dials_ahead().filter_map(|(name, it)| Some((config.services.id(name)?, it)));
+        let ahead = running.chain(self.triggers.dials_ahead(&self.setup, now));
+        self.outside.dialling = self.countdowns.step(config, &self.traffic, ahead, now);
+        self.engine.time_ttl_waits(now, |plan| self.countdowns.wait_ends(config, &self.senses, plan));
         self.outside.lacks_orders = self.storage.lacks_orders();
         let shared = |name: &str| self.storage.sites.as_ref()?.home(name);
         if !self.outside.lacks_orders && self.homes.review(&self.setup, &shared, &mut self.storage.outbox) {

@@ -7,6 +7,7 @@ use pointsman_base::{Expiry, Mono, Now, Timestamp, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{Accepted, Off, Order, OrderKind, OrderRequest, Refused, RefusedKind, command};
 use pointsman_region::{Dial, Override, OverrideKind};
+use pointsman_routing::Countdowns;
 use pointsman_stored::{Key, StateKey};
 use pointsman_update::Sender;
 use pointsman_wire::Name;
@@ -275,7 +276,7 @@ impl Daemon {
     }
 
     /// Starts an execution that an operator wants. `given`: values of parameters, for people.
-    fn run(&mut self, plan: Plan, order: Order, given: &str, now: Now) -> Result<Pending, Refused> {
+    fn run(&mut self, mut plan: Plan, order: Order, given: &str, now: Now) -> Result<Pending, Refused> {
         let mut objections = self.situation().admit(&plan, Initiator::Order, now);
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
@@ -293,7 +294,10 @@ impl Daemon {
         let gate = self.situation().gate();
         let receipt = match self.oversight.return_of(&self.setup, &self.engine, &plan) {
             Some(returned) => self.engine.order_for_return(plan, (by, returned), &gate, &mut self.rng),
-            None => self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng),
+            None => {
+                Countdowns::prepare(&self.setup.config, &self.senses, &mut plan);
+                self.engine.start(plan, Cause::Person(by), &gate, &mut self.rng)
+            }
         };
         receipt.map(Pending::Engine).map_err(Refused::from)
     }
@@ -498,7 +502,7 @@ impl Daemon {
             return done("the order has expired");
         }
         let is_contested =
-            matches!(key, StateKey::Dial(service) if self.engine.dials_ahead().any(|it| it == service));
+            matches!(key, StateKey::Dial(service) if self.engine.dials_ahead().any(|(it, _)| it == service));
         let shown = command(&order.what, &order.reason, now.wall);
         let result = match precedence {
             Precedence::Repeated => return done("the order is in force"),

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
+use pointsman_base::{Health, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_workflow::{Cause, Engine, Plan, Receipt, Refusal, Wish};
+use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
@@ -151,6 +151,21 @@ impl Triggers {
         }
         let may_start = self.update_forecast(situation, position, due.is_some(), now);
         due.filter(|_| may_start && self.watches[position].starting.is_none())
+    }
+
+    /// The services of the workflows that are about to start.
+    pub(crate) fn dials_ahead(
+        &self,
+        setup: &Setup,
+        now: Mono,
+    ) -> impl Iterator<Item = (ServiceId, Approach)> {
+        self.watches.iter().filter(|watch| watch.state.waits()).flat_map(move |watch| {
+            let may_start = watch.not_before.is_none() && !watch.state.is_of_turn_0();
+            let due = watch.state.due_in(watch.trigger(setup), now).filter(|_| may_start);
+            let services =
+                setup.workflows[watch.workflow].stages.iter().flat_map(|stage| stage.spec.services());
+            services.map(move |id| (*id, due.map_or(Approach::Held, Approach::In)))
+        })
     }
 
     /// Takes the engine's reply to a start.

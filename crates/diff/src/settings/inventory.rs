@@ -366,7 +366,7 @@ impl<'a> Inventory<'a> {
             shown("publish", format!("{publish:?}").to_lowercase()),
             shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
             hidden("checks that must pass", votes.collect::<Vec<_>>()),
-            shown("ttl.min", show_span(ttl.min)),
+            optional("ttl.min", (!ttl.counts_down()).then(|| show_span(ttl.min))),
             shown("ttl.max", show_span(ttl.max)),
             shown(
                 "all_down",

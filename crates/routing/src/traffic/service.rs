@@ -2,6 +2,7 @@
 
 use super::verdicts::Verdicts;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Config, Service, SwitchedBy};
@@ -25,8 +26,8 @@ pub(super) struct ServiceState {
     pub elsewhere: BTreeSet<String>,
     /// See [`ServiceMemory::left`].
     pub left: BTreeMap<String, Timestamp>,
-    /// A workflow that will dial the service is running, or about to start.
-    pub change_ahead: bool,
+    /// See [`Scene::change_ahead`].
+    pub change_ahead: Option<Duration>,
     /// See [`Scene::lacks_orders`].
     pub lacks_orders: bool,
     /// What is unusual about its answers.

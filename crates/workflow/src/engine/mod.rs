@@ -15,6 +15,7 @@
 //! - The next actions are computed from the state, so a restart computes the same actions.
 
 mod advance;
+mod approach;
 mod databases;
 mod disarm;
 mod fold;
@@ -40,6 +41,7 @@ use super::seen::Seen;
 use super::view::ExecutionView;
 use super::{Call, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token};
 
+pub use approach::Approach;
 pub use databases::Holder;
 pub use late::LateOutcome;
 pub use terms::{

@@ -41,16 +41,6 @@ impl Engine {
         dials.flat_map(|dial| dial.services())
     }
 
-    /// Services that open executions have yet to dial, except in drills.
-    pub fn dials_ahead(&self) -> impl Iterator<Item = &str> {
-        let ahead = self.executions.values().flat_map(Execution::main).filter(|stage| !stage.is_settled());
-        let dials = ahead.filter_map(|stage| match &stage.plan.op {
-            Op::Dial(dial) if dial.lasts.is_none() => Some(dial),
-            _ => None,
-        });
-        dials.flat_map(|dial| dial.services())
-    }
-
     /// Compares the watched executions with new observations, and has obligations checked again if anything changed.
     pub fn observe(&mut self, seen: Seen, now: Mono) {
         for number in &self.watched {

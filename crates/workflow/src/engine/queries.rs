@@ -18,9 +18,13 @@ impl Engine {
         self.held.as_ref().map(|(why, _)| why.as_str())
     }
 
+    /// Why the engine does not continue with a plan.
+    pub(super) fn holds(&self, plan: &Plan) -> Option<&str> {
+        self.held().or(self.disarmed.as_deref().filter(|_| plan.clusters().next().is_some()))
+    }
+
     fn view(&self, execution: &Execution, now: Now) -> ExecutionView {
-        let disarmed = self.disarmed.as_deref().filter(|_| execution.plan.clusters().next().is_some());
-        execution.view(Some((now, self.held().or(disarmed))))
+        execution.view(Some((now, self.holds(&execution.plan))))
     }
 
     /// Whether a workflow has an open execution. A start that is not durable yet does not count.

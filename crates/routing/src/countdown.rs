@@ -1,0 +1,145 @@
+//! Lowers the TTL of services that a workflow is about to move, and knows when their longer TTLs have expired.
+//!
+//! Nothing here is stored. A restart begins the countdown again, which costs a few seconds and no data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, ServiceId};
+use pointsman_cluster::{Facts, NodeView};
+use pointsman_config::Config;
+use pointsman_workflow::{Approach, Plan};
+
+use crate::{HealthTracker, Traffic};
+
+/// The longest countdown. A workflow that is stuck must not multiply the queries for ever.
+const COUNTDOWN_MAX: Duration = Duration::from_secs(120);
+/// A table may be served for this long before the TTL is computed again.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The services that a workflow will dial, by name.
+#[derive(Debug, Default)]
+pub struct Countdowns(BTreeMap<Arc<str>, Countdown>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Countdown {
+    /// When the TTL fell below the service's usual minimum.
+    began: Option<Mono>,
+    is_awaited: bool,
+    /// From then on, no cached answer outlives one with the shortest TTL.
+    caches_expire: Mono,
+}
+
+impl Countdowns {
+    /// Returns [`Outside::dialling`](crate::Outside::dialling). `traffic` must still have the TTLs that are served.
+    pub fn step(
+        &mut self,
+        config: &Config,
+        traffic: &Traffic,
+        ahead: impl Iterator<Item = (ServiceId, Approach)>,
+        now: Mono,
+    ) -> BTreeMap<ServiceId, Duration> {
+        let mut nearest = BTreeMap::new();
+        for (id, approach) in ahead {
+            nearest.entry(id).and_modify(|other| *other = approach.min(*other)).or_insert(approach);
+        }
+        let earlier = std::mem::take(&mut self.0);
+        let each = nearest.into_iter().map(|(id, approach)| {
+            let (name, bounds) = (config.services.name(id), config.services[id].ttl);
+            if !counts_down(config, name) {
+                return (id, bounds.min);
+            }
+            let mut countdown = earlier.get(name).copied().unwrap_or_default();
+            // A restart or a reload drops the choice.
+            let unknown = if earlier.contains_key(name) { Duration::ZERO } else { bounds.min };
+            let served = traffic.choice(id).map_or(unknown, |choice| Duration::from_secs(choice.ttl.into()));
+            countdown.caches_expire =
+                countdown.caches_expire.max(now + served.saturating_sub(bounds.before_move));
+            let ttl = countdown.step(approach, bounds.min, now);
+            self.0.insert(Arc::clone(name), countdown);
+            (id, ttl)
+        });
+        each.collect()
+    }
+
+    /// Makes an operator's plan wait for longer TTLs before it fences, if clients gain from that.
+    pub fn prepare(config: &Config, senses: &HealthTracker, plan: &mut Plan) {
+        if plan.dialled().any(|service| counts_down(config, service)) && !has_outage(config, senses, plan) {
+            plan.add_ttl_waits();
+        }
+    }
+
+    /// Until when a plan should wait before it fences.
+    pub fn wait_ends(&self, config: &Config, senses: &HealthTracker, plan: &Plan) -> Mono {
+        let ends = plan.dialled().filter_map(|service| Some(self.0.get(service)?.caches_expire));
+        ends.max().filter(|_| !has_outage(config, senses, plan)).unwrap_or_default()
+    }
+}
+
+impl Countdown {
+    /// Returns whole seconds, so that the service is decided again only when its TTL changes.
+    fn step(&mut self, approach: Approach, usual: Duration, now: Mono) -> Duration {
+        let left = match approach {
+            Approach::Awaited => Duration::ZERO,
+            Approach::In(left) => Duration::from_secs(left.saturating_sub(TICK).as_secs()),
+            Approach::Held => usual,
+        };
+        // Earlier stages may have used up the time, and the wait would then achieve nothing.
+        let was_awaited = std::mem::replace(&mut self.is_awaited, approach == Approach::Awaited);
+        let began = self.began.filter(|_| was_awaited || !self.is_awaited).unwrap_or(now);
+        self.began = (left < usual).then_some(began);
+        if now.since(began) < COUNTDOWN_MAX { left.min(usual) } else { usual }
+    }
+}
+
+fn counts_down(config: &Config, service: &str) -> bool {
+    config.services.get(service).is_some_and(|it| it.ttl.counts_down() && it.publish.has_dns())
+}
+
+/// Whether the source region has failed, or a database has no writer. A wait would prolong that outage.
+fn has_outage(config: &Config, senses: &HealthTracker, plan: &Plan) -> bool {
+    let source = config.regions.id(&plan.deactivate).and_then(|id| senses.regions[id].known_health());
+    let groups = plan.clusters().filter_map(|name| config.clusters.get(name)).flat_map(|it| &it.groups);
+    let mut rounds = groups.filter_map(|group| senses.groups[*group].round.as_ref());
+    source.is_some_and(Health::is_bad) || rounds.any(|round| !round.views.iter().any(may_accept_writes))
+}
+
+fn may_accept_writes(server: &NodeView) -> bool {
+    match server {
+        NodeView::Answered(Facts::Database(it)) => !(it.standby || it.read_only || it.fenced),
+        other => matches!(other, NodeView::Answered(_)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_countdown_is_limited_and_begins_again_after_an_operator_or_for_a_fence() {
+        let seconds = Duration::from_secs;
+        let soon = |left| Approach::In(seconds(left));
+        let mut countdown = Countdown::default();
+        for (now, approach, expected) in [
+            (0, soon(600), 5),
+            (596, soon(4), 3),
+            (600, soon(0), 0),
+            (715, soon(0), 0),
+            (716, soon(0), 5),
+            (900, soon(0), 5),
+            (901, Approach::Held, 5),
+            (902, soon(0), 0),
+            (1100, soon(0), 5),
+            (1101, Approach::Awaited, 0),
+            (1102, Approach::Awaited, 0),
+            (1221, soon(0), 5),
+        ] {
+            assert_eq!(
+                countdown.step(approach, seconds(5), Mono(seconds(now))),
+                seconds(expected),
+                "at {now}"
+            );
+        }
+    }
+}
