@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_admin as admin;
-use pointsman_agent::{Taker, Worker};
+use pointsman_agent::{Pooler, Taker, Worker};
 use pointsman_base::{Diagnostics, SecretRef};
-use pointsman_config::{Bus, DatabaseHost, Reached};
+use pointsman_config::{Bus, DatabaseHost, PgBouncer, Reached};
 use pointsman_io::{Certificate, PemFiles, read_secret_now};
 use pointsman_log::info;
 use pointsman_sys::{self as sys, Format};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::agent_test;
 use super::args::{AgentCommand, Common};
@@ -29,11 +30,12 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
         AgentCommand::Run { bus: Some(bus), state, log, .. } => {
             runtime.block_on(serve_bus(&bus, &state, log))
         }
-        AgentCommand::Run { listen, token, state, certificate, key, database, log, .. } => {
+        AgentCommand::Run { listen, token, state, certificate, key, database, pgbouncer, log, .. } => {
             let (listen, token) = listen.zip(token).expect("they are required unless there is a bus");
             let files = certificate.zip(key).map(|(certificate, key)| PemFiles { certificate, key });
             let host = database.map(|path| loaded(sys::load_database_host(&path))).transpose()?;
-            runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, log))
+            let pgbouncer = pgbouncer.map(|path| loaded(sys::load_pgbouncer(&path))).transpose()?;
+            runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, pgbouncer, log))
         }
         AgentCommand::Discard { directory } => {
             pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
@@ -56,6 +58,7 @@ async fn serve(
     state: &Path,
     files: Option<PemFiles>,
     host: Option<DatabaseHost>,
+    pgbouncer: Option<PgBouncer>,
     log: Format,
 ) -> Done {
     let missing = |why: String| Exit::Missing(why);
@@ -66,7 +69,8 @@ async fn serve(
         )));
     }
     let tls = files.map(|files| tls(files).map_err(missing)).transpose()?;
-    let worker = Worker::open(state, host);
+    let (pooler, keeper) = pgbouncer.map(|it| Pooler::new(it, state)).unzip();
+    let worker = Worker::open_with(state, host, pooler.clone());
     let worker = worker.map_err(|why| missing(format!("{} cannot be used: {why}", state.display())))?;
     let listener = TcpListener::bind(listen).await;
     let listener = listener.map_err(|why| missing(format!("cannot listen on {listen}: {why}")))?;
@@ -74,7 +78,21 @@ async fn serve(
     sys::start_logging(log).map_err(Exit::Missing)?;
     info!(event = "agent.ready", %address, "the agent listens on {address}");
     tokio::spawn(Arc::clone(&worker).tend());
-    admin::serve_agent(listener, tls, worker, token).await;
+    let serving = admin::serve_agent(listener, tls, worker, token);
+    let Some((pooler, keeper)) = pooler.zip(keeper) else {
+        serving.await;
+        return Ok(());
+    };
+    let listen = |kind| signal(kind).map_err(|why| missing(format!("cannot listen for signals: {why}")));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut keeper = tokio::spawn(keeper);
+    tokio::select! {
+        () = serving => {}
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+        _ = &mut keeper => return Err(missing("a task of the agent ended unexpectedly".to_owned())),
+    }
+    pooler.stop().await;
     Ok(())
 }
 

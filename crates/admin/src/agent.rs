@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::future::BoxFuture;
-use pointsman_agent::{HostOrder, Order, Worker};
+use pointsman_agent::{HostOrder, Order, PoolerOrder, Worker};
 use pointsman_base::SecretRef;
 use pointsman_workflow::Op;
 use rustls::ServerConfig;
@@ -46,6 +46,7 @@ pub fn serve_agent(
         .route("/healthz", get(async || "ok\n"))
         .route("/v1/calls", post(call))
         .route("/v1/host", post(host))
+        .route("/v1/pooler", post(pooler))
         .route("/v1/ready", post(ready))
         .with_state(Shared { worker, token });
     let limits = Limits { age_max: AGE_MAX, ..Limits::of(CONNECTIONS_MAX) };
@@ -72,6 +73,13 @@ async fn call(State(shared): State<Shared>, request: Request<Body>) -> Response 
 async fn host(State(shared): State<Shared>, request: Request<Body>) -> Response {
     match read::<HostOrder>(&shared, request).await {
         Ok(order) => Json(shared.worker.take_host_order(order).await).into_response(),
+        Err(refused) => refused.into_response(),
+    }
+}
+
+async fn pooler(State(shared): State<Shared>, request: Request<Body>) -> Response {
+    match read::<PoolerOrder>(&shared, request).await {
+        Ok(order) => Json(shared.worker.take_pooler_order(order).await).into_response(),
         Err(refused) => refused.into_response(),
     }
 }

@@ -16,6 +16,7 @@ mod guard;
 mod http;
 mod notify;
 mod executable;
+mod pooler;
 mod ready;
 mod remote;
 mod scale;
@@ -25,6 +26,7 @@ mod web;
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
+pub use pooler::{Pooler, PoolerAnswer, PoolerOrder};
 pub use remote::{HostAnswer, HostOrder, Order, Worker};
 
 use std::collections::BTreeMap;
@@ -44,13 +46,14 @@ pub struct Agents {
     pulses: database::Pulses,
     guards: Guards,
     host: Option<Arc<DatabaseHost>>,
+    pooler: Option<Pooler>,
 }
 
 // The futures are boxed: otherwise every crate that awaits one would compile all agents again.
 impl Agents {
     /// Agents that use this network access.
     pub fn new(net: Net) -> Self {
-        Self { net, pulses: database::Pulses::default(), guards: Guards::default(), host: None }
+        Self { net, pulses: database::Pulses::default(), guards: Guards::default(), host: None, pooler: None }
     }
 
     /// Makes the agents consult these guards before they promote a server.
@@ -66,6 +69,11 @@ impl Agents {
     /// Why this process does not perform an operation. Other stages could run programs or send files as the database's
     /// user.
     fn refusal(&self, op: &Op) -> Option<String> {
+        if self.pooler.is_some() && self.host.is_none() {
+            return Some(
+                "this agent only pauses PgBouncer, and performs no stages: use another agent".to_owned(),
+            );
+        }
         let is_restricted = self.host.as_ref().is_some_and(|host| !host.other_stages);
         (is_restricted && !matches!(op, Op::Database(_) | Op::Rejoin(_))).then(|| {
             let hint = "use another agent, or set `other_stages: true` in its file";

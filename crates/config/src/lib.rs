@@ -22,10 +22,10 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    CopyMethod, CurrentFiles, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PostgresHost,
-    ReadDirectory, SiteList, StateLocation, control_socket, declared_service, parse, parse_bus,
-    parse_confirmed, parse_database_host, parse_host_port, parse_status, parse_url, parse_with,
-    readable_part, state_location,
+    CopyMethod, CurrentFiles, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PgBouncer,
+    PostgresHost, ReadDirectory, SiteList, StateLocation, control_socket, declared_service, parse, parse_bus,
+    parse_confirmed, parse_database_host, parse_host_port, parse_pgbouncer, parse_status, parse_url,
+    parse_with, readable_part, state_location,
 };
 pub use blank::BlankKey;
 pub use calendar::Calendar;

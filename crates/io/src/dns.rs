@@ -251,7 +251,8 @@ pub fn system_resolvers() -> Vec<SocketAddr> {
     resolvers(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default())
 }
 
-fn resolvers(text: &str) -> Vec<SocketAddr> {
+/// The resolvers that a text in the format of resolv.conf(5) names.
+pub fn resolvers(text: &str) -> Vec<SocketAddr> {
     let servers = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
         (words.next() == Some("nameserver")).then(|| words.next()?.parse::<IpAddr>().ok()).flatten()

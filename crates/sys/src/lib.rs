@@ -56,7 +56,8 @@ pub use keys::{
 };
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
-    expect_shared_keys, load, load_bus, load_config, load_database_host, load_to_serve, load_zone, make_keys,
+    expect_shared_keys, load, load_bus, load_config, load_database_host, load_pgbouncer, load_to_serve,
+    load_zone, make_keys,
 };
 pub use locate::{config_at_start, control_socket};
 pub use log::{Format, start as start_logging};

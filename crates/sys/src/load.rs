@@ -282,6 +282,14 @@ pub fn load_database_host(path: &Path) -> Result<(DatabaseHost, Diagnostics), Di
     config::parse_database_host(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
 }
 
+/// Reads the file that describes an agent's PgBouncer.
+///
+/// # Errors
+/// Every error in the file.
+pub fn load_pgbouncer(path: &Path) -> Result<(config::PgBouncer, Diagnostics), Diagnostics> {
+    config::parse_pgbouncer(&read(path, CONFIG_BYTES_MAX)?, &environment(path))
+}
+
 /// Reads one zone file.
 ///
 /// # Errors

@@ -27,6 +27,10 @@ pub enum AgentCommand {
         /// all stages but `database`, unless the file allows them.
         #[arg(long, value_name = "FILE", requires = "listen", conflicts_with = "bus")]
         database: Option<PathBuf>,
+        /// File that describes the PgBouncer on this host, which planned moves may then pause. Without `--database`, the
+        /// agent refuses all stages.
+        #[arg(long, value_name = "FILE", requires = "listen", conflicts_with = "bus")]
+        pgbouncer: Option<PathBuf>,
         /// PEM file with the TLS certificate. It is reloaded when it changes.
         #[arg(long, value_name = "FILE", requires_all = ["key", "listen"])]
         certificate: Option<PathBuf>,

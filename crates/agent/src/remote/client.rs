@@ -98,7 +98,7 @@ pub(crate) async fn ask_host(
     }
 }
 
-async fn ask(
+pub(crate) async fn ask(
     net: &Net,
     agent: &str,
     place: Place<'_>,

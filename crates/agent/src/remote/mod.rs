@@ -15,7 +15,7 @@ mod ledger;
 mod wire;
 mod worker;
 
-pub(super) use client::{Place, ask_host, perform, ready};
+pub(super) use client::{Place, ask, ask_host, perform, ready};
 pub use host::{HostAnswer, HostOrder};
 pub use wire::Order;
 pub use worker::Worker;

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use super::host::{HostAnswer, HostFailure, HostOrder};
 use super::ledger::{Entry, Ledger, Next, State, next};
 use super::wire::Order;
-use crate::{Agents, database};
+use crate::{Agents, Pooler, PoolerAnswer, PoolerOrder, database};
 
 /// Time between two searches for spare copies of old data.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
@@ -39,7 +39,20 @@ impl Worker {
     /// # Errors
     /// The directory cannot be used.
     pub fn open(directory: &Path, host: Option<DatabaseHost>) -> io::Result<Arc<Self>> {
-        let (agents, ledger) = (Agents::new(Net::new()).on_host(host), Ledger::open(directory)?);
+        Self::open_with(directory, host, None)
+    }
+
+    /// Like [`Self::open`], for an agent that may also pause PgBouncer.
+    ///
+    /// # Errors
+    /// The directory cannot be used.
+    pub fn open_with(
+        directory: &Path,
+        host: Option<DatabaseHost>,
+        pooler: Option<Pooler>,
+    ) -> io::Result<Arc<Self>> {
+        let (agents, ledger) =
+            (Agents { pooler, ..Agents::new(Net::new()).on_host(host) }, Ledger::open(directory)?);
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
         Ok(Arc::new(Self {
             agents,
@@ -79,6 +92,14 @@ impl Worker {
         });
         let stopping = |_| HostFailure { why: "the agent is stopping".to_owned(), may_take_effect: true };
         answer.await.map_err(stopping).and_then(|answer| answer).unwrap_or_else(HostAnswer::Failed)
+    }
+
+    /// Performs a request about PgBouncer. It continues if the caller disconnects.
+    pub async fn take_pooler_order(&self, order: PoolerOrder) -> PoolerAnswer {
+        match &self.agents.pooler {
+            Some(pooler) => pooler.take(order).await,
+            None => PoolerAnswer::Refused("start the agent with `--pgbouncer FILE`".to_owned()),
+        }
     }
 
     /// The problems that would stop an operation.

@@ -50,6 +50,7 @@ impl Binder<'_> {
                 }
             }
             let carries = std::mem::take(&mut agent.carries).into_iter().map(|kind| kind.value).collect();
+            let pgbouncer_for = self.pgbouncer_for(&agent);
             let reached = self.reached(&name, agent);
             if let (Some(Reached::Bus { bus }), Some(sites)) = (&reached, &store.etcd)
                 && bus.etcd.prefix.starts_with(&sites.prefix)
@@ -63,7 +64,8 @@ impl Binder<'_> {
                     )
                     .help(format!("remove the agent's `prefix` to use the default, `{PREFIX}`"));
             }
-            bound.extend(reached.map(|reached| (name.value, RemoteAgent { reached, carries })));
+            bound
+                .extend(reached.map(|reached| (name.value, RemoteAgent { reached, carries, pgbouncer_for })));
         }
         bound
     }

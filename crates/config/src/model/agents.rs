@@ -12,6 +12,8 @@ pub struct RemoteAgent {
     pub reached: Reached,
     /// The kinds of stages that go to it unless they have a `runs_on`.
     pub carries: Vec<Carried>,
+    /// The cluster whose planned moves pause the PgBouncer on its host.
+    pub pgbouncer_for: Option<String>,
 }
 
 /// How an agent receives calls. Plans store this, so that every attempt uses the same transport.

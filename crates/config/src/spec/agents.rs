@@ -17,6 +17,7 @@ pub struct RemoteAgent {
     pub etcd: Option<EtcdAgents>,
     #[serde(default)]
     pub carries: Vec<Placed<Carried>>,
+    pub pgbouncer_for: Option<Placed<String>>,
 }
 
 /// The file of `pointsman agent run --bus`.

@@ -22,6 +22,7 @@ mod fold;
 mod late;
 mod observe;
 mod orders;
+mod poolers;
 mod queries;
 mod returns;
 mod terms;

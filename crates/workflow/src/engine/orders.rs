@@ -88,7 +88,7 @@ impl Engine {
         found.min_by_key(|(number, _)| *number).map(|(_, id)| id.clone())
     }
 
-    fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
+    pub(super) fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
         self.executions.get(&id.number()?).filter(|execution| execution.id == *id)
     }
 }
