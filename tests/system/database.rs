@@ -78,6 +78,7 @@ pub(crate) fn bare_op(
         writer_log: None,
         refusing: Vec::new(),
         rejoins: Vec::new(),
+        poolers: Vec::new(),
         may_commit_alone: false,
         owed: None,
         promoted: None,

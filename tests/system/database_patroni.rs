@@ -66,6 +66,7 @@ impl Regions {
             writer_log: None,
             refusing: Vec::new(),
             rejoins: Vec::new(),
+            poolers: Vec::new(),
             may_commit_alone: false,
             owed: None,
             promoted: None,

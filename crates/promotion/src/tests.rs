@@ -53,6 +53,7 @@ fn op(regions: &str) -> DatabaseOp {
         writer_log: None,
         refusing: Vec::new(),
         rejoins: Vec::new(),
+        poolers: Vec::new(),
         may_commit_alone: false,
         promoted: None,
         owed: None,

@@ -184,6 +184,7 @@ mod tests {
             writer_log: None,
             refusing: Vec::new(),
             rejoins: Vec::new(),
+            poolers: Vec::new(),
             may_commit_alone: false,
             owed: None,
             promoted: None,

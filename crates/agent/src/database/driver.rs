@@ -16,6 +16,7 @@ use super::report::Report;
 use super::server::{Depth, Entry, Fencing, Server};
 use super::survey::Survey;
 use super::task::Task;
+use crate::pooler::client as poolers;
 use crate::{not_applied, unknown};
 
 /// How long after its deadline an attempt is aborted if a step overruns.
@@ -49,6 +50,9 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         let undo = Task { call: &undo_call, deadline: task.deadline.plus(undo_time), ..task };
         let given_back = undo.deadline.plus(GRACE).bound(attempt.give_back(undo)).await;
         attempt.report.gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
+    }
+    if task.call.act == Act::Apply && !attempt.report.requested && attempt.report.fact.is_none() {
+        poolers::resume(task.net(), &task.op.poolers, task.call.token);
     }
     attempt.report.unfinished(outcome)
 }
@@ -254,6 +258,13 @@ impl<'a, S: Server> Attempt<'a, S> {
         let (guards, cluster) = (&task.agents.guards, &task.op.cluster);
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
         let writer = || plan.writer.ok_or_else(|| not_applied("the plan has no writer", Retry::Backoff));
+        if matches!(step, Step::Fence { was_writer: true, .. } | Step::Switchover { .. })
+            && self.report.shut.is_empty()
+        {
+            let paused =
+                poolers::pause(task.net(), &task.op.poolers, task.call.token, task.before_promotion());
+            self.report.remarks.extend(Box::pin(paused).await);
+        }
         match step {
             Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
             Step::Checkpoint(id) => {

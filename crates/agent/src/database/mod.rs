@@ -114,6 +114,7 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<Finding> {
         let trouble = task.agents.guards.trouble(&task.op.cluster, region, writes).await;
         findings.extend(trouble.map(Finding::stops));
     }
+    findings.extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.deadline).await);
     findings
 }
 

@@ -79,12 +79,14 @@ impl Oversight {
 }
 
 /// Adds to an operation the rejoins that will follow a promotion: by triggers, or as stages of this execution.
+/// Also adds the agents that pause PgBouncer.
 pub(crate) fn add_rejoins(
     setup: &Setup,
     engine: &Engine,
     op: &mut DatabaseOp,
     execution: Option<&ExecutionId>,
 ) {
+    op.poolers = engine.poolers(&setup.config, op, execution);
     if op.is_plain_postgres() && op.owed.is_none() {
         op.rejoins = triggered_rejoins(&setup.config, &setup.workflows, op);
         op.rejoins.extend(execution.into_iter().flat_map(|id| engine.rejoins_of(id, &op.cluster)));

@@ -106,6 +106,7 @@ impl Daemon {
             writer_log: None,
             refusing: Vec::new(),
             rejoins: Vec::new(),
+            poolers: Vec::new(),
             may_commit_alone: false,
             promoted: None,
             owed: None,

@@ -172,6 +172,7 @@ pub(crate) fn plan(
         writer_log: None,
         refusing: Vec::new(),
         rejoins: Vec::new(),
+        poolers: Vec::new(),
         may_commit_alone: false,
         owed: None,
         promoted: None,

@@ -65,6 +65,9 @@ pub struct DatabaseOp {
     /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
+    /// The agents that pause PgBouncer before the writer is fenced. Like `refusing`, this is set for each call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub poolers: Vec<RemoteAgent>,
     /// The token of the last promotion that the daemon has completed in this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted: Option<Token>,
@@ -131,7 +134,13 @@ impl DatabaseOp {
     /// The operation without what the daemon knew at the time of one call.
     #[must_use]
     pub fn planned(&self) -> Self {
-        Self { writer_log: None, refusing: Vec::new(), rejoins: Vec::new(), ..self.clone() }
+        Self {
+            writer_log: None,
+            refusing: Vec::new(),
+            rejoins: Vec::new(),
+            poolers: Vec::new(),
+            ..self.clone()
+        }
     }
 
     /// Whether the servers are PostgreSQL, and Patroni does not run them.
