@@ -37,7 +37,7 @@ sites: [fra1]                   # all sites that share this file, including this
 #   sites: 2                    # default: more than half of all; 2 to all
 
 listen:                         # required; addresses to listen on
-  dns: ["127.0.0.1:5353", "[::1]:5353"]      # required; address:port, each for both UDP and TCP
+  dns: ["127.0.0.1:5353", "[::1]:5353"]      # required; address:port, each for both UDP and TCP; [] for none
   tls: []                       # DNS over TLS (RFC 7858), such as ["0.0.0.0:853", "[::]:853"]; needs `tls:`
                                 # below; default: none
   https: []                     # DNS over HTTPS (RFC 8484), HTTP/2 at /dns-query, such as ["0.0.0.0:443"]
@@ -52,6 +52,9 @@ listen:                         # required; addresses to listen on
                                 # unless `api.http` says otherwise; default: no HTTP
   api: null                     # address:port, such as "0.0.0.0:8443": all commands over TLS, for callers
                                 # with a credential; needs `api:` below; default: off
+  serving: null                 # address:port, such as "0.0.0.0:8056": tells anybody over HTTP which regions
+                                # serve the services that set `publish`; default: off
+  agent_check: null             # address:port, such as "0.0.0.0:8057": the same for HAProxy; default: off
   control: ../state/control.sock             # Unix socket for commands; default: control.sock in
                                 # $RUNTIME_DIRECTORY, or else next to this file
 
@@ -1005,6 +1008,8 @@ pools:
 services:
   storefront:
     names: [storefront.gtm.example.com, www.gtm.example.com]   # required; each in one of `zones`
+    publish: dns                # dns (default); both: also on `listen.serving` and `listen.agent_check`;
+                                # serving: only there, with `names` outside all `zones`
     policy:                     # required; a region, or one of failover, weighted, all, several, geo,
                                 # nearest, fastest, sticky. A policy can be nested in place of any region; at
                                 # most 8 levels and 1000 elements
@@ -1030,7 +1035,8 @@ services:
         service: [{http: {url: "https://eu.example.com/storefront/healthz"}}]
     ttl:                        # whole seconds; within these bounds, the TTL is the time for which the answer
                                 # cannot change
-      min: 5s                   # required with `ttl`; default: 5s; at least 1s
+      min: 5s                   # at least 1s; default: 5s or a lower `max`, and 1s just before a workflow
+                                # moves the service
       max: 60s                  # required with `ttl`; default: 60s; at most 168h
     all_down: serve_all         # no region is fit: serve_all (default), serve_first, nodata or servfail
     failback:                   # when a recovered region serves again: auto, or `manual` (see petstore)
@@ -1189,6 +1195,8 @@ agents:
     url: "https://ops.eu.example.com:8054"   # required; the agent's address
     ca: tls/agents-ca.pem       # PEM file of the CA that signed its certificate; default: the system's roots
     token: {credential: agents} # required; a secret, sent to the agent as a bearer token
+    pgbouncer_for: petstore-db  # planned moves of this `postgres` cluster pause the agent's PgBouncer; needs
+                                # `url`; default: none
   in-us-east:                   # one or more that share a topic, instead of `url` and `token`
     kafka:                      # carries the calls
       brokers: ["kafka-1.example.net:9092", "kafka-2.example.net:9092"]    # required; host:port

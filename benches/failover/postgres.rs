@@ -25,8 +25,7 @@ use crate::common::postgres::{Postgres, query};
 use crate::common::scene::Scene;
 use crate::common::unbound::Unbound;
 use crate::common::{now, until};
-use crate::measure::median;
-use crate::rounds::random_point;
+use crate::rounds::{print_row, random_point};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Time between two tries of a client, and between two queries of an observer.
@@ -37,7 +36,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// until the second after that has ended.
 const CACHED_MAX: Duration = Duration::from_secs(11);
 /// The host of the client, after those of the two servers. Pointsman and Unbound run there too.
-const CLIENT: usize = 2;
+pub const CLIENT: usize = 2;
 
 const NAME: &str = "shop.gtm.example.com";
 const INSERT: &str = "INSERT INTO orders (note) VALUES ('order')";
@@ -71,12 +70,6 @@ pub fn run(rounds: usize) {
     println!(
         "\nFrom the death of the primary to the first commit: {rounds} deaths; clients try every {POLL:?}."
     );
-}
-
-fn print_row(name: &str, mut times: Vec<f64>) {
-    times.sort_by(f64::total_cmp);
-    let (least, most) = (times[0], times[times.len() - 1]);
-    println!("| {name} | {:.2} s | {least:.2} s | {most:.2} s |", median(times).unwrap().0);
 }
 
 /// Tries until there is a result.
@@ -226,8 +219,8 @@ fn durations(mut start: Timestamp, ends: Vec<(String, Timestamp)>) -> Phases {
 
 // ── Patroni ──
 
-/// Seconds until the first commit. `None`: Patroni is not installed.
-fn with_patroni(round: usize, rounds: usize) -> Option<f64> {
+/// A leader and its standby, with the login at each and the number of the leader. `None`: Patroni is not installed.
+pub fn patroni_pair() -> Option<(Scene<Patroni>, [String; 2], usize)> {
     let mut system = Patroni::find(CLIENT)?;
     system.timing = Timing::DEFAULT;
     let mut scene = Scene::prepare("patroni", CLIENT, system)?;
@@ -240,6 +233,14 @@ fn with_patroni(round: usize, rounds: usize) -> Option<f64> {
             query(&logins[1 - old], "SELECT status FROM pg_stat_wal_receiver").as_deref() == Ok("streaming")
         });
         query(&logins[old], "CREATE TABLE orders (id bigserial PRIMARY KEY, note text)").unwrap();
+    });
+    Some((scene, logins, old))
+}
+
+/// Seconds until the first commit.
+fn with_patroni(round: usize, rounds: usize) -> Option<f64> {
+    let (mut scene, logins, old) = patroni_pair()?;
+    scene.net.host(CLIENT).run(|| {
         scope(|scope| {
             let client = scope.spawn(|| {
                 first("a commit on the new leader", || {

@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each test file uses what it needs of these")]
 #![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "helpers of tests")]
 
+pub mod attempts;
 pub mod cassandra;
 pub mod client;
 pub mod cloud;
@@ -26,9 +27,11 @@ pub mod openssl;
 pub mod parted;
 pub mod patroni;
 pub mod patroni_host;
+pub mod pooled;
 pub mod ports;
 pub mod postgres;
 pub mod program;
+pub mod proxies;
 pub mod rabbitmq;
 pub mod redis;
 pub mod redis_sentinels;

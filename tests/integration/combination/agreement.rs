@@ -8,6 +8,7 @@ use pointsman_decide::Setup;
 use pointsman_diff::{AnswerChange, compare_answers};
 use pointsman_dns::{Asker, Transport, WorkerState};
 use pointsman_report::past::{Question, replay};
+use pointsman_report::serving;
 use pointsman_sim::predict::{Loss, Prediction, ServiceOutcome, Start, predict};
 use pointsman_wire::{Message, Name, RecordType, ask};
 
@@ -63,6 +64,7 @@ impl Resolver {
             for (regions, share) in &listed {
                 regions.iter().for_each(|region| *summed.entry(*region).or_default() += share);
             }
+            check_serving(site, service, clients, &summed, verdict);
             // Of several CNAME records, one is drawn.
             let is_drawn = listed.keys().all(|it| it.len() == 1) && shares.values().sum::<f64>() > 1.0 + 1e-6;
             let agrees = if is_drawn { summed.keys().eq(shares.keys()) } else { are_equal(&summed, &shares) };
@@ -96,6 +98,27 @@ impl Resolver {
         let is_recorded = responses.any(|it| regions(&it.regions) == got);
         verdict.check(Rule::Recording, is_recorded, || format!("{got:?} is not among {:?}", past.outcomes));
     }
+}
+
+/// `in_dns`: the fraction of DNS answers that have each region.
+fn check_serving(site: &Site, service: Service, clients: Clients, in_dns: &Shares, verdict: &mut Verdict) {
+    let (config, id) = (&site.daemon.setup().config, site.id(service).unwrap());
+    let (snapshot, client) = (site.serving.as_ref().unwrap(), Some(network(clients).first()));
+    let served = config.regions.names().filter_map(|name| {
+        let question =
+            serving::Question { service: config.services.name(id), region: name, address: None, client };
+        let standing = snapshot.answer(&question).ok().filter(|it| it.state == serving::State::Serving)?;
+        Some((region(name), standing.share))
+    });
+    let served: Shares = served.collect();
+    let is_published = matches!(service, Service::Web | Service::Db);
+    let agrees = if is_published { are_equal(&served, in_dns) } else { served.is_empty() };
+    verdict
+        .check(Rule::Serving, agrees, || format!("{service:?} has {in_dns:?}, and pollers get {served:?}"));
+    let views =
+        |it: &serving::Snapshot| Vec::from_iter(it.services().values().map(serving::ShownService::view));
+    let (kept, fresh) = (views(snapshot), views(&serving::Snapshot::of(&site.daemon)));
+    verdict.check(Rule::Serving, kept == fresh, || format!("pollers still get {kept:?}, not {fresh:?}"));
 }
 
 fn regions(names: &[String]) -> BTreeSet<Region> {

@@ -222,8 +222,8 @@ impl Layout {
         let layers =
             if self.own_checks && !self.has_pools() { format!("layers: {{{own}}}, ") } else { String::new() };
         format!(
-            "pools: {{{pools}}}\nservices:\n  web: {{names: [web.x.test], answers: {{{answers}}}, {layers}{}}}\n  \
-             db: {{names: [db.x.test], answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
+            "pools: {{{pools}}}\nservices:\n  web: {{names: [web.x.test], publish: both, answers: {{{answers}}}, {layers}{}}}\n  \
+             db: {{names: [db.x.test], publish: both, answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
             self.web[version].text(),
             self.db_order(version),
         )

@@ -38,6 +38,8 @@ pub enum Rule {
     /// A pool gives its healthy addresses; below its minimum, those that are not drained.
     Pool,
     Dns,
+    /// The serving listeners give each region the share that it has in DNS.
+    Serving,
     View,
     Explain,
     Recording,
@@ -47,7 +49,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::AllDown,
         Self::BestGrade,
         Self::Floor,
@@ -62,6 +64,7 @@ impl Rule {
         Self::Emptied,
         Self::Pool,
         Self::Dns,
+        Self::Serving,
         Self::View,
         Self::Explain,
         Self::Recording,

@@ -10,6 +10,7 @@ use pointsman_config::{CheckKind, Layer};
 use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
 use pointsman_region::DrainTarget;
+use pointsman_report::serving::Snapshot;
 use pointsman_sim::SimulatedStore;
 use pointsman_stored::frame::Frame;
 use pointsman_stored::{Changes, SharedEvent};
@@ -32,6 +33,8 @@ pub struct Site {
     pub is_connected: bool,
     /// The recording of its answers.
     pub frames: Vec<Frame>,
+    /// What its serving listeners answer from.
+    pub serving: Option<Snapshot>,
     store: SimulatedStore,
 }
 
@@ -115,6 +118,7 @@ impl Sites {
                 loads: layout.regions.iter().map(|it| (*it, Some(load))).collect(),
                 is_connected: layout.sites == 1,
                 frames: Vec::new(),
+                serving: None,
                 store,
             }
         };
@@ -146,6 +150,8 @@ impl Sites {
     fn conclude(&mut self, at: usize) -> bool {
         let site = &mut self.all[at];
         site.daemon.conclude(self.now);
+        site.serving.take_if(|last| !last.is_current(&site.daemon));
+        site.serving.get_or_insert_with(|| Snapshot::of(&site.daemon));
         site.daemon.record_answers(self.now);
         let aftermath = site.daemon.aftermath(self.now);
         let mut has_written = aftermath.write.is_some();

@@ -6,8 +6,9 @@ use super::link::LinkState;
 use super::trio::{ADDED, EU, Trio, US, ZONE, answer, serial};
 use super::world::PATIENCE;
 use crate::common::daemon::{Daemon, binary};
-use crate::common::until;
+use crate::common::{ports, until};
 use crate::dnssec::resolvers::resolve;
+use crate::serving::{agent_check, get};
 
 pub fn lose_disk(site: &mut Daemon) {
     site.kill();
@@ -98,4 +99,31 @@ async fn an_older_copy_never_lowers_the_serial() {
     trio.edit(2, US, ADDED);
     trio.sites[2].start();
     assert!(serial(&trio.sites[2]) >= published);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_site_tells_pollers_nothing_about_a_switched_service() {
+    let Some(mut trio) = Trio::prepare() else { return };
+    let [http, agent] = [(); 2].map(|()| std::net::SocketAddr::from(([127, 0, 0, 1], ports::free())));
+    (0..3).for_each(|site| trio.edit(site, "policy:", "publish: both, policy:"));
+    trio.edit(2, "listen: {", &format!("listen: {{serving: '{http}', agent_check: '{agent}', "));
+    trio.start_all();
+    trio.order(0, "dial shop us=1");
+    lose_disk(&mut trio.sites[2]);
+    trio.links[2].set(LinkState::Cut);
+    start_unready(&mut trio.sites[2]);
+    let ask = |question: &str| {
+        let (status, body) = get(http, &format!("/v1/serving/{question}"));
+        format!("{status} {} {}", body["shared_state"].as_str().unwrap(), agent_check(agent, question))
+    };
+    assert_eq!(
+        ["shop/eu", "shop/us", "www/eu"].map(ask),
+        ["503 none ", "503 none ", "200 none up ready 100%"]
+    );
+    for (link, expected) in
+        [(LinkState::Open, "200 current up ready 100%"), (LinkState::Cut, "200 older up ready 100%")]
+    {
+        trio.links[2].set(link);
+        until(expected, PATIENCE, || ask("shop/us") == expected);
+    }
 }
