@@ -18,6 +18,7 @@ mod include;
 mod layers;
 mod listen;
 mod load;
+mod pgbouncer;
 mod policies;
 mod pools;
 mod records;
@@ -44,6 +45,7 @@ pub use environment::Environment;
 pub use global_services::declared_service;
 pub(crate) use include::INCLUDED_KEYS;
 pub use include::ReadDirectory;
+pub use pgbouncer::{PgBouncer, parse_pgbouncer};
 pub use salvage::{StateLocation, control_socket, readable_part, state_location};
 pub use sites::SiteList;
 pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
@@ -246,6 +248,9 @@ impl<'a> Binder<'a> {
         self.declare_pools(file.pools);
         self.services(file.services, &zones);
         self.warn_of_unused_pools();
+        if let Some(listen) = &file.listen {
+            self.warn_of_unused_serving(listen, sites.len());
+        }
         let global_services = file.global_services.map(|spec| self.global_services(&spec, &zones));
         self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();
@@ -643,11 +648,7 @@ mod tests {
             ("sites: [fra1]", "sites: [ams1]", "does not list `fra1`"),
             ("aaaa: [\"2001:db8::10\"]}", "aaaa: []}", ""),
             ("{a: [192.0.2.10], aaaa: [\"2001:db8::10\"]}", "{}", "gives no records"),
-            (
-                "ttl: {min: 5s, max: 60s}\n    all",
-                "ttl: {min: 90s, max: 60s}\n    all",
-                "`max` is below `min`",
-            ),
+            ("ttl: {max: 60s}\n    all", "ttl: {min: 90s, max: 60s}\n    all", "`max` is below `min`"),
             ("names: [petstore.gtm.example.com]", "names: [petstore.example.com]", "is in none of the zones"),
             ("names: [petstore.gtm.example.com]", "names: [storefront.gtm.example.com]", "already belongs"),
         ] {

@@ -14,7 +14,11 @@ use crate::policy::Policy;
 use crate::read::{Entries, Placed};
 use crate::spec;
 
-const DEFAULT_TTL: TtlBounds = TtlBounds { min: Duration::from_secs(5), max: Duration::from_secs(60) };
+const DEFAULT_TTL: TtlBounds = TtlBounds {
+    before_move: Duration::from_secs(1),
+    min: Duration::from_secs(5),
+    max: Duration::from_secs(60),
+};
 const TTL_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 pub(super) const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
@@ -24,7 +28,14 @@ impl Binder<'_> {
         for (name, service) in services.0 {
             self.validate_name(&name, "a service");
             for owner in &service.names {
-                if !zones.iter().any(|zone| owner.value.is_at_or_under(&zone.name)) {
+                let zone = zones.iter().find(|zone| owner.value.is_at_or_under(&zone.name));
+                if let Some(zone) = zone.filter(|_| !service.publish.has_dns()) {
+                    let message =
+                        format!("{} is in the zone {}, but would get no answers", owner.value, zone.name);
+                    self.diagnostics.error(&owner.place, message).help(
+                        "write `publish: both`; `publish: serving` is for names that another DNS server has",
+                    );
+                } else if zone.is_none() && service.publish.has_dns() {
                     let help = match zones {
                         [zone, ..] if owner.value.labels().eq([b"@".as_slice()]) => {
                             format!("write the apex in full: {}", zone.name.to_string().trim_end_matches('.'))
@@ -35,6 +46,9 @@ impl Binder<'_> {
                                 owner.value,
                                 zone.name.to_string().trim_end_matches('.')
                             )
+                        }
+                        _ if service.publish.has_serving() => {
+                            "add its zone under `zones:`, or write `publish: serving`".to_owned()
                         }
                         _ => "add its zone under `zones:`".to_owned(),
                     };
@@ -149,6 +163,7 @@ impl Binder<'_> {
         let steering = self.steering(&service, &steered);
         Some(Service {
             names: service.names.into_iter().map(|name| (name.value, name.place)).collect(),
+            publish: service.publish,
             policy,
             regions,
             rules,
@@ -171,7 +186,11 @@ impl Binder<'_> {
 
     pub(super) fn ttl(&mut self, ttl: Option<&Placed<spec::Ttl>>) -> TtlBounds {
         let Some(ttl) = ttl else { return DEFAULT_TTL };
-        let bounds = TtlBounds { min: ttl.value.min.0, max: ttl.value.max.0 };
+        let max = ttl.value.max.0;
+        let bounds = match ttl.value.min {
+            Some(min) => TtlBounds::between(min.0, max),
+            None => TtlBounds { min: DEFAULT_TTL.min.min(max), max, ..DEFAULT_TTL },
+        };
         let whole = |span: Duration| span.subsec_nanos() == 0;
         if bounds.min < Duration::from_secs(1) || !whole(bounds.min) || !whole(bounds.max) {
             self.diagnostics.error(&ttl.place, "a TTL is a whole number of seconds, at least 1s");

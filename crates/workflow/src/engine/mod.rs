@@ -15,12 +15,14 @@
 //! - The next actions are computed from the state, so a restart computes the same actions.
 
 mod advance;
+mod approach;
 mod databases;
 mod disarm;
 mod fold;
 mod late;
 mod observe;
 mod orders;
+mod poolers;
 mod queries;
 mod returns;
 mod terms;
@@ -40,6 +42,7 @@ use super::seen::Seen;
 use super::view::ExecutionView;
 use super::{Call, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token};
 
+pub use approach::Approach;
 pub use databases::Holder;
 pub use late::LateOutcome;
 pub use terms::{
