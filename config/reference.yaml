@@ -350,11 +350,11 @@ clusters:
                                 # empties synchronous_standby_names until a standby has caught up
       ignore_operator: false    # true moves the writer by SQL even if a Kubernetes operator seems to manage the
                                 # servers, and may undo that; default: false
-  ledger-db:
+  refunds-db:
     postgres:                   # under CloudNativePG, with one address in each region: that of the `rw` service
       across: {us-east: ["host=10.2.0.29 user=pointsman"]}
       cloudnative_pg:           # a distributed topology, whose writer moves through its objects; default: none
-        us-east: databases/ledger  # namespace and name of the Cluster in the region's `kubernetes`
+        us-east: databases/refunds  # namespace and name of the Cluster in the region's `kubernetes`
   reports-db:
     postgres:                   # an independent primary in each region: monitored, but never moved by a
                                 # workflow

@@ -53,7 +53,7 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         attempt.report.gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
     }
     let report = &attempt.report;
-if task.call.act == Act::Apply && !report.requested && report.fact.is_none() && report.demoted.is_none() {
+    if task.call.act == Act::Apply && !report.requested && report.fact.is_none() && report.demoted.is_none() {
         poolers::resume(task.net(), &task.op.poolers, task.call.token);
     }
     attempt.report.unfinished(outcome)
