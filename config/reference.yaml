@@ -348,12 +348,12 @@ clusters:
       without_synchronous_standby: ask  # if no synchronous standby can follow a new writer: ask (default)
                                 # refuses a planned move, and waits for approval in a failover · commit
                                 # empties synchronous_standby_names until a standby has caught up
-      ignore_operator: false    # true moves the writer by SQL even if a Kubernetes operator seems to manage the
-                                # servers, and may undo that; default: false
+      ignore_operator: false    # true moves the writer by SQL even if a Kubernetes operator seems to manage
+                                # the servers, and may undo that; default: false
   refunds-db:
-    postgres:                   # under CloudNativePG, with one address in each region: that of the `rw` service
+    postgres:                   # under CloudNativePG, with the address of the `rw` service in each region
       across: {us-east: ["host=10.2.0.29 user=pointsman"]}
-      cloudnative_pg:           # a distributed topology, whose writer moves through its objects; default: none
+      cloudnative_pg:           # the writer moves through the objects of this topology; default: none
         us-east: databases/refunds  # namespace and name of the Cluster in the region's `kubernetes`
   reports-db:
     postgres:                   # an independent primary in each region: monitored, but never moved by a

@@ -167,6 +167,9 @@ fn completed(example: &str) -> String {
     let given = parts(&example);
     let rest = parts(REST).into_iter().filter(|(key, _)| given.iter().all(|(other, _)| other != key));
     let mut whole: String = rest.map(|(_, text)| text).collect();
+    if example.starts_with("regions:") {
+        return whole + &example;
+    }
     whole += "regions:\n";
     for region in regions(&example) {
         let place = "location: {latitude: 50.1, longitude: 8.6}";
