@@ -84,6 +84,16 @@ fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
 }
 
 #[test]
+fn a_whole_pool_without_hints_is_signed() {
+    let Some((deployment, _nginx)) = start("pool-whole", 2, "") else { return };
+    deployment.daemon.edit("eu: {pool: web,", "eu: {pool: web} #");
+    deployment.daemon.run(&["reload"]);
+    let Some(unbound) = validator(&deployment) else { return };
+    let answer = resolve(unbound.address, SHOP, RecordType::A);
+    assert!(is_secure(&answer) && last_octets(&addresses(&answer)) == [1, 2], "{answer:?}");
+}
+
+#[test]
 fn hints_and_the_additional_section_have_the_same_subset() {
     let Some((deployment, mut nginx)) = start("pool-hints", 4, "answer_at_most: 2") else { return };
     let Some(unbound) = validator(&deployment) else { return };

@@ -382,7 +382,8 @@ impl<'a> Work<'a> {
         let regions: Vec<_> = service.answers.keys().copied().collect();
         let ttl = original_ttl(service);
         let audience = Audience::unlocated(service);
-        for region in regions.iter().filter(|region| !service.pools.contains_key(region)) {
+        let whole = PoolAddresses::default();
+        for region in regions.iter().filter(|region| whole.is_as_configured(service, **region)) {
             let answers = Answers::compile(service, &audience, &Choice::of(Pick::certain(*region), ttl));
             for (id, set) in answers.sets() {
                 let Ok(id) = u16::try_from(id.0) else { continue };
@@ -397,7 +398,7 @@ impl<'a> Work<'a> {
             }
         }
         let mut seen = BTreeSet::new();
-        for answers in likely_answers(service, &PoolAddresses::default()) {
+        for answers in likely_answers(service, &whole) {
             for (_, set) in unions(service, &answers) {
                 let Tools { union, .. } = &mut self.tools;
                 let digest = union.take(node.name(), ttl, &set);
