@@ -1,4 +1,5 @@
 //! Moves the writer between two real CloudNativePG clusters.
+#![allow(clippy::print_stderr, reason = "a failed test shows what each execution has done")]
 
 mod topology;
 
