@@ -117,6 +117,15 @@ fn each_family_needs_its_minimum() {
 }
 
 #[test]
+fn a_pool_neither_moves_nor_empties_a_service_that_a_workflow_switches() {
+    let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], at_least: 2, {CHECK}"), 1);
+    let config = config.replace("mode: answer", "mode: act");
+    let mut daemon = start(&config.replace("policy:", "switched_by: workflow, all_down: servfail, policy:"));
+    assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Fail), "{10.0.0.2}");
+    assert_eq!(find(&mut daemon, "10.0.0.2", Finding::Fail), "{10.0.0.1, 10.0.0.2}");
+}
+
+#[test]
 fn a_blind_site_keeps_its_addresses() {
     let config = text(&format!("addresses: [10.0.0.1, 10.0.0.2], {CHECK}"), 1);
     let mut daemon = start(&(config + "self_check: {anchors: [{tcp: '10.8.8.8:9'}]}\n"));
