@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::bind::Binder;
+use crate::bind::global_services::is_label;
 use crate::model::{DatabaseProvider, KubernetesObject};
 use crate::read::Placed;
 use crate::spec;
@@ -59,11 +60,9 @@ impl Binder<'_> {
 
     fn cluster_object(&mut self, region: &Placed<String>, text: &Placed<String>) -> Option<KubernetesObject> {
         // The names become part of a URL, and of commands that operators paste.
-        let is_label = |name: &str| {
-            !name.is_empty() && name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-        };
+        let is_name = |name: &str| !name.is_empty() && is_label(name);
         let Some((namespace, name)) =
-            text.value.split_once('/').filter(|(one, other)| is_label(one) && is_label(other))
+            text.value.split_once('/').filter(|(one, other)| is_name(one) && is_name(other))
         else {
             self.diagnostics
                 .error(&text.place, format!("`{}` does not name a Cluster", text.value))
