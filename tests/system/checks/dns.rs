@@ -131,7 +131,8 @@ async fn evaluates_the_answers_of_a_real_server() {
 
 /// Starts a fake server that answers each datagram with the datagrams that `answer` returns.
 async fn lying(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> (SocketAddr, JoinSet<()>) {
-    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    // Another test could listen for TCP on a port that the kernel chooses.
+    let socket = UdpSocket::bind(("127.0.0.1", ports::free_for_both())).await.unwrap();
     let address = socket.local_addr().unwrap();
     let mut task = JoinSet::new();
     task.spawn(async move {
