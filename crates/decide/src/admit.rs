@@ -5,13 +5,13 @@ use pointsman_base::{Health, Now, RegionId};
 use pointsman_config::Trigger;
 use pointsman_region::OverrideKind;
 use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
+use pointsman_routing::trigger::{objection, target_objection};
 
 use super::guard::Stages;
 use super::objection::{Objection, Obstacle};
 use super::sites::spare_sites;
 use super::situation::Situation;
 use super::text::moment;
-use super::trigger::{objection, target_objection};
 
 /// Who wants to start a workflow.
 #[derive(Clone, Copy)]

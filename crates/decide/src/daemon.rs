@@ -57,6 +57,7 @@ use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
 use serde_json::Value;
+use pointsman_routing::Refusals;
 
 use super::Event;
 use super::aliases::Aliases;
@@ -71,7 +72,6 @@ use super::oversight::Oversight;
 use super::positions::Positions;
 use super::publisher::Publisher;
 use super::recording::Recorder;
-use super::refusals::Refusals;
 use super::reply::{OrderId, Replies};
 use super::reported::ReportedFacts;
 use super::seen::Nodes;

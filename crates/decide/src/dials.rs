@@ -10,10 +10,10 @@ use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, Guard, OrderKind, command};
 use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
+use pointsman_routing::trigger::target_objection;
 
 use super::text::describe_shares;
 use super::traffic_editor::DialRefused;
-use super::trigger::target_objection;
 use crate::situation::Situation;
 use crate::traffic_editor::TrafficEditor;
 

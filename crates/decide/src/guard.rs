@@ -9,10 +9,10 @@ use pointsman_health::Verdict;
 use pointsman_order::{Guard, OrderKind, Refused, RefusedKind, command};
 use pointsman_region::{OverrideKind, UNKNOWN};
 use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
+use pointsman_routing::trigger::target_objection;
 
 use super::objection::{Objection, Obstacle};
 use super::situation::Situation;
-use super::trigger::target_objection;
 
 /// A plan, and which of its stages are still to come.
 pub(super) struct Stages<'a> {

@@ -12,6 +12,8 @@
 //! other module is a part, and never sees the daemon. Its methods take what they read and change as arguments.
 //! [`Situation`] and [`Planner`] bundle the arguments that guards and plans read. [`view`] has the types that the API serves.
 
+use pointsman_routing::trigger::TriggerState;
+
 mod access;
 mod admit;
 mod event_sources;
@@ -47,7 +49,6 @@ mod live_state;
 mod publisher;
 mod ready;
 pub mod recording;
-mod refusals;
 mod reply;
 mod remark;
 mod schedule;
@@ -59,7 +60,6 @@ pub mod steering;
 mod stored_values;
 mod switchover;
 mod text;
-mod trigger;
 mod undo;
 mod updates;
 mod vet;
@@ -99,7 +99,6 @@ pub use sites::{
 pub use situation::Situation;
 pub use storage::Storage;
 pub use text::{describe_shares, moment};
-use trigger::TriggerState;
 pub use updates::{
     Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,
     zone_text,

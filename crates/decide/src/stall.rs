@@ -10,13 +10,13 @@ use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
+use pointsman_routing::trigger::TriggerState;
 
 use super::Event;
 use super::admit::Initiator;
 use super::event::SitesEvent;
 use super::objection::{Obstacle, overriding_all};
 use super::sites::trigger_name;
-use super::trigger::TriggerState;
 use super::view::StallView;
 use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use crate::notices::Notices;

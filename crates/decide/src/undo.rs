@@ -6,11 +6,11 @@ use pointsman_base::{Expiry, Health, Now, ServiceId, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_region::Dial;
 use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
+use pointsman_routing::trigger::target_objection;
 
 use super::Event;
 use super::dials::applied;
 use super::text::describe_shares;
-use super::trigger::target_objection;
 use crate::planner::Planner;
 use crate::situation::Situation;
 use crate::traffic_editor::TrafficEditor;

@@ -12,8 +12,8 @@ use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_routing::Setup;
 use pointsman_workflow::{Receipt, Refusal};
+use pointsman_routing::trigger::TriggerState;
 
-use super::trigger::TriggerState;
 
 pub(crate) use returns::{ReturnState, ReturnStep, skip_return};
 

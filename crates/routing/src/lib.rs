@@ -1,16 +1,20 @@
 //! From probe results to the regions that each service answers with.
 //!
 //! [`Setup`] is everything that was loaded from files. [`HealthTracker`] turns samples into the health of regions.
-//! [`Traffic`] turns health and orders into choices. The crate knows neither stores nor other sites.
+//! [`Traffic`] turns health and orders into choices. [`trigger`] turns health into the moment when a workflow is due.
+//! The crate knows neither stores nor other sites.
 
 mod countdown;
 mod dial_book;
+mod refusals;
 mod sense;
 mod setup;
 mod traffic;
+pub mod trigger;
 
 pub use countdown::Countdowns;
 pub use dial_book::{DialBook, StoredDial, displaced, is_unusable, missing_regions, names_of};
+pub use refusals::Refusals;
 pub use sense::{Change, GroupState, HealthTracker, place_name};
 pub use setup::returns::return_triggers;
 pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};

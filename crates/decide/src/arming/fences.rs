@@ -7,11 +7,11 @@ use pointsman_order::{Order, Refused, RefusedKind};
 use pointsman_routing::{HealthTracker, Setup};
 use pointsman_stored::StateKey;
 use pointsman_workflow::{By, Engine, Fence, Mark, Memory, OrderVerb, Subject};
+use pointsman_routing::trigger::TriggerState;
 
 use super::{Ahead, Arming, Disarmed, Unverified};
 use crate::notices::Notices;
 use crate::storage::Storage;
-use crate::trigger::TriggerState;
 use crate::watch::Triggers;
 
 /// The command that arms role changes again, by adopting the fencing tokens of the databases.

@@ -8,6 +8,7 @@ use pointsman_config::Mode;
 use pointsman_region::UNKNOWN;
 use pointsman_stored::{Changes, Head};
 use pointsman_workflow::State;
+use pointsman_routing::trigger::TriggerState;
 
 use super::content::{read, text};
 use super::election::Candidate;
@@ -20,7 +21,6 @@ use crate::publisher::Publisher;
 use crate::situation::Situation;
 use crate::steering::{Balancer, PoolReport};
 use crate::storage::Storage;
-use crate::trigger::TriggerState;
 use crate::watch::Triggers;
 use crate::{Event, view};
 

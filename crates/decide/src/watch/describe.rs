@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, show_span};
 use pointsman_routing::Setup;
+use pointsman_routing::trigger::TriggerState;
 
 use crate::situation::Situation;
 use crate::text::moment;
-use crate::trigger::TriggerState;
 use crate::watch::{Triggers, Watch};
 
 impl Triggers {

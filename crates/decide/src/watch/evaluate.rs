@@ -6,6 +6,7 @@ use pointsman_base::{Health, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
+use pointsman_routing::trigger::{TriggerState, objection};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
@@ -16,7 +17,6 @@ use crate::objection::{Objection, Obstacle};
 use crate::planner::Planner;
 use crate::sites::trigger_name;
 use crate::situation::Situation;
-use crate::trigger::{TriggerState, objection};
 use crate::watch::Triggers;
 
 /// What will happen when a trigger's hold-down is over.

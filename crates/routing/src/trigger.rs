@@ -75,7 +75,7 @@ impl TriggerState {
     }
 
     /// Whether it waits for a region that was bad when it was first measured.
-    pub(crate) fn is_of_turn_0(&self) -> bool {
+    pub fn is_of_turn_0(&self) -> bool {
         matches!(self, Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. })
     }
 
@@ -110,7 +110,7 @@ impl TriggerState {
     }
 
     /// Blocks the start, for this reason.
-    pub(crate) fn block(&mut self, why: String) {
+    pub fn block(&mut self, why: String) {
         if let Self::Holding { occasion, since } | Self::Blocked { occasion, since, .. } = *self {
             *self = Self::Blocked { occasion, since, why };
         }
@@ -153,7 +153,7 @@ impl TriggerState {
     }
 
     /// The time from now until the hold-down is over; `None` if the trigger is not holding.
-    pub(crate) fn due_in(&self, trigger: &Trigger, now: Mono) -> Option<Duration> {
+    pub fn due_in(&self, trigger: &Trigger, now: Mono) -> Option<Duration> {
         match self {
             Self::Holding { since, .. } => Some(trigger.hold.saturating_sub(now.since(*since))),
             _ => None,
@@ -182,7 +182,7 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
 }
 
 /// Why a workflow must not start for this region, as far as the region itself is the reason.
-pub(crate) fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Option<String> {
+pub fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Option<String> {
     let known = region.known()?;
     let flipped = config.regions.name(trigger.region);
     if !known.armed {
@@ -199,7 +199,7 @@ pub(crate) fn objection(config: &Config, trigger: &Trigger, region: &RegionState
 
 /// Why nothing may be moved to a region; `None` if it may. The region must be known to serve now. A degraded region is
 /// acceptable if no healthy one is left.
-pub(crate) fn target_objection(
+pub fn target_objection(
     config: &Config,
     target: RegionId,
     eligibility: &Eligibility,
@@ -231,7 +231,7 @@ mod tests {
     use pointsman_region::{Assessment, Why};
 
     use super::*;
-    use pointsman_routing::HealthTracker;
+    use crate::HealthTracker;
 
     const SECOND: Duration = Duration::from_secs(1);
     const REGION: RegionId = RegionId(0);

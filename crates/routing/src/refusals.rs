@@ -15,7 +15,7 @@ const INTERVALS_MAX: u32 = 2;
 
 /// The current series of each server, by the name of its cluster.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
+pub struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
 
 /// Consecutive rounds in which a server refused the connection.
 #[derive(Clone, Copy, Debug)]
