@@ -79,7 +79,8 @@ listen:                         # required; addresses to listen on
 #     storefront:
 #       allow: [read, dial, run]               # required; any of: read, drain, force, release, dial, run,
 #                               # drill, approve, steer, resolve, test_readiness, override_guards, automation,
-#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade, drain_site
+#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade, drain_site,
+#                               # revoke
 #       services: [storefront]  # the services that its orders may affect; default: all
 #       regions: [eu-west, us-east]            # the regions that its orders may affect; default: all
 #       workflows: [failover]   # the workflows that it may run and steer; default: all
@@ -93,6 +94,17 @@ listen:                         # required; addresses to listen on
 #       program: deploy         # the holder, if it is not a person
 #       certificate_name: deploy.example.com   # a DNS, email or URI name in a certificate from `client_ca`
 #       roles: [storefront]
+#   sign_in_for: 8h             # how long a browser stays signed in; default: 8h; at most 7d
+#   trusted_proxies: [192.0.2.0/28]            # networks whose X-Forwarded-For and -Host count; default: none
+#   oidc:                       # single sign-on with OpenID Connect; default: off
+#     issuer: https://id.example.com/realms/staff           # required; exactly as the provider states it
+#     client_id: pointsman      # required; the name of Pointsman at the provider
+#     client_secret: {file: /etc/pointsman/oidc.secret}     # required
+#     ca: /etc/pointsman/provider-ca.pem       # PEM; the CAs of the provider; default: those of the system
+#     scopes: [profile]         # requested in addition to `openid`; default: [profile]
+#     groups_claim: groups      # the claim of the ID token that lists a user's groups; default: groups
+#     groups: {sre: [storefront]}              # required; names in `roles`, by group
+#     persons: {alice: "248289761001"}         # the subject (`sub`) of each `person`; default: none
 
 dns:                            # DNS server settings
   udp_threads: 2                # threads that answer UDP; default: one per processor; 1 to 256. Replies to

@@ -1,16 +1,18 @@
-//! `api`: creates tokens, shows a credential's permissions, and prints the OpenAPI document.
+//! `api`: creates and revokes tokens, shows a credential's permissions, and prints the OpenAPI document.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use pointsman_admin::{self as admin, NewToken, Whoami};
-use pointsman_base::legible_lines;
+use pointsman_base::{legible, legible_lines};
 use pointsman_config::Scope;
+use pointsman_decide::{AccessRecord, OrderKind, Revocable, moment};
 use serde_json::json;
 
-use super::args::{ApiCommand, Common, Output, TokenArguments};
+use super::args::{AccessArguments, ApiCommand, Common, Output, TokenArguments};
 use super::exit::{Done, Exit};
+use super::text::table;
 use super::text::{print, print_json};
 use super::{client, order};
 
@@ -18,11 +20,39 @@ pub(super) fn run(common: &Common, command: ApiCommand) -> Done {
     match command {
         ApiCommand::Token(arguments) => token(common, arguments),
         ApiCommand::Whoami => whoami(common),
+        ApiCommand::Revoke(arguments) => change_access(common, arguments, OrderKind::Revoke),
+        ApiCommand::Reinstate(arguments) => change_access(common, arguments, OrderKind::Reinstate),
+        ApiCommand::Revoked => revoked(common),
         ApiCommand::Openapi => {
             print_json(&admin::openapi());
             Ok(())
         }
     }
+}
+
+fn change_access(common: &Common, arguments: AccessArguments, order: fn(Revocable) -> OrderKind) -> Done {
+    let AccessArguments { credential, person, why } = arguments;
+    let target =
+        person.map_or_else(|| Revocable::Credential(credential.unwrap_or_default()), Revocable::Person);
+    order::give(common, why, order(target))
+}
+
+fn revoked(common: &Common) -> Done {
+    let records: Vec<AccessRecord> = client::get(common, "/v1/revocations", &[])?;
+    let row = |it: &AccessRecord| {
+        [it.target.kind(), &legible(it.target.name()), &moment(it.at), &it.owner, &it.reason]
+            .map(Into::into)
+            .into()
+    };
+    match common.output {
+        Output::Json => print_json(&records),
+        Output::Text if records.is_empty() => print("nothing is revoked\n"),
+        Output::Text => print(&table(
+            &["KIND", "NAME", "SINCE", "BY", "REASON"],
+            &Vec::from_iter(records.iter().map(row)),
+        )),
+    }
+    Ok(())
 }
 
 fn token(common: &Common, arguments: TokenArguments) -> Done {

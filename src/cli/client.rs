@@ -168,10 +168,15 @@ fn deliver(
         false => runtime.block_on(send(&socket(common)?, request, timeout)),
     };
     match answered {
-        // Only an unknown route has no explanation.
-        Ok((StatusCode::NOT_FOUND, answer)) if answer.is_empty() => Err(too_old()),
+        Ok((StatusCode::NOT_FOUND, answer)) if is_unknown_route(&answer) => Err(too_old()),
         answered => Ok(answered),
     }
+}
+
+/// Earlier releases answer an unknown route without a body.
+fn is_unknown_route(answer: &[u8]) -> bool {
+    answer.is_empty()
+        || serde_json::from_slice::<serde_json::Value>(answer).is_ok_and(|it| it["kind"] == "unknown_route")
 }
 
 pub(super) fn too_old() -> Exit {

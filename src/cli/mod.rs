@@ -91,7 +91,8 @@ pub fn run() -> ExitCode {
             dry_run,
             pointsman_decide::OrderKind::ReleaseDial { service },
         ),
-        Command::Dial { service, shares, expires, even_if, why, dry_run, .. } => {
+        Command::Dial { service, shares, expires, even_if, even_if_unapproved, why, dry_run, .. } => {
+            let even_if = pointsman_decide::EvenIf { unapproved: even_if_unapproved, ..even_if.into() };
             order::give_or_preview(&common, why, dry_run, order::dial(service, shares, expires, even_if))
         }
         Command::Automation(automation) => order::automation(&common, automation),

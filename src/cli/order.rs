@@ -25,9 +25,9 @@ pub(super) fn dial(
     service: String,
     shares: Vec<(String, u32)>,
     expires: Option<Duration>,
-    even_if: args::EvenIf,
+    even_if: EvenIf,
 ) -> OrderKind {
-    let (shares, even_if) = (shares.into_iter().collect(), even_if.into());
+    let shares = shares.into_iter().collect();
     OrderKind::Dial { service, shares, expires: expires.map(from_now), even_if }
 }
 
@@ -158,7 +158,7 @@ fn pasted(message: &str, options: &str, owner: Option<&str>) -> String {
 
 impl From<args::EvenIf> for EvenIf {
     fn from(given: args::EvenIf) -> Self {
-        Self { unfit: given.even_if_unfit, standby: given.even_if_standby, contradictory: false }
+        Self { unfit: given.even_if_unfit, standby: given.even_if_standby, ..Self::default() }
     }
 }
 

@@ -2,14 +2,11 @@
 
 use pointsman_base::listed;
 use pointsman_decide::view::Status;
-use pointsman_report::problems::{Problem, ProblemKind, Regions, Routing, problems};
+use pointsman_report::problems::{Problem, ProblemKind, Regions, Routing, Tally, merged, problems};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::status_tables::severity_paint;
 use super::text::{self, paint};
-
-/// Most drains of addresses and services that are shown one by one. Their table has all.
-const DRAINS_MAX: usize = 5;
 
 /// One line for each problem, or for each kind of which there can be many. Empty if there is no problem.
 pub(super) fn summary(
@@ -19,16 +16,24 @@ pub(super) fn summary(
 ) -> String {
     let regions = Regions::new(&status.regions);
     let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
-    let problems = problems(status, &services, executions, obligations);
+    let problems = merged(problems(status, &services, executions, obligations));
     let kinds = problems.chunk_by(|one, other| one.kind == other.kind);
-    kinds.map(|of_a_kind| lines(of_a_kind[0].kind, of_a_kind)).collect()
+    let tally = Some(Tally::of(&problems)).filter(|tally| *tally != Tally::default());
+    kinds
+        .map(|of_a_kind| lines(of_a_kind[0].kind, of_a_kind))
+        .chain(tally.map(|tally| format!("in total: {tally}\n")))
+        .collect()
 }
 
 fn lines(kind: ProblemKind, problems: &[Problem]) -> String {
     let severity = problems.iter().map(|problem| problem.severity).min();
     let line =
         |text: &str, severity| format!("{}\n", paint(text, severity_paint(severity), text::colour(false)));
-    let mut names: Vec<_> = problems.iter().filter_map(|problem| problem.about.name()).collect();
+    let mut names: Vec<_> = problems
+        .iter()
+        .flat_map(|problem| problem.members.iter().chain([problem]))
+        .filter_map(|problem| problem.about.name())
+        .collect();
     names.dedup();
     match (label(kind), severity) {
         (Some(label), Some(severity)) => line(&format!("{label}: {}", listed(&names)), severity),
@@ -36,11 +41,6 @@ fn lines(kind: ProblemKind, problems: &[Problem]) -> String {
         (None, Some(severity)) if kind == ProblemKind::Decision => {
             let waits = |id: &&str| format!("{id} waits for an operator: pointsman workflow show {id}");
             names.iter().map(|id| line(&waits(id), severity)).collect()
-        }
-        (None, Some(severity)) if kind == ProblemKind::PartDrain && problems.len() > DRAINS_MAX => {
-            line(&format!("{} drains of addresses or single services are in force", problems.len()), severity)
-                + "  pointsman address release ADDRESS --reason REASON\n"
-                + "  pointsman region release REGION --service SERVICE --reason REASON\n"
         }
         _ => {
             let with_commands = |problem: &Problem| {

@@ -10,6 +10,7 @@ use pointsman_control::HistorySource;
 use pointsman_io::Clock;
 use pointsman_report::history::{Filter, History, Kind, LIMIT_DEFAULT, LIMIT_MAX, When, precise};
 use pointsman_report::past::{PastView, Question};
+use pointsman_report::past::{Strip, StripOf};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -79,6 +80,21 @@ pub(super) async fn answer(
     }
     let question = Question { name, client: client.map(|text| parse("client", &text)).transpose()? };
     read(&shared, move |source| source.explain(&question, at)).await
+}
+
+#[derive(Deserialize)]
+pub(super) struct StripQuery {
+    region: Option<String>,
+    service: Option<String>,
+}
+
+pub(super) async fn strip(
+    State(shared): State<Shared>,
+    Query(asked): Query<StripQuery>,
+) -> Result<Json<Strip>, Problem> {
+    let of = asked.region.map(StripOf::Region).xor(asked.service.map(StripOf::Service));
+    let of = of.ok_or_else(|| Problem::Bad("name either a `region` or a `service`".to_owned()))?;
+    read(&shared, move |source| source.strip(&of, Clock.now().wall)).await
 }
 
 fn parse<T: FromStr<Err: std::fmt::Display>>(name: &str, text: &str) -> Result<T, Problem> {

@@ -11,6 +11,7 @@ mod activity;
 mod agent;
 mod answers;
 mod api;
+mod audit;
 mod history;
 mod inbound;
 mod limit;

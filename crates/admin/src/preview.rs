@@ -19,9 +19,7 @@ pub(super) async fn preview(
     }
     let forecast =
         within(handle.query(move |daemon, running| daemon.forecast_order(&request, running.now))).await?;
-    let forecast = forecast.ok_or_else(|| {
-        Problem::Bad("only drain, force, hold, release, dial, approve and decline have a preview".to_owned())
-    })?;
+    let forecast = forecast.ok_or_else(|| Problem::Bad("this kind of order has no preview".to_owned()))?;
     // With many services the comparison would delay the control loop.
     tokio::task::spawn_blocking(|| Json(forecast.into())).await.map_err(|_| Problem::Stuck)
 }

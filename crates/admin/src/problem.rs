@@ -66,6 +66,28 @@ pub(super) fn refusal(status: StatusCode, refused: &Refused) -> Response {
     problem_with(status, &refused.message, json!({"kind": refused.kind}))
 }
 
+/// The response to a path or a method that this listener does not have.
+pub(super) fn unknown_route(status: StatusCode) -> Response {
+    problem_with(
+        status,
+        "this listener has no such route; `/v1/openapi.json` lists those of `listen.api`",
+        json!({"kind": "unknown_route"}),
+    )
+}
+
+/// Turns an error that a library has written as plain text into an error response.
+pub(super) async fn in_documented_form(response: Response) -> Response {
+    let status = response.status();
+    let is_json =
+        response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"json"));
+    // `/readyz` answers 503 in plain text, which is a result.
+    if is_json || status.as_u16() < 400 || status == StatusCode::SERVICE_UNAVAILABLE {
+        return response;
+    }
+    let text = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
+    problem(status, &String::from_utf8_lossy(&text))
+}
+
 fn problem_with(status: StatusCode, detail: &str, mut body: Value) -> Response {
     body["title"] = json!(status.canonical_reason().unwrap_or("error"));
     body["status"] = json!(status.as_u16());

@@ -18,6 +18,8 @@ pub(crate) struct Route {
     pub(crate) query: Option<fn() -> Shape>,
     pub(crate) takes: Option<Content>,
     pub(crate) returns: Content,
+    /// Whether each request is logged with its result.
+    pub(crate) is_audited: bool,
     pub(crate) handler: MethodRouter<Shared>,
 }
 
@@ -47,7 +49,8 @@ pub(crate) fn post<T: 'static>(
     handler: impl Handler<T, Shared>,
     summary: &'static str,
 ) -> Route {
-    Route::new("post", path, permission, routing::post(handler), summary)
+    let is_audited = matches!(permission, Permission::Action(_) | Permission::OfOrder);
+    Route { is_audited, ..Route::new("post", path, permission, routing::post(handler), summary) }
 }
 
 impl Route {
@@ -58,12 +61,27 @@ impl Route {
         handler: MethodRouter<Shared>,
         summary: &'static str,
     ) -> Self {
-        Self { method, path, permission, summary, query: None, takes: None, returns: Content::Json, handler }
+        Self {
+            method,
+            path,
+            permission,
+            summary,
+            query: None,
+            takes: None,
+            returns: Content::Json,
+            is_audited: false,
+            handler,
+        }
     }
 
     /// Names the struct that the query is read into.
     pub(crate) fn query<T: DeserializeOwned>(self) -> Self {
         Self { query: Some(|| shape_of::<T>(|_, _| None)), ..self }
+    }
+
+    /// For a POST that changes nothing, or that logs itself.
+    pub(crate) fn unaudited(self) -> Self {
+        Self { is_audited: false, ..self }
     }
 
     pub(crate) fn takes(self, content: Content) -> Self {

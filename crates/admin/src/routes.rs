@@ -3,16 +3,21 @@
 
 use std::sync::Arc;
 
-use axum::middleware::from_fn_with_state;
+use axum::http::StatusCode;
+use axum::middleware::{from_fn_with_state, map_response};
+use axum::routing::MethodRouter;
 use axum::{Json, Router};
 use pointsman_config::Action;
 use serde_json::Value;
 
 use super::access::Permission::{self, Login, OfOrder, OwnToken, Public};
-use super::access::{self, Gate, Listener};
+use super::access::{self, Gate, Listener, sign_in};
+use super::problem::{in_documented_form, unknown_route};
 use super::route::{Content, Route, get, post};
 use super::shared::Shared;
-use super::{answers, api, history, inbound, load, openapi, operate, order, page, preview, reload, start};
+use super::{
+    answers, api, audit, history, inbound, load, openapi, operate, order, page, preview, reload, start,
+};
 
 /// Routes with this permission are also on `listen.http`, by default without a login.
 const READ: Permission = Permission::Action(Action::Read);
@@ -20,6 +25,7 @@ const EXPORT_ZONES: Permission = Permission::Action(Action::ExportZones);
 const READ_CONFIG: Permission = Permission::Action(Action::ReadConfig);
 const TEST_READINESS: Permission = Permission::Action(Action::TestReadiness);
 const RELOAD: Permission = Permission::Action(Action::Reload);
+const REVOKE: Permission = Permission::Action(Action::Revoke);
 const UPGRADE: Permission = Permission::Action(Action::Upgrade);
 
 const TEXT: Content = Content::Text("text/plain");
@@ -55,8 +61,9 @@ fn table() -> Vec<Route> {
         post("/v1/workflows/{name}/run", OwnToken, start::run, "A workflow's webhook").takes(Content::Json).returns(SAID),
 
         get("/v1/whoami", Login, access::whoami, "The caller's identity and roles").returns(Content::Schema("Whoami")),
+        get("/v1/revocations", REVOKE, access::revocations, "The revocations in force"),
         post("/v1/orders", OfOrder, order::give, "Gives an order").takes(Content::Schema("Order")).returns(SAID),
-        post("/v1/orders/preview", OfOrder, preview::preview, "Shows what an order would change").takes(Content::Schema("Order")),
+        post("/v1/orders/preview", OfOrder, preview::preview, "Shows what an order would change").unaudited().takes(Content::Schema("Order")),
         get("/v1/orders/features", Login, preview::features, "What orders support"),
         post("/v1/readiness", TEST_READINESS, operate::test_readiness, "Tests whether workflows could run").query::<operate::Test>(),
         get("/v1/zone", EXPORT_ZONES, operate::zone, "All records of a zone").query::<operate::AskedZone>(),
@@ -64,7 +71,7 @@ fn table() -> Vec<Route> {
         get("/v1/configuration", READ_CONFIG, reload::configuration, "The served configuration, with its zones"),
         get("/v1/present", READ_CONFIG, api::present, "The state that a prediction starts from"),
         post("/v1/reload", RELOAD, reload::reload, "Applies the files on the site's disk").query::<reload::Parameters>().returns(SAID),
-        post("/v1/reload/preview", RELOAD, reload::preview, "Shows what a reload would change").query::<reload::Parameters>().returns(SAID),
+        post("/v1/reload/preview", RELOAD, reload::preview, "Shows what a reload would change").unaudited().query::<reload::Parameters>().returns(SAID),
         post("/v1/reload/trial", RELOAD, reload::trial, "Reloads, and rolls back after `seconds`").query::<reload::Parameters>().returns(SAID),
         post("/v1/reload/confirm", RELOAD, reload::confirm, "Confirms a trial").query::<reload::Parameters>().returns(SAID),
         post("/v1/reload/rollback", RELOAD, reload::roll_back, "Rolls a trial back").query::<reload::Parameters>().returns(SAID),
@@ -74,26 +81,57 @@ fn table() -> Vec<Route> {
     own.into_iter().chain(page::routes()).collect()
 }
 
+/// The routes that need a gate, which the control socket does not have.
+#[rustfmt::skip]
+fn table_with_sign_in() -> Vec<Route> {
+    let own = [
+        get("/v1/sign-in", Public, sign_in::methods, "For the status page: the provider for single sign-on"),
+        post("/v1/sign-in", READ, sign_in::with_token, "For the status page: exchanges a token for a cookie").unaudited(),
+        post("/v1/sign-in/start", Public, sign_in::start, "For the status page: starts single sign-on").takes(Content::Json),
+        post("/v1/sign-in/finish", Public, sign_in::finish, "For the status page: exchanges a code for a cookie").takes(Content::Json),
+        post("/v1/sign-out", Public, sign_in::sign_out, "For the status page: ends a sign-in"),
+    ];
+    table().into_iter().chain(own).collect()
+}
+
 /// The OpenAPI document of the API listener.
 pub fn document() -> Value {
-    openapi::document(&table())
+    openapi::document(&table_with_sign_in())
 }
 
 /// The routes of a TCP listener, each behind the gate.
 pub(super) fn behind(gate: &Arc<Gate>, shared: Shared) -> Router {
-    let offered =
-        table().into_iter().filter(|route| gate.listener == Listener::Api || route.permission.is_on_http());
+    let offered = table_with_sign_in()
+        .into_iter()
+        .filter(|route| gate.listener == Listener::Api || route.permission.is_on_http());
     let router = offered.fold(Router::new(), |router, route| {
         let check = from_fn_with_state((Arc::clone(gate), route.permission), access::check);
-        router.route(route.path, route.handler.route_layer(check))
+        router.route(route.path, handler(route, &shared).route_layer(check))
     });
-    router.with_state(shared)
+    finish(router, shared)
 }
 
 /// The routes of the control socket, whose file permissions take the place of the gate.
 pub(super) fn unchecked(shared: Shared) -> Router {
-    let router =
-        table().into_iter().fold(Router::new(), |router, route| router.route(route.path, route.handler));
+    let router = table()
+        .into_iter()
+        .fold(Router::new(), |router, route| router.route(route.path, handler(route, &shared)));
     // A backup has private keys, so no permission grants it.
-    router.route("/v1/backup", axum::routing::get(operate::backup)).with_state(shared)
+    finish(router.route("/v1/backup", audited(axum::routing::get(operate::backup), &shared)), shared)
+}
+
+fn handler(route: Route, shared: &Shared) -> MethodRouter<Shared> {
+    if route.is_audited { audited(route.handler, shared) } else { route.handler }
+}
+
+fn audited(handler: MethodRouter<Shared>, shared: &Shared) -> MethodRouter<Shared> {
+    handler.route_layer(from_fn_with_state(shared.handle.clone(), audit::record))
+}
+
+fn finish(router: Router<Shared>, shared: Shared) -> Router {
+    router
+        .fallback(async || unknown_route(StatusCode::NOT_FOUND))
+        .method_not_allowed_fallback(async || unknown_route(StatusCode::METHOD_NOT_ALLOWED))
+        .layer(map_response(in_documented_form))
+        .with_state(shared)
 }

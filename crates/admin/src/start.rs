@@ -11,6 +11,8 @@ use pointsman_control::DaemonStopped;
 use pointsman_decide::{EvenIf, Order, OrderKind};
 use serde::Deserialize;
 
+use super::access::Connection;
+use super::audit::{Actor, Change};
 use super::inbound::{Refused, authorize, body};
 use super::order::carry_out;
 use super::shared::Shared;
@@ -34,8 +36,14 @@ pub(super) async fn run(
     Path(workflow): Path<String>,
     request: Request<Body>,
 ) -> Response {
+    let client = request.extensions().get::<Connection>().map(|connection| connection.address);
     match read(&shared, &workflow, request).await {
-        Ok(order) => carry_out(&shared.handle, order).await,
+        Ok(order) => {
+            let change = Change::of_order(&serde_json::json!(order));
+            Actor::new(&shared.handle, &order.owner, client)
+                .record(change, async move { carry_out(&shared.handle, order).await })
+                .await
+        }
         Err(refused) => {
             counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.label).increment(1);
             refused.into_response()

@@ -55,6 +55,16 @@ pub fn legible(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// Escapes text like [`legible`], but never shortens it.
+pub fn legible_in_full(text: &str) -> Cow<'_, str> {
+    escaped(text, |_| false)
+}
+
+/// Like [`legible_lines`], with a mark before each further line, so that none passes for a line of the text around it.
+pub fn marked_lines(text: &str) -> String {
+    legible_lines(text.trim_end_matches('\n')).replace('\n', "\n  | ")
+}
+
 /// Escapes text like [`legible`], but keeps line breaks and never shortens it.
 pub fn legible_lines(text: &str) -> Cow<'_, str> {
     escaped(text, |char| char == '\n')

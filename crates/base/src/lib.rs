@@ -24,7 +24,9 @@ pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};
 pub use health::Health;
 pub use id::{CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, PoolId, RegionId, ServiceId};
-pub use legible::{legible, legible_lines, listed, no_such, push_escaped, shortened};
+pub use legible::{
+    legible, legible_in_full, legible_lines, listed, marked_lines, no_such, push_escaped, shortened,
+};
 pub use names::nearest;
 pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};

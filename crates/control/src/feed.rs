@@ -1,8 +1,8 @@
-//! Hands snapshots to the serving listeners, so that they never wait for the control loop.
+//! Hands snapshots to the serving listeners and revocations to the API, so that neither waits for the control loop.
 
 use std::sync::Arc;
 
-use pointsman_decide::Daemon;
+use pointsman_decide::{Daemon, Revocations};
 use pointsman_report::serving::Snapshot;
 use tokio::sync::watch;
 
@@ -17,23 +17,34 @@ pub struct FeedState {
 
 /// The sending side. All clones share one state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Feed(watch::Sender<FeedState>);
+pub(super) struct Feed {
+    state: watch::Sender<FeedState>,
+    revocations: watch::Sender<Arc<Revocations>>,
+}
 
 impl Feed {
     pub(super) fn subscribe(&self) -> watch::Receiver<FeedState> {
-        self.0.subscribe()
+        self.state.subscribe()
     }
 
     pub(super) fn publish(&self, daemon: &Daemon) {
         let listen = &daemon.setup().config.listen;
-        let is_current = self.0.borrow().snapshot.as_ref().is_some_and(|last| last.is_current(daemon));
+        let is_current = self.state.borrow().snapshot.as_ref().is_some_and(|last| last.is_current(daemon));
         if !is_current && listen.serving.or(listen.agent_check).is_some() {
             let snapshot = Arc::new(Snapshot::of(daemon));
-            self.0.send_modify(|state| state.snapshot = Some(snapshot));
+            self.state.send_modify(|state| state.snapshot = Some(snapshot));
         }
     }
 
+    pub(super) fn revocations(&self) -> Arc<Revocations> {
+        Arc::clone(&self.revocations.borrow())
+    }
+
+    pub(super) fn publish_revocations(&self, daemon: &Daemon) {
+        self.revocations.send_replace(Arc::clone(daemon.storage().revocations()));
+    }
+
     pub(super) fn report_replaced(&self) {
-        self.0.send_modify(|state| state.is_replaced = true);
+        self.state.send_modify(|state| state.is_replaced = true);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_config::Config;
+use pointsman_decide::Revocations;
 use pointsman_decide::anycast::Announcement;
 use pointsman_decide::view::Unconfirmed;
 use pointsman_decide::{Compiled, Daemon, Event, Lookup, OrderRequest, Reply, ServedKeys, Setup};
@@ -210,6 +211,11 @@ impl Handle {
     /// The configuration in force. It is read without a message, so that failed logins cannot keep the loop busy.
     pub fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config.borrow())
+    }
+
+    /// The revocations in force. They are read without a message, like the configuration.
+    pub fn revocations(&self) -> Arc<Revocations> {
+        self.feed.revocations()
     }
 
     /// The advice for a BGP speaker. It is read without a message, so that a busy loop cannot withdraw the site.

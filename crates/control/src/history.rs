@@ -7,6 +7,7 @@ use pointsman_base::Timestamp;
 use pointsman_decide::{Daemon, Setup};
 use pointsman_report::history::{Entries, Entry, Filter, History, Listing};
 use pointsman_report::past::{Causes, Caveat, GapKind, PastView, Question, locate, replay};
+use pointsman_report::past::{Strip, StripOf};
 use pointsman_store::{Reach, Reader};
 
 use super::handle::Running;
@@ -91,6 +92,16 @@ impl HistorySource {
         let (answer, last_known) = if located.gap.is_none() { (answer, None) } else { (None, answer) };
         let site = self.setup.config.site.name.clone();
         Ok(PastView { site, at, recorded_from: located.recorded_from, gap: located.gap, answer, last_known })
+    }
+
+    /// The last hours of a region or a service.
+    ///
+    /// # Errors
+    /// Why the store cannot be read.
+    pub fn strip(self, of: &StripOf, now: Timestamp) -> Result<Strip, String> {
+        let (frames, ()) =
+            self.journal.frames(|heads, _| (Strip::frames(heads, now), ())).map_err(|why| why.to_string())?;
+        Strip::read(&frames, of, self.is_recording, self.unrecorded_since.unwrap_or(now))
     }
 
     fn scan(&mut self, mut take: impl FnMut(Entry)) -> Result<Reach, String> {

@@ -120,6 +120,8 @@ impl Planner<'_> {
             | OrderKind::ReleaseSite { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::Revoke(_)
+            | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty
             | OrderKind::RollWithout { .. }
             | OrderKind::ResetUpdates { .. }

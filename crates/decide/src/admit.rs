@@ -4,8 +4,8 @@
 use pointsman_base::{Health, Now, RegionId};
 use pointsman_config::Trigger;
 use pointsman_region::OverrideKind;
-use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
 use pointsman_routing::trigger::{objection, target_objection};
+use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
 
 use super::guard::Stages;
 use super::objection::{Objection, Obstacle};

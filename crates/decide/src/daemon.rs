@@ -49,6 +49,7 @@ use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_region::DrainTarget;
 use pointsman_region::{Duty, Known, Override};
+use pointsman_routing::Refusals;
 use pointsman_routing::{
     Countdowns, HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
 };
@@ -57,7 +58,6 @@ use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
 use serde_json::Value;
-use pointsman_routing::Refusals;
 
 use super::Event;
 use super::aliases::Aliases;
@@ -87,6 +87,7 @@ use crate::parked::{dials_in_force, forget_deleted, park};
 use crate::parked::{is_unknown_to, local_dials};
 use crate::planner::Planner;
 use crate::sites::SiteReporter;
+use crate::sites::stored_revocations;
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::text::owner_and_reason;
@@ -263,6 +264,7 @@ impl Daemon {
         let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
         let homes = Homes::restored(&state);
+        let revocations = Arc::new(stored_revocations(&state));
         let dials = local_dials(&state);
         let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
         let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some(), &mut events);
@@ -297,7 +299,7 @@ impl Daemon {
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,
-            storage: Storage { outbox: Outbox::default(), sites, storeless, epoch, head },
+            storage: Storage { outbox: Outbox::default(), sites, storeless, epoch, head, revocations },
             off,
             parked,
             publisher,

@@ -9,8 +9,8 @@ use pointsman_base::{Expiry, Now, RegionId, ServiceId, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, Guard, OrderKind, command};
 use pointsman_region::Dial;
-use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 use pointsman_routing::trigger::target_objection;
+use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 
 use super::text::describe_shares;
 use super::traffic_editor::DialRefused;

@@ -343,6 +343,10 @@ pub enum SitesEvent {
     ClockSkew,
     /// A failover should have started and has not.
     Stalled,
+    /// A credential or a person was revoked.
+    Revoked,
+    /// Such a revocation was lifted.
+    Reinstated,
     /// A site was drained.
     Drained,
     /// The drain of a site was released, or has expired.
@@ -452,6 +456,8 @@ impl Event {
             Self::Sites { what: SitesEvent::Waived, .. } => "site.waived",
             Self::Sites { what: SitesEvent::Drained, .. } => "site.drained",
             Self::Sites { what: SitesEvent::Released, .. } => "site.released",
+            Self::Sites { what: SitesEvent::Revoked, .. } => "api.revoked",
+            Self::Sites { what: SitesEvent::Reinstated, .. } => "api.reinstated",
             Self::Store { .. } => "store",
         }
     }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pointsman_base::{Now, ServiceId, listed};
-use pointsman_order::{Guard, Order, OrderKind, OrderRequest};
+use pointsman_order::{Guard, Order, OrderKind, OrderRequest, Refused};
 use pointsman_region::{Choice, Dial, Override, OverrideKind};
 use pointsman_routing::{Setup, Traffic};
-use pointsman_workflow::{By, Moved, Op, OrderVerb, Subject};
+use pointsman_workflow::{By, DatabaseRole, Op, OrderVerb, Plan, StageView, State, Subject};
 use serde::{Deserialize, Serialize};
 
 use super::objection::Obstacle;
+use crate::admit::Initiator;
 use crate::idempotency::Answers;
 use crate::planner::Planner;
 use crate::situation::Situation;
@@ -54,22 +55,21 @@ impl Planner<'_> {
             OrderKind::Override { .. } | OrderKind::Release { .. } => {}
             OrderKind::DrainPart { .. } | OrderKind::ReleasePart { .. } => {}
             OrderKind::Dial { .. } | OrderKind::ReleaseDial { .. } => {}
-            OrderKind::Steer { verb, .. } if verb.answers_a_question() => {}
-            OrderKind::AutomationOff { .. }
-            | OrderKind::AutomationOn
-            | OrderKind::DrainSite { .. }
+            OrderKind::Steer { .. } | OrderKind::Run { .. } => {}
+            OrderKind::AutomationOff { .. } | OrderKind::AutomationOn => {}
+            OrderKind::DrainSite { .. }
             | OrderKind::ReleaseSite { .. }
-            | OrderKind::Run { .. }
             | OrderKind::Drill { .. }
             | OrderKind::EndDrill { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::Revoke(_)
+            | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty
             | OrderKind::RollWithout { .. }
             | OrderKind::Update { .. }
             | OrderKind::ResetUpdates { .. }
-            | OrderKind::ShareKeys { .. }
-            | OrderKind::Steer { .. } => return None,
+            | OrderKind::ShareKeys { .. } => return None,
         }
         let mut forecast = Forecast {
             setup: Arc::clone(self.situation.setup),
@@ -79,7 +79,11 @@ impl Planner<'_> {
             choices: Vec::new(),
         };
         match answers.would_repeat(self.situation, request, now) {
-            Ok(false) => self.forecast_effects(order, &mut forecast, now),
+            Ok(false) => {
+                if let Err(why) = self.forecast_effects(order, &mut forecast, now) {
+                    forecast.refusal = Some(why.message);
+                }
+            }
             Ok(true) => {
                 forecast.notes.push("the order was given before with this key, so it does nothing".to_owned())
             }
@@ -88,22 +92,44 @@ impl Planner<'_> {
         Some(forecast)
     }
 
-    fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) {
-        forecast.refusal = self.situation.vet(order, now).err().map(String::from);
+    /// # Errors
+    /// No flag would help, so none is suggested.
+    fn forecast_effects(&self, order: &Order, forecast: &mut Forecast, now: Now) -> Result<(), Refused> {
+        let situation = self.situation;
+        let plan = match &order.what {
+            OrderKind::Run { workflow, activate, deactivate, parameters, .. } => {
+                Some(self.plan(workflow, activate.as_deref(), deactivate, parameters)?)
+            }
+            _ => None,
+        };
+        let objections = plan.as_ref().map_or_else(
+            || situation.against_order(&order.what, now),
+            |plan| situation.admit(plan, Initiator::Inquiry, now),
+        );
+        let check = |order: &Order| match plan {
+            Some(_) => situation.pass(&order.what, objections.clone(), &order.reason, now),
+            None => situation.vet(order, now),
+        };
         let what = Guard::ALL.into_iter().fold(order.what.clone(), OrderKind::overriding);
-        if let Err(why) = self.situation.vet(&Order { what, ..order.clone() }, now) {
-            // No flag helps, so none is suggested.
-            forecast.refusal = Some(why.message);
-            return;
-        }
-        for objection in self.situation.against(&order.what, now) {
+        check(&Order { what, ..order.clone() })?;
+        forecast.refusal = check(order).err().map(String::from);
+        for objection in objections {
             if let Obstacle::Guard(guard) = objection.kind {
-                let (flag, overridden) = (guard.flag().to_owned(), order.what.overrides(guard));
+                let (flag, overridden) =
+                    (guard.flag().to_owned(), order.with_implied_flags().overrides(guard));
                 forecast.guards.push(GuardObjection { flag, why: objection.why, overridden });
             }
         }
         let mut traffic = self.situation.traffic.clone();
-        forecast.notes = self.situation.apply_to(&mut traffic, order, now).unwrap_or_default();
+        forecast.notes = match &plan {
+            Some(plan) => situation.run_on(
+                &mut traffic,
+                plan,
+                &Vec::from_iter(plan.stages.iter().map(|it| it.name.as_str())),
+                now,
+            ),
+            None => situation.apply_to(&mut traffic, order, now).unwrap_or_default(),
+        };
         let Setup { config, audiences, .. } = &**self.situation.setup;
         let mut moved = traffic.step(config, audiences, self.situation.senses, self.situation.outside, now);
         if self.balance_copy(&mut traffic, now.mono) {
@@ -120,6 +146,7 @@ impl Planner<'_> {
         moved.picks.extend(&moved.portions);
         moved.picks.extend(&moved.addresses);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
+        Ok(())
     }
 }
 
@@ -197,51 +224,101 @@ impl Situation<'_> {
             }
             OrderKind::Dial { service, shares, .. } => self.dial_copy(traffic, service, shares, now),
             OrderKind::ReleaseDial { service } => self.dial_copy(traffic, service, &BTreeMap::new(), now),
-            OrderKind::Steer { of, verb: OrderVerb::Approve, question, .. } => {
+            OrderKind::Steer { of, verb, question, .. } => {
                 let by = By { who: order.owner.clone(), why: String::new() };
-                let approval = pointsman_workflow::Order { of: of.clone(), what: OrderVerb::Approve, by };
-                return self.finish_on(
+                let order = pointsman_workflow::Order { of: of.clone(), what: *verb, by };
+                return self.steer_on(
                     traffic,
-                    &self.engine.check_order(question.as_ref(), approval).ok()?.of,
+                    &self.engine.check_order(question.as_ref(), order).ok()?.of,
+                    *verb,
                     now,
                 );
             }
-            _ => notes.push("the execution stays paused".to_owned()),
+            OrderKind::AutomationOff { .. } => {
+                notes.push("no workflow starts or continues; answers still follow health".to_owned())
+            }
+            OrderKind::AutomationOn => {
+                notes.push("executions continue, and triggers that are due start at once".to_owned())
+            }
+            _ => {}
         }
         Some(notes)
     }
 
-    /// Applies the dials of the stages that remain after an approval. Returns the notes on it.
-    fn finish_on(&self, traffic: &mut Traffic, approved: &Subject, now: Now) -> Option<Vec<String>> {
-        let Subject::Stage { execution, .. } = approved else { return None };
-        let (plan, view) = (self.engine.plan(execution)?, self.engine.execution(&execution.0, now)?);
-        let remaining = view.stages.iter().filter(|stage| stage.ended.is_none());
-        let remaining: Vec<&str> = remaining.map(|stage| stage.name.as_str()).collect();
-        let others = self.engine.missing_approvals(approved).saturating_sub(1);
-        let mut notes =
-            Vec::from_iter((others > 0).then(|| format!("nothing changes yet: {others} more must approve")));
-        let pending = view.moves.iter().filter(|it| it.done.is_none());
-        let promotions = pending.filter_map(|it| match &it.what {
-            Moved::Database(cluster) => {
-                Some(format!("the writer of `{cluster}` moves to {}", listed(&it.to)))
+    /// Applies what an execution would do after an order. Returns the notes on it.
+    fn steer_on(
+        &self,
+        traffic: &mut Traffic,
+        of: &Subject,
+        verb: OrderVerb,
+        now: Now,
+    ) -> Option<Vec<String>> {
+        let (id, stage) = match of {
+            Subject::Stage { execution, stage } => (execution, stage.as_str()),
+            Subject::Execution(execution) => (execution, ""),
+            Subject::Obligation(_) if verb == OrderVerb::Applied => {
+                return Some(vec!["the obligation and its quarantine end without a check".to_owned()]);
             }
-            Moved::Service(_) => None,
+            Subject::Obligation(_) => return None,
+        };
+        let (plan, view) = (self.engine.plan(id)?, self.engine.execution(&id.0, now)?);
+        let others = self.engine.missing_approvals(of).saturating_sub(1);
+        let mut notes = Vec::from_iter(match verb {
+            OrderVerb::Decline => return Some(vec!["the execution stays paused".to_owned()]),
+            OrderVerb::Pause => {
+                return Some(vec!["running stages finish, and no other stage starts".to_owned()]);
+            }
+            OrderVerb::Cancel => {
+                return Some(vec!["nothing is undone, and only stages in `finally` still start".to_owned()]);
+            }
+            OrderVerb::Approve => {
+                (others > 0).then(|| format!("nothing changes yet: {others} more must approve"))
+            }
+            OrderVerb::Skip => {
+                Some(format!("stage `{stage}` is left out, and the stages that need it run anyway"))
+            }
+            OrderVerb::Applied => Some(format!("stage `{stage}` counts as done without a check")),
+            OrderVerb::NotApplied => Some(format!("stage `{stage}` runs again, even if it has taken effect")),
+            OrderVerb::Retry => Some(format!("stage `{stage}` is tried or checked again")),
+            OrderVerb::Resume => None,
         });
-        let promotions: Vec<String> = promotions.collect();
-        notes.extend_from_slice(&promotions);
-        for stage in plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str())) {
+        let is_settled = |it: &&StageView| {
+            if it.name == stage {
+                matches!(verb, OrderVerb::Skip | OrderVerb::Applied)
+            } else {
+                it.ended.is_some()
+            }
+        };
+        let remaining: Vec<&str> =
+            view.stages.iter().filter(|it| !is_settled(it)).map(|it| it.name.as_str()).collect();
+        if !remaining.is_empty() && !matches!(view.state, State::Failing | State::Cancelling) {
+            notes.extend(self.run_on(traffic, plan, &remaining, now));
+        }
+        Some(notes)
+    }
+
+    /// Applies the dials among some stages of a plan. Returns the notes on these stages.
+    fn run_on(&self, traffic: &mut Traffic, plan: &Plan, remaining: &[&str], now: Now) -> Vec<String> {
+        let stages = || plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str()));
+        let promotions = stages().filter_map(|stage| match stage.op.inner() {
+            Op::Database(op) if op.role == DatabaseRole::Writer => {
+                Some(format!("the writer of `{}` moves to {}", op.cluster, op.region))
+            }
+            _ => None,
+        });
+        let mut notes: Vec<String> = promotions.collect();
+        let promotes = !notes.is_empty();
+        for stage in stages() {
             let Op::Dial(dial) = &stage.op else { continue };
             // The flag of an approval does not override this check of the stage. Clients do follow a new writer.
-            if let Some((_, why)) =
-                self.worsens(dial).filter(|_| !dial.even_if_unfit && promotions.is_empty())
-            {
+            if let Some((_, why)) = self.worsens(dial).filter(|_| !dial.even_if_unfit && !promotes) {
                 notes.push(format!("stage `{}` will not move clients: {why}", stage.name));
-                return Some(notes);
+                return notes;
             }
             dial.services().for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
         }
-        notes.push(format!("the answers assume that these stages run and succeed: {}", listed(&remaining)));
-        Some(notes)
+        notes.push(format!("the answers assume that these stages run and succeed: {}", listed(remaining)));
+        notes
     }
 
     fn dial_copy(&self, traffic: &mut Traffic, service: &str, shares: &BTreeMap<String, u32>, now: Now) {

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
 use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
 use pointsman_health::Verdict;
+use pointsman_order::Order;
 use pointsman_order::{Guard, OrderKind, Refused, RefusedKind, command};
 use pointsman_region::{OverrideKind, UNKNOWN};
-use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
 use pointsman_routing::trigger::target_objection;
+use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
 
 use super::objection::{Objection, Obstacle};
 use super::situation::Situation;
@@ -86,7 +87,51 @@ impl Situation<'_> {
         }
     }
 
-    /// All objections to an order.
+    /// All objections to an operator's order.
+    pub(super) fn against_order(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
+        self.against(what, now).into_iter().chain(self.against_bypass(what)).collect()
+    }
+
+    /// A dial must not make a move for which an execution still needs an approval.
+    pub(super) fn against_bypass(&self, what: &OrderKind) -> Option<Objection> {
+        let OrderKind::Dial { service: name, shares, .. } = what else { return None };
+        let config = &self.setup.config;
+        let service = config.services.id(name)?;
+        let gets_clients = |region: &str| shares.get(region).is_some_and(|share| *share > 0);
+        let has_clients = |region: &str| {
+            config
+                .regions
+                .id(region)
+                .zip(self.traffic.choice(service))
+                .is_some_and(|(id, choice)| choice.has(id))
+        };
+        let gains = |region: &str| {
+            config.regions.id(region).is_some_and(|id| self.gaining(service, shares).contains(&id))
+        };
+        // `gaining` does not see clients that a location sends to the source region.
+        let (id, plan) = self.engine.unapproved_dials(name).find(|(_, plan)| {
+            gains(&plan.activate)
+                || (gets_clients(&plan.activate)
+                    && has_clients(&plan.deactivate)
+                    && !gets_clients(&plan.deactivate))
+        })?;
+        let why =
+            format!("{id} needs an approval to move {name} to {}, and this dial bypasses it", plan.activate);
+        Some(Objection::new(Obstacle::Guard(Guard::Unapproved), why))
+    }
+
+    /// Applies that guard alone, for a leader that lacks it.
+    pub(super) fn check_bypass(&self, order: &Order, now: Now) -> Result<(), Refused> {
+        self.pass(
+            &order.with_implied_flags(),
+            Vec::from_iter(self.against_bypass(&order.what)),
+            &order.reason,
+            now,
+        )
+        .map(drop)
+    }
+
+    /// The objections to what an order does to clients and databases.
     pub(super) fn against(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
         let mut objections = match what {
             OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
@@ -116,6 +161,8 @@ impl Situation<'_> {
             | OrderKind::EndDrill { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::Revoke(_)
+            | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty
             | OrderKind::RollWithout { .. }
             | OrderKind::Update { .. }

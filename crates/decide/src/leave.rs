@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, OrderKind, command};
+use pointsman_workflow::Plan;
 use pointsman_workflow::{Wish, Workflow};
 use serde::{Deserialize, Serialize};
 
@@ -134,15 +135,21 @@ impl Situation<'_> {
         let against = against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
         let against: Vec<_> = against.map(|against| against.why).collect();
         match against.is_empty() {
-            true => Ok(OrderKind::Run {
-                workflow: plan.workflow,
-                activate: Some(plan.activate),
-                deactivate: plan.deactivate,
-                parameters: Default::default(),
-                even_if: EvenIf::default(),
-            }),
+            true => Ok(run_of(plan)),
             false => Err(against.join("; ")),
         }
+    }
+
+    /// A run of a workflow out of a region, if nothing but a guard would refuse it now.
+    pub fn possible_run(&self, workflow: &Workflow, region: RegionId, now: Now) -> Option<OrderKind> {
+        let config = &self.setup.config;
+        let wish = Wish { deactivate: Some(region), activate: None };
+        let ends =
+            self.ends(workflow, wish, &|_| true).or_else(|_| workflow.ends(config, wish, &|_| true)).ok()?;
+        let plan = workflow.plan(config, ends).ok()?;
+        let is_possible =
+            self.admit(&plan, Initiator::Inquiry, now).iter().all(|it| matches!(it.kind, Obstacle::Guard(_)));
+        is_possible.then(|| run_of(plan))
     }
 
     /// A dial that moves a service out of a region: to where its other clients are, else to the first region of its
@@ -165,5 +172,15 @@ impl Situation<'_> {
             }
         }
         Err(why)
+    }
+}
+
+fn run_of(plan: Plan) -> OrderKind {
+    OrderKind::Run {
+        workflow: plan.workflow,
+        activate: Some(plan.activate),
+        deactivate: plan.deactivate,
+        parameters: Default::default(),
+        even_if: EvenIf::default(),
     }
 }

@@ -81,8 +81,8 @@ pub use live_state::{LiveState, MemberState};
 pub use planner::Planner;
 pub use pointsman_health::{LoadSample, Reading};
 pub use pointsman_order::{
-    Accepted, AcceptedKind, EvenIf, Guard, IdempotencyKey, Order, OrderKind, OrderRequest, Refused,
-    RefusedKind, Reply, command, suggested,
+    Accepted, AcceptedKind, AccessKey, AccessRecord, EvenIf, Guard, IdempotencyKey, Order, OrderKind,
+    OrderRequest, Refused, RefusedKind, Reply, Revocable, Revocations, command, suggested,
 };
 pub use pointsman_routing::{
     Absence, Change, Declared, GroupState, HealthTracker, HomeCondition, Moved, Outlook, Outside,

@@ -2,6 +2,7 @@
 #![allow(missing_docs, reason = "each variant describes its fields")]
 
 use pointsman_base::Timestamp;
+use pointsman_order::AccessRecord;
 use pointsman_workflow::Order;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,8 @@ pub enum Remark {
     Steered { order: Order },
     /// An operator has lifted a safeguard of the sites.
     Waiver { what: String, owner: String, reason: String },
+    /// This site has applied a revocation or a reinstatement.
+    Access { record: AccessRecord },
     /// A site was drained until `expires`, or its drain has ended.
     SiteDrain { site: String, expires: Option<Timestamp>, owner: Option<String>, reason: String },
 }
@@ -31,6 +34,7 @@ pub enum Remark {
 impl Remark {
     pub const RELOAD_REFUSED: &str = "history.reload_refused";
     pub const RELOAD_CONFIRMED: &str = "history.reload_confirmed";
+    pub const ACCESS: &str = "history.access";
     pub const WAIVER: &str = "history.waiver";
     pub const STEERED: &str = "history.steered";
     pub const SITE_DRAIN: &str = "history.site_drain";
@@ -40,6 +44,7 @@ impl Remark {
         match self {
             Self::ReloadRefused { .. } => Self::RELOAD_REFUSED,
             Self::ReloadConfirmed { .. } => Self::RELOAD_CONFIRMED,
+            Self::Access { .. } => Self::ACCESS,
             Self::Waiver { .. } => Self::WAIVER,
             Self::Steered { .. } => Self::STEERED,
             Self::SiteDrain { .. } => Self::SITE_DRAIN,

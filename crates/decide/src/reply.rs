@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Now;
+use pointsman_base::{Mono, Now};
 use pointsman_order::{Accepted, Refused, Reply};
 use pointsman_routing::Setup;
 use pointsman_workflow::Receipt;
@@ -22,6 +22,8 @@ pub struct OrderId(u64);
 pub(crate) enum Pending {
     /// The order is in force, and this write will hold it.
     Write(Accepted, Ticket),
+    /// Like `Write`, but the reply first waits for the other sites to apply a revocation, at most until this time.
+    Sites(Accepted, Ticket, Mono),
     /// The order is in force once the workflow engine has journaled it.
     Engine(Receipt),
     /// Another site carries out the order with this key.
@@ -51,6 +53,7 @@ pub(crate) struct Replies {
     by_receipt: BTreeMap<Receipt, Vec<Recipient>>,
     by_key: BTreeMap<String, Recipient>,
     unwritten: Vec<(Recipient, Accepted, Ticket)>,
+    unconfirmed: Vec<(Recipient, Accepted, Ticket, Mono)>,
     ready: Vec<(Recipient, Reply)>,
 }
 
@@ -64,6 +67,9 @@ impl Replies {
     pub(crate) fn add(&mut self, recipient: Recipient, pending: Pending) {
         match pending {
             Pending::Write(accepted, ticket) => self.unwritten.push((recipient, accepted, ticket)),
+            Pending::Sites(accepted, ticket, until) => {
+                self.unconfirmed.push((recipient, accepted, ticket, until))
+            }
             Pending::Engine(receipt) => self.by_receipt.entry(receipt).or_default().push(recipient),
             Pending::Leader(key) => drop(self.by_key.insert(key, recipient)),
             Pending::Nothing(reply) => self.ready.push((recipient, reply)),
@@ -106,6 +112,13 @@ impl Replies {
         storage: &mut Storage,
         now: Now,
     ) -> Vec<(OrderId, Reply)> {
+        for (recipient, accepted, ticket, until) in std::mem::take(&mut self.unconfirmed) {
+            let confirmed = storage.confirm_access(&setup.config, &accepted, until, now.mono);
+            self.add(
+                recipient,
+                confirmed.map_or(Pending::Sites(accepted, ticket, until), |it| Pending::Write(it, ticket)),
+            );
+        }
         for (recipient, accepted, ticket) in self.take_unwritten() {
             let reply = storage.reply_if_written(setup, updates, &accepted, ticket, now.mono);
             self.add(recipient, reply.map_or(Pending::Write(accepted, ticket), Pending::Nothing));

@@ -117,6 +117,11 @@ impl<'a> Situation<'a> {
         view::Automation { enabled: because.is_empty(), because }
     }
 
+    /// Whether an operator has switched automation off.
+    pub fn is_switched_off(&self) -> bool {
+        self.off.is_some()
+    }
+
     /// Whether a call is a wait that may be cancelled.
     pub fn waits_in_vain(&self, call: &Call) -> bool {
         self.engine.waits_in_vain(call)

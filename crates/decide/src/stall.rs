@@ -9,8 +9,8 @@ use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
 use pointsman_routing::trigger::TriggerState;
+use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
 
 use super::Event;
 use super::admit::Initiator;

@@ -1,9 +1,11 @@
 //! One interface to the local store and to the state that sites share. `sites` has the methods for several sites.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_config::Config;
+use pointsman_order::Revocations;
 use pointsman_routing::HealthTracker;
 use pointsman_sign::SharedKeys;
 use pointsman_stored::StateKey;
@@ -28,6 +30,8 @@ pub struct Storage {
     pub(crate) epoch: u64,
     /// The index of the newest journal record.
     pub(crate) head: u64,
+    /// The revocations that this site knows.
+    pub(crate) revocations: Arc<Revocations>,
 }
 
 impl Storage {

@@ -1,5 +1,6 @@
 //! Checks that this release can read the values of the stored state.
 
+use pointsman_order::AccessRecord;
 use pointsman_order::Off;
 use pointsman_region::{Known, Override};
 use pointsman_routing::{ServiceMemory, StoredDial};
@@ -34,6 +35,7 @@ pub(super) fn check_value(key: StateKey<'_>, text: &str, is_shared: bool) -> Res
         StateKey::Update(_) => is::<ZoneHead>(text),
         StateKey::Records(set) => read_set(set, Some(text)).map(drop).map_err(serde::de::Error::custom),
         StateKey::Zone(_) if is_shared => is::<SharedVersion>(text),
+        StateKey::Access(_) => is::<AccessRecord>(text),
         StateKey::Ahead => is::<Ahead>(text),
         StateKey::Lineage => is::<Lineage>(text),
         _ => Ok(()),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Timestamp, legible_lines};
+use pointsman_base::{Timestamp, legible_in_full};
 use pointsman_workflow::By;
 
 /// A time as shown to operators.
@@ -18,6 +18,6 @@ pub fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
 
 /// The owner and the reason of a reload, fit for terminals and logs. Each is `None` if it is empty.
 pub(crate) fn owner_and_reason(by: Option<By>) -> (Option<String>, Option<String>) {
-    let given = |text: &str| (!text.trim().is_empty()).then(|| legible_lines(text).into());
+    let given = |text: &str| (!text.trim().is_empty()).then(|| legible_in_full(text).into());
     by.map_or((None, None), |by| (given(&by.who), given(&by.why)))
 }

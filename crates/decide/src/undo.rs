@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use pointsman_base::{Expiry, Health, Now, ServiceId, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_region::Dial;
-use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
 use pointsman_routing::trigger::target_objection;
+use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
 
 use super::Event;
 use super::dials::applied;

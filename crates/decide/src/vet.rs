@@ -18,7 +18,9 @@ impl Situation<'_> {
     /// Why the order is refused, and what would be accepted.
     pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, Refused> {
         let view = *self;
-        let pass = || view.pass(&order.what, view.against(&order.what, now), &order.reason, now);
+        let pass = || {
+            view.pass(&order.with_implied_flags(), view.against_order(&order.what, now), &order.reason, now)
+        };
         match &order.what {
             OrderKind::Override { region, kind, expires, .. } => {
                 let id = view.region(region)?;
@@ -95,8 +97,11 @@ impl Situation<'_> {
                     self.engine.check_order(None, pointsman_workflow::Order { of, what: *verb, by });
                 Ok(checked?.by.why)
             }
-            OrderKind::AutomationOff { .. }
-            | OrderKind::AutomationOn
+            OrderKind::AutomationOff { expires } => expiry(*expires, now).and_then(|()| pass()),
+            OrderKind::AutomationOn if self.off.is_none() => {
+                Err(RefusedKind::Conflict.because("automation is on already"))
+            }
+            OrderKind::AutomationOn
             | OrderKind::DrainSite { .. }
             | OrderKind::ReleaseSite { .. }
             | OrderKind::Run { .. }
@@ -104,6 +109,8 @@ impl Situation<'_> {
             | OrderKind::EndDrill { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
+            | OrderKind::Revoke(_)
+            | OrderKind::Reinstate(_)
             | OrderKind::StartEmpty
             | OrderKind::RollWithout { .. }
             | OrderKind::Update { .. }

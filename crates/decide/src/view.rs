@@ -66,6 +66,12 @@ pub struct Status {
     /// The first services that a changed policy has not moved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub staying_services: Vec<StayingService>,
+    /// The services that health does not move out of an unfit region, and what will.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stranded: Vec<Stranded>,
+    /// Regions that are healthy again, and that some service uses only after `region release`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaiting_release: Vec<String>,
     /// The reload that is rolled back unless it is confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_reload: Option<Unconfirmed>,
@@ -596,4 +602,17 @@ pub struct StallView {
     pub why: String,
     /// The command that overrides the cause.
     pub command: String,
+}
+
+/// Services in one unfit region that have the same outlook.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Stranded {
+    /// The region.
+    pub region: String,
+    /// The services.
+    pub services: Vec<String>,
+    /// Whether a failover is coming, and when.
+    pub outlook: String,
+    /// Commands that move the first of these services; empty if a workflow is under way, or if guards would refuse them.
+    pub commands: Vec<String>,
 }

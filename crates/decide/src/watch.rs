@@ -11,9 +11,8 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_routing::Setup;
-use pointsman_workflow::{Receipt, Refusal};
 use pointsman_routing::trigger::TriggerState;
-
+use pointsman_workflow::{Receipt, Refusal};
 
 pub(crate) use returns::{ReturnState, ReturnStep, skip_return};
 

@@ -94,7 +94,7 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
 }
 
 /// The access to the API that `old` grants and `new` does not.
-fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
+pub fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
     let mut revoked = Vec::new();
     if new.http_requires_login && !old.http_requires_login {
         revoked.push("reading from `listen.http` without a login".to_owned());
@@ -111,18 +111,41 @@ fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
         if after.expires.is_some_and(|after| before.expires.is_none_or(|before| before > after)) {
             revoked.push(format!("the later expiry of the API credential {name}"));
         }
-        for role in old.roles_of(before) {
-            let covers = |other: &&ApiRole| {
-                other.services.covers(&role.services)
-                    && other.regions.covers(&role.regions)
-                    && other.workflows.covers(&role.workflows)
-            };
-            let is_kept = |action| new.roles_of(after).filter(covers).any(|other| other.has(action));
-            let lost = role.allow.iter().filter(|action| !is_kept(**action));
-            revoked.extend(lost.map(|action| format!("the permission `{}` of {name}", action.as_str())));
+        revoked.extend(lost_permissions(name, (old, &before.roles), (new, &after.roles)));
+    }
+    if let Some(before) = &old.oidc {
+        let after = new.oidc.as_ref().filter(|after| after.has_same_users(before));
+        for (group, roles) in &before.groups {
+            let name = format!("the group {group}");
+            match after.and_then(|after| after.groups.get(group)) {
+                Some(kept) => revoked.extend(lost_permissions(&name, (old, roles), (new, kept))),
+                None => revoked.push(format!("single sign-on for {name}")),
+            }
         }
     }
     revoked
+}
+
+/// What the first roles allow and the second ones do not.
+fn lost_permissions(
+    holder: &str,
+    (old, before): (&Api, &BTreeSet<String>),
+    (new, after): (&Api, &BTreeSet<String>),
+) -> Vec<String> {
+    let mut lost = Vec::new();
+    for role in before.iter().filter_map(|name| old.roles.get(name)) {
+        let covers = |other: &&ApiRole| {
+            other.services.covers(&role.services)
+                && other.regions.covers(&role.regions)
+                && other.workflows.covers(&role.workflows)
+        };
+        let is_kept = |action| {
+            after.iter().filter_map(|name| new.roles.get(name)).filter(covers).any(|other| other.has(action))
+        };
+        let actions = role.allow.iter().filter(|action| !is_kept(**action));
+        lost.extend(actions.map(|action| format!("the permission `{}` of {holder}", action.as_str())));
+    }
+    lost
 }
 
 fn signing(config: &Config) -> BTreeSet<(String, String)> {

@@ -26,7 +26,7 @@ pub use answers::AnswerChange;
 pub use clients::Clients;
 pub use dials::{DialChange, dial_changes};
 pub use hazard::{Change, ConfigChange, Hazard, HazardKind, OldZone, ZoneChange, hazards};
-pub use irreversible::irreversible;
+pub use irreversible::{irreversible, revoked_access};
 pub use preview::Preview;
 pub use records::RecordChange;
 pub use report::Diff;

@@ -12,7 +12,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use pointsman_base::legible_lines;
+use pointsman_base::marked_lines;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
@@ -57,7 +57,7 @@ impl Ended {
                 description.push_str(&format!("; {name}: {output}"));
             }
         }
-        legible_lines(&description).into_owned()
+        marked_lines(&description)
     }
 }
 

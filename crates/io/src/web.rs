@@ -83,7 +83,7 @@ pub async fn send_trusting(
     let place = place(&request.url);
     let secrets = request.headers.values().filter(|value| value.is_sensitive());
     let secrets = secrets.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes()))).collect();
-    let client = client(net, &request, ca, deadline).await.map_err(NoAnswer::NotSent)?;
+    let client = client(net, &request.method, &request.url, ca, deadline).await.map_err(NoAnswer::NotSent)?;
     let mut building = client.request(request.method, request.url).headers(request.headers);
     if let Some(body) = request.body {
         building = building.body(body);
@@ -114,14 +114,18 @@ pub async fn send_trusting(
 }
 
 /// A client for one request.
-async fn client(
+///
+/// # Errors
+/// The CA certificates cannot be read.
+pub async fn client(
     net: &Net,
-    request: &Request,
+    method: &Method,
+    url: &Url,
     ca: Option<&Path>,
     deadline: Deadline,
 ) -> Result<Client, Failure> {
     // Redirects stay on the same host, and with the same scheme.
-    let trust = match request.url.scheme() {
+    let trust = match url.scheme() {
         "https" if ca.is_some() => Some(net.trust(&TrustFiles::ca(ca), deadline).await?),
         "https" => net.trust(&TrustFiles::default(), deadline).await.ok(),
         _ => None,
@@ -131,7 +135,7 @@ async fn client(
         // On a machine without CA certificates `https://` fails with an unknown issuer.
         None => bare_tls()?,
     };
-    let safe = request.method.is_safe();
+    let safe = method.is_safe();
     let plain = [(ACCEPT_ENCODING, HeaderValue::from_static(http::ENCODING))];
     Client::builder()
         .user_agent(http::AGENT)

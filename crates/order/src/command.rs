@@ -37,6 +37,8 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
             format!("site drain {} --expires {}", q(site), span(*expires, now))
         }
         OrderKind::ReleaseSite { site } => format!("site release {}", q(site)),
+        OrderKind::Revoke(target) => format!("api revoke --{} {}", target.kind(), q(target.name())),
+        OrderKind::Reinstate(target) => format!("api reinstate --{} {}", target.kind(), q(target.name())),
         OrderKind::Adopt => "store adopt".to_owned(),
         OrderKind::AdoptCopy { site } => format!("store adopt --from {}", q(site)),
         OrderKind::StartEmpty => "store start-empty".to_owned(),
@@ -118,7 +120,7 @@ mod tests {
 
     #[test]
     fn an_order_is_shown_as_it_is_typed() {
-        let even_if = EvenIf { unfit: true, standby: true, contradictory: true };
+        let even_if = EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false };
         let run = |activate: Option<&str>| OrderKind::Run {
             workflow: "failover".into(),
             activate: activate.map(str::to_owned),

@@ -7,10 +7,12 @@ use pointsman_base::{Expiry, Timestamp};
 use pointsman_region::DrainTarget;
 use pointsman_region::OverrideKind;
 use pointsman_sign::SharedKeys;
+use pointsman_workflow::Identity;
 use pointsman_workflow::{ExecutionId, ObligationId, OrderVerb, QuestionId, Subject};
 use serde::{Deserialize, Serialize};
 
 use super::reply::{Refused, RefusedKind};
+use crate::revocation::Revocable;
 
 /// An order, with the operator who gives it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -24,6 +26,15 @@ pub struct Order {
 }
 
 impl Order {
+    /// What the order does, with the flags that its owner need not give. Users of the control socket may override every
+    /// guard, and their scripts from earlier releases lack the flag for a dial that bypasses an approval.
+    pub fn with_implied_flags(&self) -> OrderKind {
+        match Identity::parse(&self.owner).has_credential() {
+            true => self.what.clone(),
+            false => self.what.clone().overriding(Guard::Unapproved),
+        }
+    }
+
     /// Refuses an order without an owner or a reason.
     pub fn check_signed(&self) -> Result<(), Refused> {
         match self.reason.trim().is_empty() || self.owner.trim().is_empty() {
@@ -206,6 +217,10 @@ pub enum OrderKind {
         /// The keys, encrypted.
         keys: SharedKeys,
     },
+    /// Ends access to the API, whatever the configuration says.
+    Revoke(Revocable),
+    /// Lifts the revocations of a credential or person that this site knows.
+    Reinstate(Revocable),
     /// Steers an execution, a stage of it, or an obligation.
     Steer {
         /// What is steered.
@@ -236,6 +251,9 @@ pub struct EvenIf {
     /// Accept that names which are fixed in the workflow's file contradict the direction of the move.
     #[serde(rename = "even_if_contradictory", skip_serializing_if = "std::ops::Not::not")]
     pub contradictory: bool,
+    /// Accept that a dial makes a move for which an execution still needs an approval.
+    #[serde(rename = "even_if_unapproved", skip_serializing_if = "std::ops::Not::not")]
+    pub unapproved: bool,
 }
 
 /// A guard that an order can override.
@@ -253,12 +271,21 @@ pub enum Guard {
     Overloaded,
     /// Some site stays announced.
     Last,
+    /// A dial does not bypass an approval.
+    Unapproved,
 }
 
 impl Guard {
     /// All guards.
-    pub const ALL: [Self; 6] =
-        [Self::Empty, Self::Unfit, Self::Standby, Self::Contradictory, Self::Overloaded, Self::Last];
+    pub const ALL: [Self; 7] = [
+        Self::Empty,
+        Self::Unfit,
+        Self::Standby,
+        Self::Contradictory,
+        Self::Overloaded,
+        Self::Last,
+        Self::Unapproved,
+    ];
 
     /// The command-line flag that overrides it.
     pub fn flag(self) -> &'static str {
@@ -269,6 +296,7 @@ impl Guard {
             Self::Contradictory => "--even-if-contradictory",
             Self::Overloaded => "--even-if-overloaded",
             Self::Last => "--even-if-last",
+            Self::Unapproved => "--even-if-unapproved",
         }
     }
 }
@@ -287,6 +315,11 @@ impl OrderKind {
     /// Whether the order approves or declines without naming the question, and so answers whatever is asked by then.
     pub fn lacks_question(&self) -> bool {
         matches!(self, Self::Steer { verb, question: None, .. } if verb.answers_a_question())
+    }
+
+    /// Whether the order revokes or reinstates. Each site carries these out itself, and needs no leader for them.
+    pub fn is_about_access(&self) -> bool {
+        matches!(self, Self::Revoke(_) | Self::Reinstate(_))
     }
 
     /// Whether the order overrides a guard.
@@ -310,13 +343,14 @@ impl OrderKind {
                 Some(even_if_empty)
             }
             (Self::DrainSite { even_if_last, .. }, Guard::Last) => Some(even_if_last),
+            (Self::Dial { even_if, .. }, Guard::Unapproved) => Some(&mut even_if.unapproved),
             (
                 Self::Override { even_if_overloaded, .. } | Self::Drill { even_if_overloaded, .. },
                 Guard::Overloaded,
             ) => Some(even_if_overloaded),
             (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
                 match guard {
-                    Guard::Empty | Guard::Overloaded | Guard::Last => None,
+                    Guard::Empty | Guard::Overloaded | Guard::Last | Guard::Unapproved => None,
                     Guard::Unfit => Some(&mut even_if.unfit),
                     Guard::Standby => Some(&mut even_if.standby),
                     Guard::Contradictory => Some(&mut even_if.contradictory),

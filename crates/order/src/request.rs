@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use pointsman_base::{Timestamp, legible_lines};
+use pointsman_base::{Timestamp, legible_in_full};
 use serde::{Deserialize, Serialize};
 
 use super::{Order, OrderKind};
@@ -29,8 +29,8 @@ impl OrderRequest {
     /// The request with an owner and a reason that are safe to show in terminals, logs and notifications.
     pub fn legible(&self) -> Self {
         let mut request = self.clone();
-        request.order.owner = legible_lines(&self.order.owner).into();
-        request.order.reason = legible_lines(&self.order.reason).into();
+        request.order.owner = legible_in_full(&self.order.owner).into();
+        request.order.reason = legible_in_full(&self.order.reason).into();
         request
     }
 }
@@ -81,6 +81,8 @@ impl OrderKind {
         match self {
             Self::Adopt
             | Self::AdoptCopy { .. }
+            | Self::Revoke(_)
+            | Self::Reinstate(_)
             | Self::StartEmpty
             | Self::Update { .. }
             | Self::ResetUpdates { .. }

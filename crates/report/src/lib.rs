@@ -12,6 +12,7 @@ mod execution;
 mod live_state;
 mod pools;
 mod status;
+mod stranded;
 mod views;
 pub mod history;
 pub mod past;

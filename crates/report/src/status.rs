@@ -9,6 +9,7 @@ use pointsman_update::Format;
 use pointsman_wire::{Name, ShowName};
 use pointsman_workflow::ObligationView;
 
+use crate::stranded::{awaiting_release, stranded};
 use crate::{pools, views};
 
 /// The whole state of the daemon at this moment.
@@ -64,6 +65,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         state_new_since: daemon.arming().new_since(),
         refused_reloads: daemon.reported().refused_reloads().collect(),
         staying_services: daemon.homes().views(daemon.situation(), now),
+        stranded: stranded(daemon, now),
+        awaiting_release: awaiting_release(daemon, &regions),
         unconfirmed_reload: daemon.reported().unconfirmed().cloned(),
         database_alerts: daemon.planner().database_alerts(now),
         protection: daemon.oversight().protection(),

@@ -199,11 +199,7 @@ pub fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Op
 
 /// Why nothing may be moved to a region; `None` if it may. The region must be known to serve now. A degraded region is
 /// acceptable if no healthy one is left.
-pub fn target_objection(
-    config: &Config,
-    target: RegionId,
-    eligibility: &Eligibility,
-) -> Option<String> {
+pub fn target_objection(config: &Config, target: RegionId, eligibility: &Eligibility) -> Option<String> {
     if !eligibility.held
         && (eligibility.fully_fit()
             || (eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some()))

@@ -48,6 +48,8 @@ pub enum StateKey<'a> {
     Keys(&'a str),
     /// Why key rollovers do not wait for a site.
     Exempt(&'a str),
+    /// A revocation or a reinstatement, by its ID.
+    Access(&'a str),
     /// Why role changes are disarmed.
     Disarmed,
     /// How far fencing tokens are above the store's own epoch.
@@ -84,6 +86,7 @@ impl<'a> StateKey<'a> {
             Some(("records", set)) => Self::Records(set),
             Some(("zone", name)) => Self::Zone(name),
             Some(("keys", name)) => Self::Keys(name),
+            Some(("access", id)) => Self::Access(id),
             Some(("exempt", name)) => Self::Exempt(name),
             Some(("store", "disarmed")) => Self::Disarmed,
             Some(("store", "ahead")) => Self::Ahead,
@@ -129,6 +132,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Zone(name) => ("zone/", name),
             Self::Keys(name) => ("keys/", name),
             Self::Exempt(name) => ("exempt/", name),
+            Self::Access(id) => ("access/", id),
             Self::Disarmed => ("store/", "disarmed"),
             Self::Ahead => ("store/", "ahead"),
             Self::Lineage => ("store/", "lineage"),

@@ -2,6 +2,11 @@
 
 use std::fmt;
 
+use pointsman_base::percent_encoded;
+
+/// No configured credential has a colon in its name.
+const SSO: &str = "sso:";
+
 /// Who gives an order, and how that is known.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Identity {
@@ -26,11 +31,23 @@ pub enum Identity {
         /// Name of the credential. It must not contain parentheses.
         credential: String,
     },
+    /// A user of single sign-on whom the configuration links to no person: `NAME (unlinked, C)`.
+    Unlinked {
+        /// What the user is called at the provider. Users may choose it, so it is only shown.
+        name: String,
+        /// See [`Identity::sso_credential`].
+        credential: String,
+    },
     /// Only a name, such as `pointsman`, `webhook` or the name of a TSIG key.
     Named(String),
 }
 
 impl Identity {
+    /// The name of the credential of a provider's subject.
+    pub fn sso_credential(subject: &str) -> String {
+        format!("{SSO}{}", percent_encoded(subject, b"@"))
+    }
+
     /// Reads a stored owner. Only the last parenthesis counts: the daemon appends it, so a name cannot imitate it.
     pub fn parse(owner: &str) -> Self {
         let known =
@@ -41,6 +58,9 @@ impl Identity {
                 }
                 if let Some(credential) = proof.strip_prefix("credential ") {
                     return Some(Self::Person { name, credential: credential.to_owned() });
+                }
+                if let Some(credential) = proof.strip_prefix("unlinked, ") {
+                    return Some(Self::Unlinked { name, credential: credential.to_owned() });
                 }
                 Some(Self::Program {
                     name,
@@ -56,21 +76,50 @@ impl Identity {
             Self::Local { name, .. }
             | Self::Person { name, .. }
             | Self::Program { name, .. }
+            | Self::Unlinked { name, .. }
             | Self::Named(name) => name,
         }
     }
 
-    /// Whether a credential has proved the name.
+    /// Whether the order has come through the API.
     pub fn has_credential(&self) -> bool {
-        matches!(self, Self::Person { .. } | Self::Program { .. })
+        self.credential().is_some()
+    }
+
+    fn credential(&self) -> Option<&str> {
+        match self {
+            Self::Person { credential, .. }
+            | Self::Program { credential, .. }
+            | Self::Unlinked { credential, .. } => Some(credential),
+            Self::Local { .. } | Self::Named(_) => None,
+        }
+    }
+
+    fn sso(&self) -> Option<&str> {
+        self.credential().filter(|credential| credential.starts_with(SSO))
+    }
+
+    /// Why this identity cannot add its approval to these, where several persons must approve.
+    pub fn objection_to_approving(&self, approvers: &[Self]) -> Option<NotAnotherPerson> {
+        let may_be_same =
+            |one: &Self, other: &Self| matches!(one, Self::Unlinked { .. }) && other.sso().is_none();
+        if approvers.iter().any(|other| may_be_same(self, other) || may_be_same(other, self)) {
+            Some(NotAnotherPerson::Unproven)
+        } else if approvers.iter().any(|other| self.is_same_person(other)) {
+            Some(NotAnotherPerson::Same)
+        } else {
+            matches!(self, Self::Program { .. }).then_some(NotAnotherPerson::Program)
+        }
     }
 
     /// Whether two approvals must count as one.
     ///
     /// Users of the control socket can claim any name, so between them the uid counts. Root is trusted to give orders
     /// on behalf of others, as with sudo. A credential has no uid, so it is compared by name.
-    pub fn is_same_person(&self, other: &Self) -> bool {
+    fn is_same_person(&self, other: &Self) -> bool {
         match (self, other) {
+            _ if self.sso().is_some() && self.sso() == other.sso() => true,
+            (Self::Unlinked { .. }, _) | (_, Self::Unlinked { .. }) => false,
             _ if self.has_credential() || other.has_credential() => {
                 self.name().trim().to_lowercase() == other.name().trim().to_lowercase()
             }
@@ -78,6 +127,17 @@ impl Identity {
             _ => self == other,
         }
     }
+}
+
+/// Why an approval does not count as that of one more person.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NotAnotherPerson {
+    /// The person has approved already.
+    Same,
+    /// An unlinked user of single sign-on may also hold a token, a certificate or a local account.
+    Unproven,
+    /// A program is no person.
+    Program,
 }
 
 /// What tells two approvals in a journal apart: the user ID unless it is root's, and otherwise the whole text. All
@@ -95,6 +155,7 @@ impl fmt::Display for Identity {
             Self::Local { name, uid } => write!(f, "{name} (uid {uid})"),
             Self::Person { name, credential } => write!(f, "{name} (credential {credential})"),
             Self::Program { name, credential } => write!(f, "{name} (program, credential {credential})"),
+            Self::Unlinked { name, credential } => write!(f, "{name} (unlinked, {credential})"),
             Self::Named(name) => f.write_str(name),
         }
     }
@@ -120,6 +181,24 @@ mod tests {
         ] {
             assert_eq!(Identity::parse(text), identity);
             assert_eq!(identity.to_string(), text);
+        }
+    }
+
+    #[test]
+    fn an_unlinked_sign_in_pairs_only_with_another_subject() {
+        use NotAnotherPerson::{Same, Unproven};
+        let unlinked = Identity::parse("alice (unlinked, sso:1)");
+        for (other, objection) in [
+            ("alice (unlinked, sso:2)", None),
+            ("alice (credential sso:2)", None),
+            ("renamed (unlinked, sso:1)", Some(Same)),
+            ("bob (credential sso:1)", Some(Same)),
+            ("bob (credential laptop)", Some(Unproven)),
+            ("bob (uid 1000)", Some(Unproven)),
+        ] {
+            let pair = [unlinked.clone(), Identity::parse(other)];
+            assert_eq!(pair[0].objection_to_approving(&pair[1..]), objection, "{other}");
+            assert_eq!(pair[1].objection_to_approving(&pair[..1]), objection, "{other}");
         }
     }
 

@@ -82,7 +82,7 @@ pub use fence::{Fence, Memory};
 pub use file::{parse, schema};
 pub use hazard::{Approval, Hazard, text::with_phrases};
 pub use headline::headline;
-pub use identity::Identity;
+pub use identity::{Identity, NotAnotherPerson};
 pub use loss::CountedLoss;
 pub use model::{Form, Jitter, OnFailure, RetryPolicy, Stage, StagePolicy, Target, Workflow};
 pub use moves::{Move, Moved, Promotion};

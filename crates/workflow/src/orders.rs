@@ -4,6 +4,7 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::cause::{By, OrderVerb};
 use super::execution::{Ending, Execution, Hold};
+use super::identity::NotAnotherPerson;
 use super::identity::approver_key;
 use super::record::{Order, Subject};
 use super::stage::{Illegal, Phase, Settled, Stage};
@@ -184,24 +185,29 @@ impl Stage {
     /// Refuses an order with which one person would bypass an approval that needs several persons.
     pub fn check_enough_approvers(&self, what: OrderVerb, by: &By) -> Result<(), String> {
         let name = &self.plan.name;
-        match what {
-            OrderVerb::Approve if self.has_approved(by) => {
-                Err(format!("{} has approved `{name}` already: somebody else has to", by.who))
+        let Some(approvers) = self.joint_approvers() else { return Ok(()) };
+        Err(match (what, by.identity().objection_to_approving(&approvers)) {
+            (OrderVerb::Approve, Some(NotAnotherPerson::Same)) => {
+                format!("{} has approved `{name}` already: somebody else has to", by.who)
             }
-            OrderVerb::Approve
-                if self.needs_several_approvers() && matches!(by.identity(), Identity::Program { .. }) =>
-            {
-                Err(format!("`{name}` needs the approval of several persons, and {} is not a person", by.who))
+            (OrderVerb::Approve, Some(NotAnotherPerson::Program)) => {
+                format!("`{name}` needs the approval of several persons, and {} is not a person", by.who)
             }
-            OrderVerb::Skip if self.needs_several_approvers() => {
-                Err(format!("`{name}` needs the approval of several persons, so one person cannot skip it"))
+            (OrderVerb::Approve, Some(NotAnotherPerson::Unproven)) => format!(
+                "{} may have approved `{name}` already, because one approver is not linked in `api.oidc.persons`. \
+                 Either all approve with single sign-on, or decline and approve again without that approver",
+                by.who
+            ),
+            (OrderVerb::Skip, _) => {
+                format!("`{name}` needs the approval of several persons, so one person cannot skip it")
             }
-            _ => Ok(()),
-        }
+            _ => return Ok(()),
+        })
     }
 
-    fn has_approved(&self, by: &By) -> bool {
-        self.approvers.iter().any(|approver| approver.identity().is_same_person(&by.identity()))
+    /// Who has approved so far; `None` unless several persons have to.
+    pub fn joint_approvers(&self) -> Option<Vec<Identity>> {
+        self.needs_several_approvers().then(|| self.approvers.iter().map(By::identity).collect())
     }
 
     /// Whether the stage is an approval that needs more than one person.
@@ -212,7 +218,7 @@ impl Stage {
     /// Notes an approval, and returns whether more persons have to approve.
     fn needs_more(&mut self, by: &By) -> bool {
         let Op::Approval(approval) = &self.plan.op else { return false };
-        // Replay must count as the release that wrote the journal did. `has_approved` is stricter, and guards new orders.
+        // Replay must count as the release that wrote the journal did. New orders pass a stricter check.
         if !self.approvers.iter().any(|approver| approver_key(&approver.who) == approver_key(&by.who)) {
             self.approvers.push(by.clone());
         }
@@ -229,6 +235,11 @@ impl Stage {
     /// Applies an operator's order.
     pub fn order(&mut self, what: OrderVerb, by: &By, at: Timestamp, now: Mono) -> Result<(), Illegal> {
         self.may(what).map_err(Illegal)?;
+        match what {
+            OrderVerb::Approve => self.approved_by.push(by.who.clone()),
+            _ if matches!(self.phase, Phase::Asking { .. }) => self.approved_by.clear(),
+            _ => {}
+        }
         if what == OrderVerb::Approve && self.needs_more(by) {
             return Ok(());
         }

@@ -176,6 +176,9 @@ impl Execution {
                 .describe_ttl_wait(stage, now.map(|now| now.mono))
                 .unwrap_or_else(|| stage.description.clone()),
             waits_for,
+            needs: stage.plan.needs.iter().map(|need| self.stages[*need].plan.name.clone()).collect(),
+            approved_by: stage.approved_by.clone(),
+            runs_last: stage.part != Part::Main,
             began: stage.began,
             ended: stage.ended,
             next,

@@ -104,6 +104,8 @@ pub(super) struct Stage {
     pub approved: bool,
     /// Who has approved it so far, where several persons have to.
     pub approvers: Vec<By>,
+    /// Who has approved its newest question, also after it has enough approvals.
+    pub approved_by: Vec<String>,
     /// Whether an operator has declined any of its questions.
     pub was_declined: bool,
     /// The agent's last question.
@@ -160,6 +162,7 @@ impl Stage {
             inconclusive_checks: 0,
             approved: false,
             approvers: Vec::new(),
+            approved_by: Vec::new(),
             was_declined: false,
             asked: String::new(),
             questions: 0,
@@ -451,6 +454,7 @@ impl Stage {
             Then::Ask => {
                 self.questions += 1;
                 self.approvers.clear();
+                self.approved_by.clear();
                 self.asked.clone_from(&self.description);
                 self.hazards = match &answer.outcome {
                     Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),

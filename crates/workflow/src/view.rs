@@ -12,6 +12,7 @@ use super::cause::{Cause, OrderVerb};
 use super::moves::Move;
 use super::seen::moment;
 use super::{CountedLoss, Drill, ExecutionId, Hazard};
+use crate::Subject;
 
 /// Identifies a question. A stage gets a new ID each time it asks, and when an operator declines.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -235,6 +236,15 @@ pub struct StageView {
     /// Stages that must be settled before it begins, and are not yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<String>,
+    /// All stages that must be settled before it begins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<String>,
+    /// Who has approved its newest question.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approved_by: Vec<String>,
+    /// It undoes another stage or is in `finally`, and so runs after the main stages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_last: bool,
     /// When its first call was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<Timestamp>,
@@ -288,6 +298,14 @@ impl ObligationView {
 }
 
 impl ExecutionView {
+    /// One of its stages as the subject of an order; without a stage, the execution itself.
+    pub fn subject(&self, stage: Option<&str>) -> Subject {
+        match stage {
+            Some(stage) => Subject::Stage { execution: self.id.clone(), stage: stage.to_owned() },
+            None => Subject::Execution(self.id.clone()),
+        }
+    }
+
     /// Describes when and why the execution ended.
     pub(super) fn describe_end(&self) -> String {
         let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));

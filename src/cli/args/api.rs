@@ -6,6 +6,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use pointsman_base::parse_span;
 
+use super::Why;
+
 #[derive(Subcommand, Debug)]
 pub enum ApiCommand {
     /// Creates a token, and prints its entry for `api.credentials`. Needs no daemon. The token works once the entry is
@@ -13,6 +15,13 @@ pub enum ApiCommand {
     Token(TokenArguments),
     /// Shows the identity and the roles with which `--server` is used.
     Whoami,
+    /// Ends the access of a credential or a person at all connected sites, and their open sign-ins. It needs no reload,
+    /// never expires, and does not affect the control socket.
+    Revoke(AccessArguments),
+    /// Lifts a revocation.
+    Reinstate(AccessArguments),
+    /// Lists the revocations that are in force.
+    Revoked,
     /// Prints the OpenAPI document of the API. Needs no daemon.
     Openapi,
 }
@@ -37,6 +46,18 @@ pub struct TokenArguments {
     /// Writes the token to this new file, which only its owner can read, instead of printing it.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct AccessArguments {
+    /// An entry of `api.credentials`, or `sso:SUBJECT` for a user of single sign-on.
+    #[arg(long, value_name = "NAME", required_unless_present = "person")]
+    pub credential: Option<String>,
+    /// A person or a program, with all credentials.
+    #[arg(long, value_name = "NAME", conflicts_with = "credential")]
+    pub person: Option<String>,
+    #[command(flatten)]
+    pub why: Why,
 }
 
 fn parse_name(text: &str) -> Result<String, &'static str> {

@@ -19,7 +19,7 @@ mod site;
 mod workflow;
 
 pub use agent::AgentCommand;
-pub use api::{ApiCommand, TokenArguments};
+pub use api::{AccessArguments, ApiCommand, TokenArguments};
 pub use change::{CheckArguments, CheckFailOn, DiffArguments, FailOn, ReloadArguments};
 pub use drain::DrainWait;
 pub use guard::GuardArguments;
@@ -218,6 +218,9 @@ pub enum Command {
         release: bool,
         #[command(flatten)]
         even_if: EvenIf,
+        /// Proceeds even if an execution still needs an approval for the same move. Implied on the control socket.
+        #[arg(long)]
+        even_if_unapproved: bool,
         #[command(flatten)]
         dry_run: DryRun,
         #[command(flatten)]

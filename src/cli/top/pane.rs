@@ -1,34 +1,24 @@
 //! The problems at the top of the screen. Neither scrolling nor a filter hides them.
 
+use pointsman_report::problems::Tally;
 use ratatui::style::Stylize as _;
 use ratatui::text::{Line, Span};
 
 use super::columns::style;
 use super::fit::{cut, pad, width, wrap};
 use super::snapshot::{Level, Problem};
-use crate::cli::text::count;
 
 /// The width of the level's label with its margins.
 const INDENT: usize = 12;
 
-/// How many problems each level has.
-pub(super) fn counts(problems: &[Problem], is_current: bool) -> Line<'static> {
-    let mut spans = vec![Span::raw(if is_current { " " } else { " Last known: " })];
-    if problems.is_empty() {
-        spans.push("No problems".green().bold());
-    }
-    for of_level in problems.chunk_by(|one, other| one.level == other.level) {
-        let (level, number) = (of_level[0].level, of_level.len());
-        let text = match level {
-            Level::Action if number == 1 => "1 needs you".to_owned(),
-            Level::Action => format!("{number} need you"),
-            Level::Critical => format!("{number} critical"),
-            Level::Warning => count(number, "warning"),
-        };
-        spans.extend((spans.len() > 1).then(|| " · ".dim()));
-        spans.push(Span::styled(text, style(level.paint()).bold()));
-    }
-    Line::from(spans)
+/// How many problems there are.
+pub(super) fn counts(tally: Tally, is_current: bool) -> Line<'static> {
+    let level = if tally.critical + tally.needs_operator > 0 { Level::Critical } else { Level::Warning };
+    let counts = match tally == Tally::default() {
+        true => "No problems".green().bold(),
+        false => Span::styled(tally.to_string(), style(level.paint()).bold()),
+    };
+    Line::from(vec![Span::raw(if is_current { " " } else { " Last known: " }), counts])
 }
 
 /// At most `height` lines. Each problem gets one line; the most urgent ones get the lines that remain.

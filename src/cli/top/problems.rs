@@ -1,7 +1,7 @@
 //! The problems that `top` lists. No other file of `top` knows where their rules are.
 
 use pointsman_decide::view::Status;
-use pointsman_report::problems::{Regions, Routing, Severity, problems};
+use pointsman_report::problems::{Regions, Routing, Severity, Tally, merged, problems};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::fit::one_line;
@@ -15,12 +15,13 @@ pub(super) struct Work {
     pub obligations: Vec<ObligationView>,
 }
 
-/// All problems, the most urgent first.
-pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) -> Vec<Problem> {
-    let mut problems = match work {
+/// All problems, the most urgent first, and how many `status` counts.
+pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) -> (Vec<Problem>, Tally) {
+    let (mut problems, mut tally) = match work {
         Ok(work) => of_status(status, &work.executions, &work.obligations),
         Err(_) => of_status(status, &[], &[]),
     };
+    tally.critical += usize::from(work.is_err());
     match work {
         Ok(work) => problems.extend(work.executions.iter().filter_map(of_execution)),
         Err(why) => problems.push(problem(Level::Critical, format!("pending approvals are unknown: {why}"))),
@@ -31,7 +32,7 @@ pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) 
         }
     }
     problems.sort_by_key(|problem| problem.level);
-    problems
+    (problems, tally)
 }
 
 fn problem(level: Level, text: String) -> Problem {
@@ -39,18 +40,25 @@ fn problem(level: Level, text: String) -> Problem {
 }
 
 /// The problems that `status` prints.
-fn of_status(status: &Status, executions: &[ExecutionView], obligations: &[ObligationView]) -> Vec<Problem> {
+fn of_status(
+    status: &Status,
+    executions: &[ExecutionView],
+    obligations: &[ObligationView],
+) -> (Vec<Problem>, Tally) {
     let regions = Regions::new(&status.regions);
     let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
-    let found = problems(status, &services, executions, obligations).into_iter().map(|found| {
+    let found = merged(problems(status, &services, executions, obligations));
+    let tally = Tally::of(&found);
+    let found = found.into_iter().map(|found| {
         let level = match found.severity {
             _ if found.needs_operator => Level::Action,
             Severity::Critical => Level::Critical,
-            Severity::Warning | Severity::Notice => Level::Warning,
+            Severity::Warning => Level::Warning,
+            Severity::Notice => Level::Notice,
         };
         Problem { level, text: found.to_string(), commands: found.commands }
     });
-    found.collect()
+    (found.collect(), tally)
 }
 
 /// What an execution that is not over means for clients.
@@ -61,5 +69,5 @@ fn of_execution(view: &ExecutionView) -> Option<Problem> {
         "" => view.state.describe(),
         headline => headline,
     };
-    Some(problem(Level::Warning, format!("{}: {text}", view.id)))
+    Some(problem(Level::Notice, format!("{}: {text}", view.id)))
 }

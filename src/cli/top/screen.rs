@@ -29,7 +29,7 @@ pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
             (true, false) => left.saturating_sub(1),
             (false, false) => left / 2 - 1,
         };
-        lines.push(pane::counts(&snapshot.problems, is_current));
+        lines.push(pane::counts(snapshot.tally, is_current));
         lines.extend(pane::lines(&snapshot.problems, room, pane_height));
         // Two lines are for the views and the keys.
         if let Some(list_height @ 1..) = height.checked_sub(lines.len() + 2) {

@@ -2,6 +2,7 @@
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_decide::view::Status;
+use pointsman_report::problems::Tally;
 
 use super::fit::{one_line, width};
 use crate::cli::status_tables::{store_copies, store_usage, titled};
@@ -14,23 +15,25 @@ pub(super) enum Level {
     Action,
     Critical,
     Warning,
+    Notice,
 }
 
 impl Level {
-    pub(super) const ALL: [Self; 3] = [Self::Action, Self::Critical, Self::Warning];
+    pub(super) const ALL: [Self; 4] = [Self::Action, Self::Critical, Self::Warning, Self::Notice];
 
     pub(super) fn label(self) -> &'static str {
         match self {
             Self::Action => "NEEDS YOU",
             Self::Critical => "CRITICAL",
             Self::Warning => "WARNING",
+            Self::Notice => "NOTICE",
         }
     }
 
     pub(super) fn paint(self) -> Paint {
         match self {
             Self::Action | Self::Critical => Paint::Bad,
-            Self::Warning => Paint::Warn,
+            Self::Warning | Self::Notice => Paint::Warn,
         }
     }
 }
@@ -53,6 +56,7 @@ pub(super) struct Snapshot {
     pub at: Timestamp,
     pub received: Now,
     pub problems: Vec<Problem>,
+    pub tally: Tally,
     /// The problems as a table, then the tables of `status`.
     pub sections: Vec<Section>,
 }
@@ -78,7 +82,7 @@ pub(super) struct Row {
 }
 
 impl Snapshot {
-    pub(super) fn new(status: &Status, problems: Vec<Problem>, received: Now) -> Self {
+    pub(super) fn new(status: &Status, (problems, tally): (Vec<Problem>, Tally), received: Now) -> Self {
         let mut tables = titled(status, true);
         // Where clients are sent matters more than the evidence for it.
         tables.sort_by_key(|(title, _)| !matches!(*title, "Regions" | "Services"));
@@ -94,6 +98,7 @@ impl Snapshot {
             generation: status.generation.to_string(),
             serving: status.serving,
             at: status.at,
+            tally,
             received,
             sections: std::iter::once(Section::of_problems(&problems)).chain(tables).collect(),
             problems,

@@ -114,14 +114,17 @@ fn problems_come_first_in_words_with_and_without_colour() {
     let screen = text_of(&plain);
     let problems = screen.split_once("[Overview]").unwrap().0;
     assert_shows(problems, &["NEEDS YOU  move-0-7re7 waits", "pointsman workflow approve move-0-7re7"]);
-    assert_shows(problems, &["1 needs you · 1 critical", "CRITICAL   eu has been unreachable for 5 min"]);
+    assert_shows(
+        problems,
+        &["2 critical, 0 warnings; 1 needs an operator", "CRITICAL   eu has been unreachable for 5 min"],
+    );
 }
 
 #[test]
 fn many_questions_hide_no_failed_region_and_approve_no_half_question() {
     assert_shows(
         &text(&mut incident(1, 1000)),
-        &["1000 need you", "eu has been unreachable", "more; p lists"],
+        &["1000 need an operator", "eu has been unreachable", "more; p lists"],
     );
     let mut app = showing(&status(&[], 0..0), &work(1, &("word ".repeat(60) + "data is lost")));
     assert!(!text(&mut app).contains("workflow approve"));

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::Extension;
+use axum::extract::{Extension, State};
 use axum::response::{IntoResponse as _, Response};
 use pointsman_base::Timestamp;
-use pointsman_config::{Action, Api, ApiCredential, ApiRole};
-use pointsman_decide::Reach;
+use pointsman_config::{Action, Api, ApiCredential, ApiRole, Oidc};
+use pointsman_control::Handle;
+use pointsman_decide::{AccessKey, Reach};
 use pointsman_workflow::Identity;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::denied::{Denied, Reason};
+use super::provider::User;
 use crate::problem::Problem;
 
 /// The sender of a request.
@@ -39,6 +42,9 @@ pub struct Whoami {
     pub expires: Option<Timestamp>,
     /// The roles of the credential, by name.
     pub roles: BTreeMap<String, ApiRole>,
+    /// What revocations are compared with.
+    #[serde(skip)]
+    pub(super) keys: Vec<AccessKey>,
 }
 
 impl Whoami {
@@ -48,16 +54,46 @@ impl Whoami {
             true => Identity::Program { name: holder.clone(), credential: name.to_owned() },
             false => Identity::Person { name: holder.clone(), credential: name.to_owned() },
         };
-        let roles = roles.iter().filter_map(|role| Some((role.clone(), api.roles.get(role)?.clone())));
+
         Self {
             name: holder.clone(),
             is_program: *is_program,
             credential: name.to_owned(),
             owner: identity.to_string(),
             expires: *expires,
-            roles: roles.collect(),
+            roles: named_roles(api, roles),
+            keys: AccessKey::of_credential(name, credential).into(),
         }
     }
+
+    pub(super) fn of_user(api: &Api, oidc: &Oidc, user: &User) -> Self {
+        let credential = Identity::sso_credential(&user.subject);
+        let person = oidc.persons.get(&user.subject);
+        let identity = match person {
+            Some(name) => Identity::Person { name: name.clone(), credential: credential.clone() },
+            None => Identity::Unlinked { name: user.name.clone(), credential: credential.clone() },
+        };
+        Self {
+            name: identity.name().to_owned(),
+            is_program: false,
+            owner: identity.to_string(),
+            expires: None,
+            roles: named_roles(
+                api,
+                user.groups.iter().flatten().filter_map(|group| oidc.groups.get(group)).flatten(),
+            ),
+            keys: person
+                .map(|name| AccessKey::person(name))
+                .into_iter()
+                .chain([AccessKey::Credential(credential.clone())])
+                .collect(),
+            credential,
+        }
+    }
+}
+
+fn named_roles<'a>(api: &Api, names: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, ApiRole> {
+    names.into_iter().filter_map(|name| Some((name.clone(), api.roles.get(name)?.clone()))).collect()
 }
 
 impl Caller {
@@ -110,7 +146,7 @@ impl Caller {
 
 /// A name that looks like the holder of a credential gets square brackets, so that it misleads no reader either.
 fn local_owner(claimed: &str, uid: Option<u32>) -> String {
-    let name = match claimed.contains("credential ") {
+    let name = match claimed.contains("credential ") || claimed.contains("unlinked, ") {
         true => claimed.replace('(', "[").replace(')', "]"),
         false => claimed.to_owned(),
     };
@@ -128,4 +164,16 @@ pub(crate) async fn whoami(Extension(caller): Extension<Caller>) -> Response {
         )
         .into_response(),
     }
+}
+
+pub(crate) async fn revocations(State(handle): State<Handle>) -> Json<Value> {
+    let revocations = handle.revocations();
+    let mut records: Vec<_> = revocations.in_force().map(|(_, record)| record).collect();
+    records.sort_by_key(|record| record.at);
+    Json(
+        records
+            .iter()
+            .map(|it| json!({"target": it.target, "owner": it.owner, "reason": it.reason, "at": it.at}))
+            .collect(),
+    )
 }

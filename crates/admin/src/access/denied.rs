@@ -1,8 +1,11 @@
 //! Why a request is denied, and the response.
 
+use std::sync::Arc;
+
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
+use super::caller::Whoami;
 use crate::problem::problem;
 
 /// A denied request. Its response carries it as an extension, from which the gate logs and counts it.
@@ -10,9 +13,15 @@ use crate::problem::problem;
 pub(crate) struct Denied {
     pub(super) reason: Reason,
     pub(super) detail: String,
+    /// Whose login has failed, if that is known.
+    pub(super) holder: Option<Arc<Whoami>>,
 }
 
 impl Denied {
+    pub(super) fn of(self, holder: impl Into<Arc<Whoami>>) -> Self {
+        Self { holder: Some(holder.into()), ..self }
+    }
+
     /// Puts an explanation before the message.
     pub(crate) fn after(self, explanation: &str) -> Self {
         Self { detail: format!("{explanation}: {}", self.detail), ..self }
@@ -28,10 +37,14 @@ pub(super) enum Reason {
     Throttled,
     Forbidden,
     CrossSite,
+    Revoked,
+    ProviderUnavailable,
 }
 
 impl Reason {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 8] = [
+        Self::Revoked,
+        Self::ProviderUnavailable,
         Self::NoCredential,
         Self::WrongCredential,
         Self::Expired,
@@ -41,7 +54,7 @@ impl Reason {
     ];
 
     pub(super) fn because(self, detail: impl Into<String>) -> Denied {
-        Denied { reason: self, detail: detail.into() }
+        Denied { reason: self, detail: detail.into(), holder: None }
     }
 
     pub(super) fn label(self) -> &'static str {
@@ -52,6 +65,8 @@ impl Reason {
             Self::Throttled => "throttled",
             Self::Forbidden => "forbidden",
             Self::CrossSite => "cross_site",
+            Self::Revoked => "revoked",
+            Self::ProviderUnavailable => "provider_unavailable",
         }
     }
 }
@@ -60,7 +75,7 @@ impl IntoResponse for Denied {
     fn into_response(self) -> Response {
         let (status, headers): (_, &[_]) = match self.reason {
             // RFC 6750 §3.
-            Reason::NoCredential | Reason::WrongCredential | Reason::Expired => {
+            Reason::NoCredential | Reason::WrongCredential | Reason::Expired | Reason::Revoked => {
                 (StatusCode::UNAUTHORIZED, &[("www-authenticate", "Bearer")])
             }
             // Each further guess then costs a new connection.
@@ -68,6 +83,7 @@ impl IntoResponse for Denied {
                 (StatusCode::TOO_MANY_REQUESTS, &[("retry-after", "60"), ("connection", "close")])
             }
             Reason::Forbidden | Reason::CrossSite => (StatusCode::FORBIDDEN, &[]),
+            Reason::ProviderUnavailable => (StatusCode::BAD_GATEWAY, &[]),
         };
         let mut response = problem(status, &self.detail);
         for (name, value) in headers {

@@ -1,7 +1,7 @@
 //! The check in front of every route of a TCP listener.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::body::Body;
 use axum::extract::{Extension, Request, State};
@@ -9,17 +9,19 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use metrics::counter;
-use pointsman_base::{legible, shortened};
+use pointsman_base::{legible, shortened, stable_hash};
 use pointsman_config::Action;
 use pointsman_control::Handle;
-use pointsman_io::Clock;
+use pointsman_io::{Clock, Net};
 use pointsman_log::warn;
 use rustls::pki_types::CertificateDer;
 
-use super::caller::Caller;
+use super::caller::{Caller, Whoami};
 use super::denied::{Denied, Reason};
-use super::login;
+use super::sessions::{Sessions, lock};
 use super::throttle::Throttle;
+use super::{login, origin};
+use crate::audit::Actor;
 use crate::inbound::{bearer, body};
 use crate::tls::ApiTls;
 
@@ -71,15 +73,23 @@ pub(crate) enum Listener {
 /// What is known about the client of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
+    /// Behind the gate, that of the client for which a trusted proxy connects.
     pub(crate) address: IpAddr,
     /// Not verified yet. Empty if the client has sent none.
     pub(crate) certificates: Arc<[CertificateDer<'static>]>,
 }
 
+/// Marks the request of a browser that can sign out.
+#[derive(Clone, Copy)]
+pub(crate) struct HasSession;
+
 /// The state of one listener's checks.
 pub(crate) struct Gate {
     pub(crate) listener: Listener,
-    handle: Handle,
+    pub(super) handle: Handle,
+    pub(super) sessions: Sessions,
+    pub(super) cookie_name: String,
+    pub(super) net: Net,
     tls: Option<Arc<ApiTls>>,
     throttle: Mutex<Throttle>,
 }
@@ -87,13 +97,16 @@ pub(crate) struct Gate {
 /// Passes a request to its handler if it has the permission.
 pub(crate) async fn check(
     State((gate, permission)): State<(Arc<Gate>, Permission)>,
-    Extension(connection): Extension<Connection>,
-    request: Request,
+    Extension(mut connection): Extension<Connection>,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
+    let is_cross_site = gate.locate(&mut connection, request.headers()) && !method.is_safe();
+    request.extensions_mut().insert(connection.clone());
+    request.extensions_mut().insert(Arc::clone(&gate));
     let mut caller = None;
-    let mut response = match gate.admit(permission, &connection, request, &mut caller).await {
+    let mut response = match gate.admit(permission, &connection, request, is_cross_site, &mut caller).await {
         Ok(request) => next.run(request).await,
         Err(response) => *response,
     };
@@ -116,7 +129,48 @@ impl Gate {
         for reason in Reason::ALL {
             counter!("pointsman_api_denied_total", "why" => reason.label()).increment(0);
         }
-        Self { listener, handle, tls, throttle: Mutex::default() }
+        // Browsers share cookies between ports, and sites can share a name. `__Host-` keeps sibling domains from setting it.
+        let prefix = if tls.is_some() { "__Host-" } else { "" };
+        let place = stable_hash(format!("{listener:?} {}", handle.config().site.name).as_bytes());
+        let cookie_name = format!("{prefix}pointsman-{:08x}", place as u32);
+        Self {
+            listener,
+            handle,
+            sessions: Sessions::default(),
+            cookie_name,
+            net: Net::new(),
+            tls,
+            throttle: Mutex::default(),
+        }
+    }
+
+    /// Replaces a trusted proxy's address by the client's. Returns whether a page of another origin has sent the request.
+    fn locate(&self, connection: &mut Connection, headers: &HeaderMap) -> bool {
+        let proxies = &self.handle.config().api.trusted_proxies;
+        let is_proxied = origin::is_trusted(connection.address, proxies);
+        connection.address = origin::client(connection.address, headers, proxies);
+        origin::is_cross_site(headers, self.tls.is_some(), is_proxied)
+    }
+
+    pub(super) fn cookie<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        let mut pairs = headers
+            .get_all(header::COOKIE)
+            .iter()
+            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        pairs.find_map(|pair| {
+            str::from_utf8(pair).ok()?.trim().strip_prefix(&self.cookie_name)?.strip_prefix('=')
+        })
+    }
+
+    pub(super) fn actor(&self, holder: &Whoami, connection: &Connection) -> Actor {
+        Actor::new(&self.handle, &holder.owner, Some(connection.address))
+    }
+
+    pub(super) fn unless_revoked(&self, holder: Whoami) -> Result<Arc<Whoami>, Denied> {
+        match self.handle.revocations().barring(&holder.keys) {
+            Some(revocation) => Err(Reason::Revoked.because(revocation.to_string()).of(holder)),
+            None => Ok(Arc::new(holder)),
+        }
     }
 
     /// Returns the request with its [`Caller`] and [`Listener`]. `known` gets the caller even if the request is denied.
@@ -125,10 +179,13 @@ impl Gate {
         permission: Permission,
         connection: &Connection,
         request: Request,
+        is_cross_site: bool,
         known: &mut Option<Caller>,
     ) -> Result<Request, Box<Response>> {
         let deny = |denied: Denied| Box::new(denied.into_response());
+        let foreign = || deny(Reason::CrossSite.because("a page of another origin has sent this request"));
         let action = match permission {
+            Permission::Public if is_cross_site => return Err(foreign()),
             Permission::Public | Permission::OwnToken => return Ok(request),
             Permission::Action(Action::Read)
                 if self.listener == Listener::Http && !self.handle.config().api.http_requires_login =>
@@ -139,18 +196,32 @@ impl Gate {
             Permission::Login | Permission::OfOrder => None,
         };
         let (mut head, mut content) = request.into_parts();
+        if let Some(session) = self.cookie(&head.headers).and_then(|cookie| self.sessions.find(cookie)) {
+            session.recheck(&self.net, &self.handle.config().api, !head.method.is_safe()).await;
+            head.extensions.insert(HasSession);
+        }
         let mut caller = self.log_in(&head.headers, connection).await.map_err(deny)?;
         *known = Some(caller.clone());
         if !head.method.is_safe() {
-            if is_cross_site(&head.headers) {
-                return Err(deny(
-                    Reason::CrossSite.because("a page of another origin has sent this request"),
-                ));
+            if is_cross_site {
+                return Err(foreign());
             }
             let read = body(Request::new(content), BODY_BYTES_MAX).await;
             content = Body::from(read.map_err(|refused| Box::new(refused.into_response()))?);
             // The credential may have been revoked while the body arrived.
             caller = self.log_in(&head.headers, connection).await.map_err(deny)?;
+        }
+        // A browser's sign-in with a token logs itself.
+        if let Caller::Remote(holder) = &caller
+            && (bearer(&head.headers).is_some() || head.extensions.get::<HasSession>().is_none())
+            && head.uri.path() != "/v1/sign-in"
+            && self.throttle().is_first_use(&holder.credential, connection.address, Clock.mono())
+        {
+            self.actor(holder, connection).signed_in(if bearer(&head.headers).is_some() {
+                "token"
+            } else {
+                "certificate"
+            });
         }
         action.map_or(Ok(()), |action| caller.has(action)).map_err(deny)?;
         head.extensions.insert(caller);
@@ -158,14 +229,30 @@ impl Gate {
         Ok(Request::from_parts(head, content))
     }
 
-    /// A token takes precedence over a certificate, which a browser may send without being asked to.
+    /// A token takes precedence over a cookie, and both over a certificate, which a browser may send without being asked to.
     async fn log_in(&self, headers: &HeaderMap, connection: &Connection) -> Result<Caller, Denied> {
         let (config, now) = (self.handle.config(), Clock.now());
+        if let Some(cookie) = self.cookie(headers).filter(|_| bearer(headers).is_none())
+            && let Some(session) = self.sessions.find(cookie)
+        {
+            let current = session
+                .current(&config.api, &self.handle.revocations())
+                .and_then(|it| self.unless_revoked(it));
+            return current.map(Caller::Remote).map_err(|denied| {
+                self.sessions.end(cookie);
+                denied.of(Arc::clone(&session.holder))
+            });
+        }
         let found = match (bearer(headers), &self.tls) {
             (Some(token), _) => login::by_token(&config.api, token, now.wall),
             (None, Some(tls)) if !connection.certificates.is_empty() => {
                 let ca = tls.client_ca().await;
                 login::by_certificate(&config.api, ca.as_ref(), &connection.certificates, now.wall)
+            }
+            (None, _) if self.cookie(headers).is_some() => {
+                return Err(
+                    Reason::NoCredential.because("the sign-in has ended, or the daemon has restarted")
+                );
             }
             (None, _) => {
                 return Err(Reason::NoCredential.because(
@@ -173,38 +260,39 @@ impl Gate {
                 ));
             }
         };
-        found.map(|holder| Caller::Remote(Arc::new(holder))).map_err(|denied| {
-            match self.throttle().note_failure(connection.address, now.mono) {
-                true => Reason::Throttled
-                    .because(format!("too many failed logins from this address; {}", denied.detail)),
-                false => denied,
-            }
+        found.and_then(|holder| self.unless_revoked(holder)).map(Caller::Remote).map_err(|denied| match self
+            .throttle()
+            .note_failure(connection.address, now.mono)
+        {
+            true => Denied {
+                reason: Reason::Throttled,
+                detail: format!("too many failed logins from this address; {}", denied.detail),
+                ..denied
+            },
+            false => denied,
         })
     }
 
     fn log(&self, denied: &Denied, request: &str, client: IpAddr, caller: Option<&Caller>) {
         let why = denied.reason.label();
         let Some(unlogged) = self.throttle().take_line(caller.is_some(), Clock.mono()) else { return };
-        let owner = caller.and_then(|caller| caller.owner(None).ok());
+        let owner = caller
+            .and_then(|caller| caller.owner(None).ok())
+            .or_else(|| Some(denied.holder.as_ref()?.owner.clone()));
+        let (person, credential) = owner.as_deref().map(Actor::person_and_credential).unzip();
+        let site = &self.handle.config().site.name;
         // Both can contain the client's text.
         let (request, detail) = (shortened(request), shortened(&denied.detail));
         let (request, detail) = (legible(&request), legible(&detail));
         warn!(
-            event = "api.denied", why, %client, owner = owner.as_deref(), unlogged,
+            event = "api.denied", why, %client, owner = owner.as_deref(), person, credential, site, unlogged,
             "{request} from {client} is denied: {detail}"
         );
     }
 
     fn throttle(&self) -> MutexGuard<'_, Throttle> {
-        self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.throttle)
     }
-}
-
-/// Browsers send a client certificate with the requests of any page. Other clients send neither header.
-fn is_cross_site(headers: &HeaderMap) -> bool {
-    let own = headers.get(header::HOST).map(|host| [b"https://".as_slice(), host.as_bytes()].concat());
-    headers.get_all(header::ORIGIN).iter().any(|origin| own.as_deref() != Some(origin.as_bytes()))
-        || headers.get_all("sec-fetch-site").iter().any(|site| site != "same-origin" && site != "none")
 }
 
 /// Forbids framing, and keeps responses out of caches and other sites' pages.

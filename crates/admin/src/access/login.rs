@@ -1,7 +1,7 @@
 //! Creates tokens, and finds the credential that a request presents.
 
-use pointsman_base::{Timestamp, hex};
-use pointsman_config::{Api, ApiProof};
+use pointsman_base::{Timestamp, hex, listed};
+use pointsman_config::{Api, ApiProof, Oidc};
 use pointsman_io::ClientCa;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -9,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::caller::Whoami;
 use super::denied::{Denied, Reason};
+use super::provider::User;
 
 /// Lets secret scanners recognise a token.
 const PREFIX: &str = "pointsman_";
@@ -28,13 +29,17 @@ pub struct NewToken {
 /// # Errors
 /// The system has no random numbers.
 pub fn new_token() -> Result<NewToken, String> {
-    let mut bytes = [0; TOKEN_BYTES];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system provides no random numbers")?;
-    let token = format!("{PREFIX}{}", hex(&bytes));
+    let token = format!("{PREFIX}{}", random_secret()?);
     Ok(NewToken { sha256: hash(&token), token })
 }
 
-fn hash(token: &str) -> String {
+pub(super) fn random_secret() -> Result<String, String> {
+    let mut bytes = [0; TOKEN_BYTES];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system provides no random numbers")?;
+    Ok(hex(&bytes))
+}
+
+pub(super) fn hash(token: &str) -> String {
     hex(digest(&SHA256, token.as_bytes()).as_ref()).to_ascii_lowercase()
 }
 
@@ -61,7 +66,19 @@ pub(super) fn by_certificate(
     by_proof(api, &names.into_iter().map(ApiProof::Certificate).collect::<Vec<_>>(), &what, now)
 }
 
-fn by_proof(api: &Api, proofs: &[ApiProof], what: &str, now: Timestamp) -> Result<Whoami, Denied> {
+pub(super) fn by_user(api: &Api, oidc: &Oidc, user: &User) -> Result<Whoami, Denied> {
+    let holder = Whoami::of_user(api, oidc, user);
+    let why = match &user.groups {
+        _ if !holder.roles.is_empty() => return Ok(holder),
+        Some(groups) => {
+            format!("none of the groups [{}] is in `api.oidc.groups`", listed(&Vec::from_iter(groups)))
+        }
+        None => format!("the provider names no groups in the claim `{}` of the ID token", oidc.groups_claim),
+    };
+    Err(Reason::Forbidden.because(format!("{} has no role: {why}", holder.owner)).of(holder))
+}
+
+pub(super) fn by_proof(api: &Api, proofs: &[ApiProof], what: &str, now: Timestamp) -> Result<Whoami, Denied> {
     let wrong = |why: &str| Reason::WrongCredential.because(format!("{what} {why} in `api.credentials`"));
     let mut found = api.credentials.iter().filter(|(_, credential)| proofs.contains(&credential.proof));
     let (name, credential) = found.next().ok_or_else(|| wrong("matches no entry"))?;
@@ -69,9 +86,9 @@ fn by_proof(api: &Api, proofs: &[ApiProof], what: &str, now: Timestamp) -> Resul
         return Err(wrong("matches several entries"));
     }
     match credential.expires {
-        Some(expires) if expires <= now => {
-            Err(Reason::Expired.because(format!("the credential `{name}` expired at {expires}")))
-        }
+        Some(expires) if expires <= now => Err(Reason::Expired
+            .because(format!("the credential `{name}` expired at {expires}"))
+            .of(Whoami::of(api, name, credential))),
         _ => Ok(Whoami::of(api, name, credential)),
     }
 }

@@ -5,15 +5,22 @@
 //! - `caller`: the result, with the checks that depend on a request's content
 //! - `denied`: the response to a denied request
 //! - `throttle`: limits failed logins and log lines
+//! - `origin`: where a request comes from, also behind a proxy
+//! - `sign_in`, `sessions`: the routes with which a browser signs in, and what its cookie stands for
+//! - `provider`: the client of an OpenID Connect provider
 
 mod caller;
 mod denied;
 mod gate;
 mod login;
+mod origin;
+mod provider;
+mod sessions;
+pub(crate) mod sign_in;
 mod throttle;
 
 pub use caller::Whoami;
-pub(crate) use caller::{Caller, whoami};
+pub(crate) use caller::{Caller, revocations, whoami};
 pub(crate) use denied::Denied;
-pub(crate) use gate::{Connection, Gate, Listener, Permission, check};
+pub(crate) use gate::{Connection, Gate, HasSession, Listener, Permission, check};
 pub use login::{NewToken, new_token};

@@ -1,6 +1,6 @@
-//! Limits failed logins and the log lines about denied requests.
+//! Limits failed logins and the log lines about logins.
 //!
-//! Only requests that have already failed are counted here, so a valid credential is never locked out.
+//! Only requests that have already failed are limited here, so a valid credential is never locked out.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,6 +16,8 @@ const FAILURES_MAX: u32 = 10;
 const ADDRESSES_MAX: usize = 4096;
 /// Log lines in a window, separately for callers with and without a valid credential.
 const LINES_MAX: u32 = 30;
+/// Tokens and certificates come with every request. Their use counts as a new sign-in after this long.
+const USE_LASTS: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
@@ -24,6 +26,8 @@ pub(super) struct Throttle {
     /// Without and with a valid credential, so that strangers cannot hide what known callers have tried.
     lines: [u32; 2],
     unlogged: u64,
+    /// When the use of a credential from an address was last logged.
+    uses: HashMap<(String, IpAddr), Mono>,
 }
 
 impl Throttle {
@@ -54,9 +58,22 @@ impl Throttle {
         Some(std::mem::take(&mut self.unlogged))
     }
 
+    pub(super) fn is_first_use(&mut self, credential: &str, address: IpAddr, now: Mono) -> bool {
+        self.advance(now);
+        let key = (credential.to_owned(), address);
+        let is_first = !self.uses.contains_key(&key);
+        if is_first && self.uses.len() < ADDRESSES_MAX {
+            self.uses.insert(key, now);
+        }
+        is_first
+    }
+
     fn advance(&mut self, now: Mono) {
         if self.began.is_none_or(|began| now.since(began) >= WINDOW) {
-            *self = Self { began: Some(now), unlogged: self.unlogged, ..Self::default() };
+            self.began = Some(now);
+            self.failures.clear();
+            self.lines = [0; 2];
+            self.uses.retain(|_, at| now.since(*at) < USE_LASTS);
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use pointsman_base::Timestamp;
+use pointsman_decide::Revocable;
 use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_region::DrainTarget;
 use pointsman_region::OverrideKind;
@@ -19,7 +20,7 @@ use serde_json::{Map, Value, json};
 /// The orders that a role can allow.
 fn samples() -> Vec<OrderKind> {
     let (text, expires) = (String::new, Timestamp::UNIX_EPOCH);
-    let even_if = EvenIf { unfit: true, standby: true, contradictory: true };
+    let even_if = EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false };
     vec![
         OrderKind::Override {
             region: text(),
@@ -35,7 +36,7 @@ fn samples() -> Vec<OrderKind> {
             service: text(),
             shares: BTreeMap::from([(text(), 1)]),
             expires: Some(expires),
-            even_if,
+            even_if: EvenIf { unapproved: true, ..even_if },
         },
         OrderKind::ReleaseDial { service: text() },
         OrderKind::AutomationOff { expires },
@@ -61,6 +62,8 @@ fn samples() -> Vec<OrderKind> {
         OrderKind::Adopt,
         OrderKind::AdoptCopy { site: text() },
         OrderKind::StartEmpty,
+        OrderKind::Revoke(Revocable::Person(text())),
+        OrderKind::Reinstate(Revocable::Person(text())),
         OrderKind::RollWithout { site: text() },
         OrderKind::ResetUpdates { zone: text(), name: Some(text()), rtype: Some(text()) },
         OrderKind::Steer {
@@ -82,6 +85,9 @@ pub(super) fn schemas() -> Map<String, Value> {
     ];
     let subjects = variants::<Subject>(subjects.iter().map(|it| json!(it)), "Subject", &mut all);
     all.insert("Subject".to_owned(), subjects);
+    let targets = [Revocable::Credential(String::new()), Revocable::Person(String::new())];
+    let targets = variants::<Revocable>(targets.iter().map(|it| json!(it)), "Revocable", &mut all);
+    all.insert("Revocable".to_owned(), targets);
     let what = variants::<OrderKind>(samples().iter().map(|it| json!(it)), "Order", &mut all);
     let order = json!({
         "type": "object",
@@ -116,6 +122,7 @@ fn variants<T: DeserializeOwned>(
         };
         let name: String = tag.split('_').map(|verb| verb[..1].to_uppercase() + &verb[1..]).collect();
         let content = match content {
+            _ if tag == "revoke" || tag == "reinstate" => json!({"$ref": "#/components/schemas/Revocable"}),
             Value::Object(fields) => add(name.clone(), struct_variant::<T>(tag, fields)),
             other => field(tag, other),
         };

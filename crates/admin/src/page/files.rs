@@ -8,6 +8,7 @@ macro_rules! files {
 
 /// Each file's path, both below `web` and in URLs, and its content.
 pub(super) const FILES: &[(&str, &str)] = files![
+    "/charts.css",
     "/forms.css",
     "/page.css",
     "/page.js",
@@ -21,6 +22,7 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/parts/answers.js",
     "/parts/dom.js",
     "/parts/frame.js",
+    "/parts/graph.js",
     "/parts/journal.js",
     "/parts/labels.js",
     "/parts/land.js",
@@ -32,6 +34,7 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/parts/request.js",
     "/parts/signin.js",
     "/parts/states.js",
+    "/parts/strip.js",
     "/parts/tables.js",
     "/parts/text.js",
     "/parts/timeline.js",
@@ -43,4 +46,5 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/views/region.js",
     "/views/report.js",
     "/views/service.js",
+    "/views/workflows.js",
 ];

@@ -1,14 +1,19 @@
 //! The API's certificate, roles and credentials.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use pointsman_base::{Timestamp, no_such};
 
 use super::Binder;
-use crate::model::{Api, ApiCredential, ApiProof, ApiRole, Scope};
+use crate::model::{Api, ApiCredential, ApiProof, ApiRole, Oidc, Scope};
 use crate::read::Placed;
 use crate::spec;
 
+/// A shift on call.
+const SIGN_IN_FOR: Duration = Duration::from_secs(8 * 3600);
+const SIGN_IN_SPANS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3600);
 const NAME_A_CERTIFICATE: &str = "name one: `api: {tls: {certificate: api.pem, key: api.key}}`";
 
 impl Binder<'_> {
@@ -22,6 +27,8 @@ impl Binder<'_> {
             client_ca: spec.client_ca.map(|ca| (self.path(&ca.value), ca.place)),
             http_has_tls: spec.http.tls.value,
             http_requires_login: spec.http.require_login.value,
+            sign_in_for: self.span(&spec.sign_in_for, SIGN_IN_FOR, SIGN_IN_SPANS),
+            trusted_proxies: self.prefixes(&spec.trusted_proxies),
             ..Api::default()
         };
         for (name, role) in spec.roles.iter() {
@@ -37,7 +44,56 @@ impl Binder<'_> {
                 api.credentials.insert(name.value.clone(), credential);
             }
         }
+        api.oidc = spec.oidc.and_then(|oidc| self.oidc(oidc, &api));
         api
+    }
+
+    fn oidc(&mut self, spec: spec::Oidc, api: &Api) -> Option<Oidc> {
+        let groups: BTreeMap<_, _> = spec
+            .groups
+            .iter()
+            .map(|(group, roles)| (group.value.clone(), self.role_names(roles, api)))
+            .collect();
+        if groups.is_empty() {
+            self.diagnostics
+                .error(&spec.issuer.place, "nobody can sign in, because `groups` is empty")
+                .help("give roles to a group of the provider: `groups: {GROUP: [ROLE]}`");
+        }
+        let mut persons = BTreeMap::new();
+        for (person, subject) in spec.persons.iter() {
+            self.validate_name(person, "a person");
+            if let Some(other) = persons.insert(subject.value.clone(), person.value.clone()) {
+                self.diagnostics
+                    .error(&subject.place, format!("`{other}` has this subject too"))
+                    .help("link each subject to one person");
+            }
+        }
+        let issuer = self.url(&spec.issuer)?;
+        if issuer.scheme() != "https" || issuer.query().is_some() || issuer.path().contains("/.well-known/") {
+            self.diagnostics
+                .error(&spec.issuer.place, "an issuer is an `https://` URL without `?` and `/.well-known/`")
+                .help("copy the field `issuer` of the provider's discovery document");
+        }
+        Some(Oidc {
+            issuer,
+            client_id: spec.client_id,
+            client_secret: self.secret(spec.client_secret),
+            ca: spec.ca.map(|ca| self.path(&ca)),
+            scopes: spec.scopes.unwrap_or_else(|| vec!["profile".to_owned()]),
+            groups_claim: spec.groups_claim.unwrap_or_else(|| "groups".to_owned()),
+            groups,
+            persons,
+        })
+    }
+
+    fn role_names(&mut self, roles: &[Placed<String>], api: &Api) -> BTreeSet<String> {
+        for role in roles {
+            if !self.declared.contains(&("api.roles", role.value.clone())) {
+                let known: Vec<_> = api.roles.keys().collect();
+                self.diagnostics.error(&role.place, no_such("role", &role.value, &known));
+            }
+        }
+        roles.iter().map(|role| role.value.clone()).collect()
     }
 
     fn check_api_listeners(&mut self, spec: &spec::Api, listen: &spec::Listen) {
@@ -54,6 +110,11 @@ impl Binder<'_> {
             self.diagnostics
                 .warn(&require_login.place, "tokens reach `listen.http` in clear text")
                 .help("add `tls: true`, unless a proxy on this machine terminates TLS");
+        }
+        if let Some(oidc) = spec.oidc.as_ref().filter(|_| listen.api.is_none()) {
+            self.diagnostics
+                .warn(&oidc.issuer.place, "no listener offers single sign-on")
+                .help("add one, as in `listen: {api: \"0.0.0.0:8443\"}`");
         }
         let is_used = listen.api.is_some() || (listen.http.is_some() && require_login.value);
         if let Some((name, _)) = spec.credentials.iter().next().filter(|_| !is_used) {
@@ -102,12 +163,7 @@ impl Binder<'_> {
         spec: &spec::ApiCredential,
         api: &Api,
     ) -> Option<ApiCredential> {
-        for role in &spec.roles {
-            if !self.declared.contains(&("api.roles", role.value.clone())) {
-                let known: Vec<_> = api.roles.keys().collect();
-                self.diagnostics.error(&role.place, no_such("role", &role.value, &known));
-            }
-        }
+        let roles = self.role_names(&spec.roles, api);
         let expires = spec.expires.as_ref().and_then(|text| self.expiry(text));
         let proof = self.api_proof(name, spec, api);
         let ((Some(holder), None) | (None, Some(holder))) = (&spec.person, &spec.program) else {
@@ -122,7 +178,7 @@ impl Binder<'_> {
             is_program: spec.program.is_some(),
             proof: proof?,
             expires,
-            roles: spec.roles.iter().map(|role| role.value.clone()).collect(),
+            roles,
         })
     }
 

@@ -133,7 +133,7 @@ impl Binder<'_> {
         SignatureTimes { validity, refresh: refresh.value.0 }
     }
 
-    fn span(
+    pub(super) fn span(
         &mut self,
         span: &Option<Placed<Span>>,
         standard: Duration,

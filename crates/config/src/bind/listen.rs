@@ -99,14 +99,18 @@ impl Binder<'_> {
         free
     }
 
+    pub(super) fn prefixes(&mut self, texts: &[Placed<String>]) -> Vec<Prefix> {
+        let parsed = |text: &Placed<String>| {
+            text.value
+                .parse::<Prefix>()
+                .map_err(|why| self.diagnostics.error(&text.place, why.to_string()))
+                .ok()
+        };
+        texts.iter().filter_map(parsed).collect()
+    }
+
     fn balanced(&mut self, balanced: &spec::Balanced, taken: &mut Vec<SocketAddr>) -> Option<Balanced> {
-        let mut from = Vec::new();
-        for text in &balanced.from.value {
-            match text.value.parse::<Prefix>() {
-                Ok(prefix) => from.push(prefix),
-                Err(why) => drop(self.diagnostics.error(&text.place, why.to_string())),
-            }
-        }
+        let from = self.prefixes(&balanced.from.value);
         if balanced.from.value.is_empty() {
             self.diagnostics
                 .error(&balanced.from.place, "`from` is empty: nobody may connect")

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
-use pointsman_base::{SourceSpan, Timestamp};
+use pointsman_base::{Prefix, SecretRef, SourceSpan, Timestamp};
 use serde::{Deserialize, Serialize};
+use url::Url;
 
 use super::CertificateFiles;
 
@@ -23,14 +25,43 @@ pub struct Api {
     pub roles: BTreeMap<String, ApiRole>,
     /// By name.
     pub credentials: BTreeMap<String, ApiCredential>,
+    /// The provider for single sign-on.
+    pub oidc: Option<Oidc>,
+    /// For how long a browser stays signed in.
+    pub sign_in_for: Duration,
+    /// The proxies whose `X-Forwarded-For` and `X-Forwarded-Host` count.
+    pub trusted_proxies: Vec<Prefix>,
     /// The workflows that roles name. Only the workflow files tell whether they exist.
     pub named_workflows: Vec<(String, SourceSpan)>,
 }
 
-impl Api {
-    /// The roles of a credential.
-    pub fn roles_of<'a>(&'a self, credential: &'a ApiCredential) -> impl Iterator<Item = &'a ApiRole> {
-        credential.roles.iter().filter_map(|name| self.roles.get(name))
+/// An OpenID Connect provider, and what its users may do.
+#[derive(Clone, Debug)]
+pub struct Oidc {
+    /// The issuer, exactly as its ID tokens name it.
+    pub issuer: Url,
+    /// The name of Pointsman at the provider.
+    pub client_id: String,
+    /// The password for that name.
+    pub client_secret: SecretRef,
+    /// The CA certificates of the provider; `None`: those of the system.
+    pub ca: Option<PathBuf>,
+    /// The scopes to request in addition to `openid`.
+    pub scopes: Vec<String>,
+    /// The claim that lists a user's groups.
+    pub groups_claim: String,
+    /// Names of roles, by group.
+    pub groups: BTreeMap<String, BTreeSet<String>>,
+    /// Names of persons, by subject.
+    pub persons: BTreeMap<String, String>,
+}
+
+impl Oidc {
+    /// Whether subjects and groups mean the same in both.
+    pub fn has_same_users(&self, other: &Self) -> bool {
+        self.issuer == other.issuer
+            && self.client_id == other.client_id
+            && self.groups_claim == other.groups_claim
     }
 }
 
@@ -144,6 +175,8 @@ pub enum Action {
     Reload,
     /// Hand over to a new process.
     Upgrade,
+    /// Revoke and reinstate credentials and persons.
+    Revoke,
     /// Override a guard, in addition to the action that the guard refuses.
     OverrideGuards,
 }
@@ -171,6 +204,7 @@ impl Action {
             Self::Adopt => "adopt",
             Self::Reload => "reload",
             Self::Upgrade => "upgrade",
+            Self::Revoke => "revoke",
             Self::OverrideGuards => "override_guards",
         }
     }
@@ -210,6 +244,7 @@ impl ApiRole {
             | Action::DrainSite
             | Action::ResetUpdates
             | Action::Adopt
+            | Action::Revoke
             | Action::Reload
             | Action::Upgrade => (services || regions || workflows)
                 .then_some("affects everything, so its role cannot have `services`, `regions` or `workflows`"),

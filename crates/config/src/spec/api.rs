@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use pointsman_base::SecretRef;
 use serde::{Deserialize, Deserializer};
 
-use super::Certificate;
+use super::{Certificate, Span};
 use crate::model::Action;
 use crate::read::{Entries, Placed};
 
@@ -16,6 +17,23 @@ pub struct Api {
     pub http: ApiHttp,
     pub roles: Entries<ApiRole>,
     pub credentials: Entries<ApiCredential>,
+    pub oidc: Option<Oidc>,
+    pub sign_in_for: Option<Placed<Span>>,
+    pub trusted_proxies: Vec<Placed<String>>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct Oidc {
+    pub issuer: Placed<String>,
+    pub client_id: String,
+    pub client_secret: SecretRef,
+    pub ca: Option<PathBuf>,
+    pub scopes: Option<Vec<String>>,
+    pub groups_claim: Option<String>,
+    pub groups: Entries<Vec<Placed<String>>>,
+    #[serde(default)]
+    pub persons: Entries<Placed<String>>,
 }
 
 #[derive(Deserialize, Debug, Default)]

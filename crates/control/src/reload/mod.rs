@@ -31,6 +31,7 @@ use super::run::no_upgrade;
 use super::shared_keys::fetch_keys;
 use super::{aliases, signatures};
 pub(super) use keep::keep_config;
+use pointsman_base::listed;
 pub use trial::TRIAL_MAX;
 use trial::TrialState;
 
@@ -198,10 +199,13 @@ impl Reloader {
         zone: Option<Name>,
         prepared: Result<Prepared, ReloadRefused>,
     ) -> Result<Reloaded, ReloadRefused> {
-        let applied = match prepared {
+        let mut applied = match prepared {
             Ok(prepared) => self.apply(state, &request, zone.clone(), prepared).await,
             Err(why) => Err(why),
         };
+        if let (Err(why), None) = (&mut applied, &zone) {
+            why.message.extend(self.warn_of_kept_access().await);
+        }
         self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
         self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
@@ -210,6 +214,23 @@ impl Reloader {
             log_refused(&setup);
         }
         unless_refused(&setup, zone.as_ref(), "applied; ", reloaded)
+    }
+
+    /// The warning that a refused reload has not ended the access that the configuration file no longer grants.
+    async fn warn_of_kept_access(&self) -> Option<String> {
+        let served = self.handle.config();
+        if served.api.credentials.is_empty() && served.api.oidc.is_none() {
+            return None;
+        }
+        let path = self.path.clone();
+        let kept = match blocking(move || sys::load_config(&path)).await.ok()? {
+            Ok((new, _)) => Some(listed(&pointsman_diff::revoked_access(&served.api, &new.api)))
+                .filter(|it| !it.is_empty())?,
+            Err(_) => "any API credential".to_owned(),
+        };
+        Some(format!(
+            "\nwarning: the reload has not removed {kept}; `pointsman api revoke` ends access at once"
+        ))
     }
 
     /// A reload that no client waits for. Its result is logged. Returns whether it has succeeded.

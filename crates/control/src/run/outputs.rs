@@ -28,6 +28,7 @@ impl Control {
             }
             telemetry::concluded(Clock.mono().since(now.mono));
         }
+        self.feed.publish_revocations(&self.daemon);
         self.beacon.publish(self.daemon.anycast().announcement());
         // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
         // calls.

@@ -104,6 +104,7 @@ impl Control {
         let signatures = Signatures::of(signed.as_ref());
         daemon.sign(signed);
         let effects = daemon.conclude(now);
+        feed.publish_revocations(&daemon);
         let compiled = effects.publish.expect("the first conclusion always compiles a table");
         let (server, socket_tests, table) = match service {
             Some(Service { server, socket_tests, table }) => {

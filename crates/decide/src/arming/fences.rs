@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use pointsman_base::{Now, Timestamp, Token};
 use pointsman_order::{Order, Refused, RefusedKind};
+use pointsman_routing::trigger::TriggerState;
 use pointsman_routing::{HealthTracker, Setup};
 use pointsman_stored::StateKey;
 use pointsman_workflow::{By, Engine, Fence, Mark, Memory, OrderVerb, Subject};
-use pointsman_routing::trigger::TriggerState;
 
 use super::{Ahead, Arming, Disarmed, Unverified};
 use crate::notices::Notices;

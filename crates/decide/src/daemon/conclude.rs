@@ -31,6 +31,7 @@ impl Daemon {
         self.writers.note_promotions(&mut self.storage, now);
         self.flips(now);
         self.tend_sites(now);
+        self.storage.merge_revocations(&mut self.events, now);
         self.amend_if_quick();
         self.storage.assess_knowledge(&self.setup, &self.publisher, &self.updates);
         self.traffic_editor().expire(now);

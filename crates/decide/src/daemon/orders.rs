@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Expiry, Mono, Now, Timestamp, listed};
+use pointsman_base::{Expiry, Mono, Now, Timestamp, legible_in_full, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{Accepted, Off, Order, OrderKind, OrderRequest, Refused, RefusedKind, command};
 use pointsman_region::{Dial, Override, OverrideKind};
@@ -54,6 +54,9 @@ impl Daemon {
         }
         if is_outdated && self.setup.config.regions.values().any(|region| region.load.is_some()) {
             self.planner().check_overload_here(order, now)?;
+        }
+        if self.storage.sites.as_ref().is_some_and(Sites::has_lenient_leader) {
+            self.situation().check_bypass(order, now)?;
         }
         match self.storage.hand_over(&self.setup, &self.engine, order, claim, now)? {
             Some(elsewhere) => Ok(elsewhere),
@@ -147,6 +150,11 @@ impl Daemon {
             }
             OrderKind::Dial { service, shares, expires, even_if: _ } => {
                 let switched_by = self.situation().switched_by(&service)?;
+                let bypass = self
+                    .situation()
+                    .against_bypass(&order.what)
+                    .map(|it| format!("\nwarning: {}", it.why))
+                    .unwrap_or_default();
                 let token = self.storage.order_token();
                 let dial = Dial {
                     shares: shares.clone(),
@@ -170,13 +178,12 @@ impl Daemon {
                         )
                     }
                 };
-                Ok(done(format!("{service} is dialled: {description}{until}")))
+                Ok(done(format!("{service} is dialled: {description}{until}{bypass}")))
             }
             OrderKind::ReleaseDial { service } => {
                 self.traffic_editor().release_dial(service, order, now).map(done)
             }
             OrderKind::AutomationOff { expires } => {
-                expiry(expires, now)?;
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
                 self.storage.outbox.put(StateKey::Automation, &off);
                 let (owner, reason) = (Some(off.owner.clone()), off.reason.clone());
@@ -188,9 +195,7 @@ impl Daemon {
                 )))
             }
             OrderKind::AutomationOn => {
-                if self.off.take().is_none() {
-                    return Err(RefusedKind::Conflict.because("automation is on already"));
-                }
+                self.off = None;
                 self.storage.outbox.remove(StateKey::Automation);
                 let (owner, reason) = (Some(order.owner), order.reason);
                 self.events.push(Event::Automation { enabled: true, owner, reason });
@@ -212,7 +217,7 @@ impl Daemon {
                 let plan = self.planner().plan(&workflow, activate.as_deref(), &deactivate, &parameters)?;
                 let given = parameters.iter().map(|(name, value)| format!("{name}={value}"));
                 let given = given.collect::<Vec<_>>().join(", ");
-                self.run(plan, order, &given, now)
+                self.run(plan, order, &legible_in_full(&given), now)
             }
             OrderKind::EndDrill { execution, .. } => {
                 let plan = self.planner().reverse_drill_plan(&execution, now.wall)?;
@@ -257,6 +262,20 @@ impl Daemon {
                     .ok_or_else(|| RefusedKind::Invalid.because("the sites share no store"))?;
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
+            }
+            OrderKind::Revoke(target) => {
+                let record = self.storage.revocations.revoke(
+                    &self.setup.config.api,
+                    &target,
+                    &order.owner,
+                    &reason,
+                    now.wall,
+                )?;
+                Ok(self.storage.change_access(&mut self.events, self.rng.u64(..), record, ticket, now))
+            }
+            OrderKind::Reinstate(target) => {
+                let record = self.storage.revocations.reinstate(&target, &order.owner, &reason, now.wall)?;
+                Ok(self.storage.change_access(&mut self.events, self.rng.u64(..), record, ticket, now))
             }
             OrderKind::StartEmpty => {
                 self.storage.start_empty(&mut self.arming, &mut self.events, order, now).map(done)

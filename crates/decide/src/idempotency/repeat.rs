@@ -237,7 +237,7 @@ impl Answers {
                 return true;
             }
             Pending::Engine(receipt) => drop(self.waiting.insert(*receipt, claim.clone())),
-            Pending::Leader(_) | Pending::Nothing(_) => {}
+            Pending::Sites(..) | Pending::Leader(_) | Pending::Nothing(_) => {}
         }
         false
     }

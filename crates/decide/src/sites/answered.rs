@@ -61,6 +61,8 @@ pub(crate) fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::EndDrill { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
+        | OrderKind::Revoke(_)
+        | OrderKind::Reinstate(_)
         | OrderKind::StartEmpty
         | OrderKind::Update { .. }
         | OrderKind::ResetUpdates { .. }

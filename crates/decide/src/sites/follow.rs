@@ -310,6 +310,9 @@ impl Sites {
         self.copy.apply(changes);
         for (full, text) in changes {
             let Key::State(key) = Key::parse(full) else { continue };
+            if let StateKey::Access(_) = key {
+                self.unshared_access = None;
+            }
             if let Some(Err(why)) = text.as_deref().map(|text| check_value(key, text, true)) {
                 let fix = "upgrade this site, or correct or delete that key in etcd";
                 self.unreadable

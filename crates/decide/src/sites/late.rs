@@ -34,6 +34,8 @@ pub(crate) fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::ReleaseSite { .. }
         | OrderKind::Adopt
         | OrderKind::AdoptCopy { .. }
+        | OrderKind::Revoke(_)
+        | OrderKind::Reinstate(_)
         | OrderKind::StartEmpty
         | OrderKind::RollWithout { .. }
         | OrderKind::ShareKeys { .. }

@@ -48,6 +48,7 @@ mod orders;
 mod outcomes;
 mod recovery;
 mod report;
+mod revocations;
 mod describe;
 mod signing;
 mod site_report;
@@ -56,6 +57,7 @@ mod updates;
 use std::collections::{BTreeMap, VecDeque};
 
 use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
+use pointsman_order::AccessRecord;
 use pointsman_region::RegionState;
 use pointsman_routing::DialBook;
 use pointsman_sign::SharedKeys;
@@ -81,6 +83,7 @@ pub(crate) use self::late::{Defeat, Precedence, subject};
 pub(crate) use self::orders::{Handed, LEADER_WAIT, UNCONFIRMED, clock_of, expiry_mut};
 pub(crate) use self::recovery::StoreReview;
 pub(crate) use self::report::SiteReporter;
+pub(crate) use self::revocations::stored_revocations;
 pub(crate) use self::site_report::SiteReport;
 
 pub(super) use self::election::trigger_name;
@@ -167,6 +170,8 @@ pub(crate) struct Sites {
     /// Keys of this site's own that are to be written.
     own: Changes,
     usage: Option<StoreUsage>,
+    /// The revocations and reinstatements that this site knows and the store lacks; `None`: they must be compared again.
+    unshared_access: Option<BTreeMap<String, AccessRecord>>,
     pub(super) serving: bool,
 }
 
@@ -234,6 +239,7 @@ impl Sites {
             last_report: None,
             own: Changes::new(),
             usage: None,
+            unshared_access: None,
             serving: false,
         };
         sites.keep(&Content::default().changes_to(&copy));

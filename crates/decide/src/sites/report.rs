@@ -6,9 +6,9 @@ use std::time::Duration;
 use pointsman_base::{Generation, Mono, Now};
 use pointsman_config::Mode;
 use pointsman_region::UNKNOWN;
+use pointsman_routing::trigger::TriggerState;
 use pointsman_stored::{Changes, Head};
 use pointsman_workflow::State;
-use pointsman_routing::trigger::TriggerState;
 
 use super::content::{read, text};
 use super::election::Candidate;
@@ -78,6 +78,8 @@ impl SiteReporter<'_> {
             reads_strict_orders: true,
             reports_keys: true,
             reads_part_drains: true,
+            access_digest: Some(self.situation.storage.revocations.digest()),
+            unshared_access: sites.and_then(|sites| sites.unshared_access.clone()).unwrap_or_default(),
             anycast: Some(self.anycast.current.cause),
             eligible: self.is_eligible() && !self.is_retiring(),
             due: self.contested_triggers(),

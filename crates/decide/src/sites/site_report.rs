@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_config::Mode;
+use pointsman_order::AccessRecord;
 use pointsman_region::Why;
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,12 @@ pub struct SiteReport {
     /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<Cause>,
+    /// The digest of its revocations; `None` if its release knows neither revocations nor single sign-on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) access_digest: Option<u64>,
+    /// The first revocations and reinstatements that it knows and the store lacks, by ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) unshared_access: BTreeMap<String, AccessRecord>,
     /// Whether it is fit to lead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) eligible: bool,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
 use pointsman_routing::trigger::{TriggerState, objection};
+use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;

@@ -9,8 +9,8 @@ use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::Pool;
 use pointsman_config::{
     AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
-    HostPort, HttpCheck, Layers, Load, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service,
-    Steering, SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
+    HostPort, HttpCheck, Layers, Load, Oidc, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope,
+    Service, Steering, SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
@@ -228,15 +228,42 @@ impl<'a> Inventory<'a> {
     }
 
     fn api(&mut self, api: &Api) {
-        let Api { tls, client_ca, http_has_tls, http_requires_login, roles, credentials, named_workflows: _ } =
-            api;
+        let Api {
+            tls,
+            client_ca,
+            http_has_tls,
+            http_requires_login,
+            roles,
+            credentials,
+            oidc,
+            sign_in_for,
+            trusted_proxies,
+            named_workflows: _,
+        } = api;
         let fields = vec![
             hidden("tls", tls.as_ref().map(|tls| (&tls.certificate, &tls.key))),
             hidden("client_ca", client_ca.as_ref().map(|(path, _)| path)),
             shown("http.tls", http_has_tls),
             shown("http.require_login", http_requires_login),
+            shown("sign_in_for", show_span(*sign_in_for)),
+            shown("trusted_proxies", format!("{trusted_proxies:?}")),
         ];
         self.add(Section::Setting, "api", fields);
+        if let Some(Oidc { issuer, client_id, client_secret, ca, scopes, groups_claim, groups, persons }) =
+            oidc
+        {
+            let fields = vec![
+                shown("issuer", issuer),
+                shown("client_id", client_id),
+                hidden("client_secret", client_secret),
+                hidden("ca", ca),
+                shown("scopes", scopes.join(" ")),
+                shown("groups_claim", groups_claim),
+                shown("groups", format!("{groups:?}")),
+                shown("persons", format!("{persons:?}")),
+            ];
+            self.add(Section::Setting, "api.oidc", fields);
+        }
         let names = |scope: &Scope| match scope {
             Scope::All => "all".to_owned(),
             Scope::Only(names) => format!("[{}]", Vec::from_iter(names.iter().cloned()).join(", ")),

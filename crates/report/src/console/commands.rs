@@ -9,7 +9,7 @@ use pointsman_region::{Duty, OverrideKind};
 use pointsman_workflow::{ExecutionView, OrderVerb, State, Subject};
 
 /// For how long the offered command drains a region.
-const DRAIN_FOR: Duration = Duration::from_secs(3600);
+pub(super) const DRAIN_FOR: Duration = Duration::from_secs(3600);
 
 /// The command that drains a region, unless it is drained.
 pub fn region_commands(region: &RegionView, now: Timestamp) -> Vec<String> {

@@ -13,6 +13,6 @@ mod timeline;
 pub use capture::{Capture, capture, service_with_commands};
 pub use commands::{execution_commands, region_commands};
 pub use model::Snapshot;
-pub use offers::{Offer, execution_offers, service_offers};
+pub use offers::{Offer, automation_offer, execution_offers, service_offers, workflow_offer};
 pub use rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 pub use timeline::{Happening, HappeningKind};

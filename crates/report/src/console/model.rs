@@ -6,12 +6,12 @@ use pointsman_base::Index as _;
 use pointsman_decide::view::{self, GroupView, Status};
 use pointsman_region::UNKNOWN;
 
-use super::capture::{Capture, Exit};
+use super::capture::Capture;
 use super::offers::Offer;
 use super::rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 use super::timeline::{Happening, timeline};
 use crate::problems::{
-    Entry, Problem, ProblemKind, Regions, Routing, Severity, Subject, cluster_of, problems,
+    Entry, Problem, ProblemKind, Regions, Routing, Severity, Subject, cluster_of, merged, problems,
 };
 
 /// The daemon's state at one moment. Each list has its most serious entries first.
@@ -21,6 +21,8 @@ pub struct Snapshot {
     pub status: Status,
     /// All problems.
     pub problems: Vec<Problem>,
+    /// The same, with equal ones merged.
+    pub items: Vec<Problem>,
     /// The orders that the console offers for regions and problems.
     pub offers: Vec<Offer>,
     /// All regions.
@@ -44,18 +46,16 @@ impl Snapshot {
     pub fn of(mut capture: Capture) -> Self {
         let timeline = timeline(&capture);
         let (routings, mut regions) = route(&mut capture);
-        let Capture { config, status, waiting, obligations, mut executions, mut offers, .. } = capture;
+        let Capture { config, status, waiting, obligations, mut executions, offers, .. } = capture;
 
         let mut problems = problems(&status, &routings, &waiting, &obligations);
-        for problem in &mut problems {
-            add_ways_out(problem, &capture.ways_out);
-            if let (ProblemKind::RegionDuty, Subject::Region(region)) = (problem.kind, &problem.about) {
-                problem.needs_operator = capture.awaiting_release.contains(region);
-            }
-        }
-        offers.extend(capture.ways_out.into_iter().filter_map(|exit| exit.offer));
         problems.sort_by_key(|problem| {
-            (problem.severity, !problem.affects_clients, problem.kind != ProblemKind::Decision)
+            (
+                !problem.blocks_recovery,
+                problem.severity,
+                !problem.affects_clients,
+                problem.kind != ProblemKind::Decision,
+            )
         });
 
         let services = routings.into_iter().zip(config.services.values()).zip(capture.services.values());
@@ -78,6 +78,7 @@ impl Snapshot {
         let sites = status.sites.iter().map(SiteRow::of).collect();
         let open_executions = capture.open;
         Self {
+            items: merged(problems.clone()),
             status,
             problems,
             offers,
@@ -120,22 +121,6 @@ fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
         Routing::new(name, answers, std::mem::take(&mut service.places), &service.parts, &regions)
     });
     (routings.collect(), rows)
-}
-
-/// Adds commands to a problem of services that only an operator can move. Only the daemon can plan these commands.
-fn add_ways_out(problem: &mut Problem, ways_out: &[Exit]) {
-    let fits = |exit: &&Exit| match &problem.about {
-        Subject::Service(service) => exit.service == *service,
-        Subject::Services { region, .. } => region.as_ref() == Some(&exit.region),
-        _ => false,
-    };
-    for exit in ways_out.iter().filter(fits) {
-        // One workflow may move several of the services.
-        if !problem.commands.contains(&exit.command) {
-            problem.commands.push(exit.command.clone());
-        }
-        problem.needs_operator = true;
-    }
 }
 
 fn cluster(

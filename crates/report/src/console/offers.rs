@@ -4,14 +4,20 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Now, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
-use pointsman_decide::view::{RegionView, ServiceView};
+use pointsman_decide::view::{RegionView, ServiceView, Status};
 use pointsman_decide::{Daemon, EvenIf, OrderKind, Reach};
 use pointsman_region::Duty;
-use pointsman_workflow::{self as workflow, ExecutionView};
+use pointsman_workflow::{
+    self as workflow, By, ExecutionView, Identity, ObligationView, OrderVerb, StageState, Workflow,
+};
 use serde::Serialize;
 
-use super::commands::drain;
-use crate::problems::{Problem, ProblemKind, Subject, describe_decision};
+use super::commands::{DRAIN_FOR, drain};
+use crate::problems::{Entry as _, Problem, ProblemKind, Subject, describe_decision};
+use crate::stranded::{WAYS_OUT_MAX, way_out};
+
+/// Most stalled or waiting triggers for which a run is planned. The list of workflows offers the others.
+const RUNS_MAX: usize = 20;
 
 /// An order that an operator can adjust, preview and give.
 #[derive(Clone, Debug, Serialize)]
@@ -21,31 +27,69 @@ pub struct Offer {
     /// What a role must cover to allow it.
     #[serde(skip)]
     pub reach: Reach,
-    /// The text of the question whose ID the order has.
+    /// The question or decision that the order answers.
     asks: Option<String>,
     /// Whether the order can have an expiry.
     may_expire: bool,
-    /// The unfit region that a dial takes its service out of.
+    /// The regions between which a run can move.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<String>,
+    /// Who has approved so far, if the order is one of several approvals.
     #[serde(skip)]
-    leaves: Option<String>,
+    approvers: Option<Vec<Identity>>,
+    #[serde(skip)]
+    occasion: Option<Occasion>,
+}
+
+/// Why an order is offered, if that does not follow from the order.
+#[derive(Clone, Debug)]
+enum Occasion {
+    Decision(workflow::Subject),
+    Stranded { service: String, region: String },
+    Trigger,
 }
 
 impl Offer {
     fn new(what: OrderKind, reach: Reach) -> Self {
-        Self { what, reach, asks: None, may_expire: false, leaves: None }
+        Self {
+            what,
+            reach,
+            asks: None,
+            may_expire: false,
+            regions: Vec::new(),
+            approvers: None,
+            occasion: None,
+        }
+    }
+
+    fn on(self, occasion: Occasion) -> Self {
+        Self { occasion: Some(occasion), ..self }
+    }
+
+    /// Whether the order would count if this owner gave it.
+    pub fn is_open_to(&self, owner: &str) -> bool {
+        self.approvers
+            .as_ref()
+            .is_none_or(|approvers| Identity::parse(owner).objection_to_approving(approvers).is_none())
     }
 
     /// Whether the order is a response to this problem.
     pub fn responds_to(&self, problem: &Problem) -> bool {
-        match (&self.what, &problem.about) {
-            (OrderKind::Steer { question, .. }, Subject::Execution(_)) => *question == problem.question,
-            (OrderKind::Release { region }, Subject::Region(about)) => {
-                problem.kind == ProblemKind::RegionDuty && region == about
+        let is_about = |name: &String| problem.about.name() == Some(name);
+        match (&self.occasion, &self.what, problem.kind) {
+            (Some(Occasion::Decision(subject)), ..) => problem.decision.as_ref() == Some(subject),
+            (Some(Occasion::Stranded { service, region }), _, ProblemKind::Services) => {
+                is_about(service)
+                    || matches!(&problem.about, Subject::Services { region: Some(about), .. } if about == region)
             }
-            (OrderKind::Dial { service, .. }, Subject::Service(about)) => service == about,
-            (OrderKind::Dial { .. }, Subject::Services { region: Some(about), .. }) => {
-                self.leaves.as_ref() == Some(about)
+            (Some(Occasion::Trigger), OrderKind::Run { deactivate, .. }, ProblemKind::Stall) => {
+                is_about(deactivate)
             }
+            (Some(Occasion::Trigger), OrderKind::Run { workflow, .. }, ProblemKind::Trigger) => {
+                is_about(workflow)
+            }
+            (_, OrderKind::Release { region }, ProblemKind::RegionDuty) => is_about(region),
+            (_, OrderKind::AutomationOn, ProblemKind::Automation | ProblemKind::Stall) => true,
             _ => false,
         }
     }
@@ -61,21 +105,136 @@ fn offer(daemon: &Daemon, what: OrderKind, now: Now) -> Option<Offer> {
     Some(Offer::new(what, reach))
 }
 
-/// The answers to the questions of an execution.
-pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
+/// Whether this site can pass an order to the workflow engine.
+fn reaches_engine(daemon: &Daemon) -> bool {
+    !daemon.storage().is_shared() || daemon.storage().is_connected()
+}
+
+/// The choices of each decision that an execution waits for.
+pub(super) fn decision_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
+    let reach = daemon.situation().reach_of_view(view);
     let mut offers = Vec::new();
-    for decision in view.decisions.iter().filter(|it| it.question.is_some() && !view.state.is_over()) {
-        for verb in decision.choices.iter().filter(|verb| verb.answers_a_question()) {
-            // The ID of the question selects the stage.
-            let what = OrderKind::Steer {
-                of: workflow::Subject::Execution(view.id.clone()),
-                verb: *verb,
-                question: decision.question.clone(),
-                even_if: EvenIf::default(),
-            };
-            let asks = Some(describe_decision(view, decision));
-            offers.push(Offer { asks, ..Offer::new(what, daemon.situation().reach_of_view(view)) });
+    for decision in view.decisions.iter().filter(|_| !view.state.is_over() && reaches_engine(daemon)) {
+        let stage = decision.stage.as_deref();
+        for &verb in &decision.choices {
+            // The ID of a question selects its stage.
+            let question = decision.question.clone().filter(|_| verb.answers_a_question());
+            let of = view.subject(stage.filter(|_| question.is_none() && verb != OrderVerb::Cancel));
+            let what = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
+            offers.push(Offer {
+                asks: Some(describe_decision(view, decision)),
+                approvers: stage
+                    .filter(|_| verb == OrderVerb::Approve)
+                    .and_then(|stage| daemon.engine().joint_approvers(&view.id, stage)),
+                ..Offer::new(what, reach.clone()).on(Occasion::Decision(view.subject(stage)))
+            });
         }
+    }
+    offers
+}
+
+/// The choices of an execution's decisions, and the orders for one that keeps trying.
+pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
+    use OrderVerb::{Applied, Cancel, NotApplied, Pause, Retry, Skip};
+    let trying = view.stages.iter().filter(|it| {
+        matches!(it.state, StageState::BackingOff | StageState::Uncertain | StageState::Looking)
+    });
+    let for_stages = trying.flat_map(|stage| {
+        [Retry, Skip, Applied, NotApplied].map(|verb| (view.subject(Some(&stage.name)), verb))
+    });
+    let for_all = [Pause, Cancel]
+        .into_iter()
+        .filter(|_| view.decisions.is_empty())
+        .map(|verb| (view.subject(None), verb));
+    let possible = for_stages.chain(for_all).filter(|(of, verb)| {
+        let order = workflow::Order { of: of.clone(), what: *verb, by: By::daemon("") };
+        reaches_engine(daemon) && daemon.engine().check_order(None, order).is_ok()
+    });
+    let orders =
+        possible.map(|(of, verb)| OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() });
+    let mut offers = decision_offers(daemon, view);
+    offers.extend(orders.map(|what| Offer::new(what, daemon.situation().reach_of_view(view))));
+    offers
+}
+
+/// The order that switches automation off, or on again.
+pub fn automation_offer(daemon: &Daemon, now: Now) -> Option<Offer> {
+    match daemon.situation().is_switched_off() {
+        true => offer(daemon, OrderKind::AutomationOn, now).filter(|_| reaches_engine(daemon)),
+        false => Some(Offer {
+            may_expire: true,
+            ..offer(daemon, OrderKind::AutomationOff { expires: now.wall + DRAIN_FOR }, now)?
+        }),
+    }
+}
+
+/// A run of a workflow, preferably out of a failed region that has its clients or its writers.
+pub fn workflow_offer(daemon: &Daemon, workflow: &Workflow, now: Now) -> Option<Offer> {
+    let situation = daemon.situation();
+    let mut used: Vec<_> =
+        workflow.clusters().into_iter().filter_map(|cluster| situation.writer_of(cluster)).collect();
+    used.extend(
+        workflow
+            .services()
+            .into_iter()
+            .filter_map(|id| daemon.traffic().choice(id))
+            .flat_map(|choice| choice.regions()),
+    );
+    let mut regions: Vec<_> = daemon.setup().config.regions.ids().collect();
+    regions.sort_by_cached_key(|id| (!used.contains(id), !daemon.senses().regions[*id].health().is_bad()));
+    regions
+        .into_iter()
+        .take(WAYS_OUT_MAX)
+        .find_map(|region| run_offer(daemon, situation.possible_run(workflow, region, now)?, now))
+}
+
+fn run_offer(daemon: &Daemon, run: OrderKind, now: Now) -> Option<Offer> {
+    Some(Offer {
+        regions: daemon.setup().config.regions.names().map(str::to_owned).collect(),
+        ..offer(daemon, run, now)?
+    })
+}
+
+/// The orders for stranded services, waiting triggers, obligations, and automation.
+pub(super) fn problem_offers(
+    daemon: &Daemon,
+    status: &Status,
+    obligations: &[ObligationView],
+    now: Now,
+) -> Vec<Offer> {
+    let setup = daemon.setup();
+    let mut offers = Vec::from_iter(automation_offer(daemon, now));
+    for group in status.stranded.iter().filter(|group| !group.commands.is_empty()) {
+        offers.extend(
+            group
+                .services
+                .iter()
+                .take(WAYS_OUT_MAX)
+                .filter_map(|service| exit_offer(daemon, service, &group.region, now)),
+        );
+    }
+    // One workflow may move several of the services.
+    offers.dedup_by(|one, other| one.what == other.what);
+    let is_stalled = |name: &String| status.stalls.iter().take(RUNS_MAX).any(|stall| stall.workflow == *name);
+    let waiting = setup
+        .workflows
+        .iter()
+        .zip(&status.workflows)
+        .filter(|(_, view)| view.has_problem() || is_stalled(&view.name));
+    offers.extend(
+        waiting
+            .take(RUNS_MAX)
+            .filter_map(|(workflow, _)| Some(workflow_offer(daemon, workflow, now)?.on(Occasion::Trigger))),
+    );
+    for owed in obligations.iter().filter(|owed| owed.waits_for_operator && reaches_engine(daemon)) {
+        let resolve = offer(daemon, OrderKind::resolve(owed.id), now);
+        let asks = Some(format!("Confirm only after you have done it manually: {}", owed.what));
+        offers.extend(
+            resolve.map(|it| Offer {
+                asks,
+                ..it.on(Occasion::Decision(workflow::Subject::Obligation(owed.id)))
+            }),
+        );
     }
     offers
 }
@@ -89,13 +248,15 @@ pub(super) fn region_offers(daemon: &Daemon, id: RegionId, view: &RegionView, no
     drain.map(|drain| Offer { may_expire: true, ..drain }).into_iter().chain(release.flatten()).collect()
 }
 
-/// A dial that starts from the service's current shares, and the release of its dial.
+/// Runs of the service's workflows, a dial that starts from its current shares, and the release of its dial.
 pub fn service_offers(daemon: &Daemon, view: &ServiceView, now: Now) -> Vec<Offer> {
     let Some(id) = daemon.setup().config.services.id(&view.name) else { return Vec::new() };
     let answered = || view.answers.iter().map(|(region, share)| (region.clone(), share.unwrap_or(100)));
     let shares = daemon.traffic().dial(id).map_or_else(|| answered().collect(), |dial| dial.shares.clone());
     let release = dial_release(daemon, id).and_then(|release| offer(daemon, release, now));
-    dial_offer(daemon, id, &shares, now).into_iter().chain(release).collect()
+    let moving = daemon.setup().workflows.iter().filter(|workflow| workflow.services().contains(&id));
+    let runs = moving.take(WAYS_OUT_MAX).filter_map(|workflow| workflow_offer(daemon, workflow, now));
+    runs.chain(dial_offer(daemon, id, &shares, now)).chain(release).collect()
 }
 
 /// The order that ends a service's dial, if it has one that can end.
@@ -105,16 +266,15 @@ pub(super) fn dial_release(daemon: &Daemon, id: ServiceId) -> Option<OrderKind> 
     has_dial.then(|| OrderKind::ReleaseDial { service: services.name(id).to_string() })
 }
 
-/// The offer for an order that moves a service out of an unfit region, if that order is a dial.
-pub(super) fn exit_offer(
-    daemon: &Daemon,
-    id: ServiceId,
-    from: &str,
-    exit: &OrderKind,
-    now: Now,
-) -> Option<Offer> {
-    let OrderKind::Dial { shares, .. } = exit else { return None };
-    Some(Offer { leaves: Some(from.to_owned()), ..dial_offer(daemon, id, shares, now)? })
+/// The order that moves a service out of an unfit region.
+fn exit_offer(daemon: &Daemon, service: &str, region: &str, now: Now) -> Option<Offer> {
+    let config = &daemon.setup().config;
+    let id = config.services.id(service)?;
+    let offer = match way_out(daemon, id, config.regions.id(region)?, now)? {
+        OrderKind::Dial { shares, .. } => dial_offer(daemon, id, &shares, now),
+        run => run_offer(daemon, run, now),
+    };
+    Some(offer?.on(Occasion::Stranded { service: service.to_owned(), region: region.to_owned() }))
 }
 
 fn dial_offer(daemon: &Daemon, id: ServiceId, shares: &BTreeMap<String, u32>, now: Now) -> Option<Offer> {

@@ -77,6 +77,10 @@ pub enum Topic {
     Adopt,
     /// A site was started empty, or key rollovers continue without a site.
     Waiver,
+    /// A credential or a person was revoked.
+    Revocation,
+    /// Such a revocation was lifted.
+    Reinstatement,
     /// Dynamic updates were discarded.
     ZoneReset,
     /// An order of an isolated site lost against another.
@@ -122,6 +126,8 @@ impl Topic {
             | Self::Steer
             | Self::Adopt
             | Self::Waiver
+            | Self::Revocation
+            | Self::Reinstatement
             | Self::ZoneReset
             | Self::OrderDropped => Kind::Order,
             Self::RegionFlip | Self::ServiceFlip | Self::PoolChange => Kind::Flip,

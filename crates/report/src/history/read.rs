@@ -56,6 +56,7 @@ impl Entries {
                 Remark::STEERED,
                 Remark::SITE_DRAIN,
                 Remark::WAIVER,
+                Remark::ACCESS,
             ]
             .contains(&kind)
     }
@@ -83,6 +84,11 @@ impl Entries {
             Remark::SiteDrain { site, expires, owner, reason } => {
                 let topic = if expires.is_some() { Topic::SiteDrain } else { Topic::SiteRelease };
                 self.ready.push(Entry::new(at, topic, describe_order(&site, expires)).by(owner, reason));
+            }
+            Remark::Access { record } => {
+                let topic = if record.revokes() { Topic::Revocation } else { Topic::Reinstatement };
+                self.ready
+                    .push(Entry::new(at, topic, record.to_string()).by(Some(record.owner), record.reason));
             }
             Remark::Waiver { what, owner, reason } => {
                 self.ready.push(Entry::new(at, Topic::Waiver, what).by(Some(owner), reason))

@@ -14,7 +14,7 @@ use pointsman_sign::{ParentView, ZoneView};
 use serde::Serialize;
 
 /// How serious a problem is. The most serious level sorts first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Something has failed.

@@ -11,6 +11,7 @@ mod problem;
 mod routing;
 mod rules;
 mod service_rules;
+mod summary;
 
 pub use entry::{Entry, Severity};
 pub(crate) use entry::{check_severity, health_severity};
@@ -19,3 +20,4 @@ pub(crate) use routing::Place;
 pub use routing::{Condition, Regions, Routing, Target};
 pub(crate) use rules::{cluster_of, describe_decision, describe_site};
 pub use rules::{decisions, problems};
+pub use summary::{Tally, merged};

@@ -30,6 +30,17 @@ pub struct Problem {
     pub needs_operator: bool,
     /// Clients get no answer, or one that does not work.
     pub affects_clients: bool,
+    /// A recovery waits for this decision.
+    pub blocks_recovery: bool,
+    /// The execution, stage or obligation that waits for a decision.
+    #[serde(skip)]
+    pub decision: Option<pointsman_workflow::Subject>,
+    /// What follows the number of equal problems, such as "regions are held"; `None` if it is always listed alone.
+    #[serde(skip)]
+    pub(super) plural: Option<String>,
+    /// The equal problems that this one stands for.
+    #[serde(skip)]
+    pub members: Vec<Problem>,
 }
 
 /// The rule that found a problem.
@@ -100,6 +111,28 @@ pub enum ProblemKind {
     RolloverBlocked,
 }
 
+impl ProblemKind {
+    fn plural(self) -> Option<&'static str> {
+        Some(match self {
+            Self::StaleLoad => "regions report no load",
+            Self::Steered => "regions are steered by a ramp, a floor or spill",
+            Self::Shortfall => "regions have load that would not fit elsewhere",
+            Self::PoolMinimum => "regions have pools below their minimum",
+            Self::PartDrain => "drains of addresses or single services are in force",
+            Self::ServiceStays => "services stay where their policy no longer prefers them",
+            Self::Unprotected => "databases are unprotected",
+            Self::Stall => "failovers have not started",
+            Self::NotReady => "workflows are not ready",
+            Self::Trigger => "workflows wait to start",
+            Self::Cluster => "groups of voters have a problem",
+            Self::Alias => "alias targets have no current addresses",
+            Self::TransfersWithheld => "zones cannot be transferred",
+            Self::Dnssec => "zones have a DNSSEC problem",
+            _ => return None,
+        })
+    }
+}
+
 /// What has a problem.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "type", content = "name", rename_all = "snake_case")]
@@ -165,11 +198,19 @@ impl Problem {
             question: None,
             needs_operator: false,
             affects_clients: false,
+            blocks_recovery: false,
+            decision: None,
+            plural: kind.plural().map(str::to_owned),
+            members: Vec::new(),
         }
     }
 
     pub(super) fn because(self, detail: impl Into<String>) -> Self {
         Self { detail: detail.into(), ..self }
+    }
+
+    pub(super) fn or_several(self, plural: String) -> Self {
+        Self { plural: Some(plural), ..self }
     }
 
     /// Adds the commands that Pointsman waits for.

@@ -23,7 +23,8 @@ use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
 use super::{anycast_rules, declared_rules, load_rules, pool_rules, service_rules};
 
-/// All problems, those of regions first. `services` takes the place of `status.services`, which is not read.
+/// All problems: decisions that block a recovery, those of regions, then the rest.
+/// `services` takes the place of `status.services`, which is not read.
 pub fn problems(
     status: &Status,
     services: &[Routing],
@@ -31,13 +32,13 @@ pub fn problems(
     obligations: &[ObligationView],
 ) -> Vec<Problem> {
     let mut found: Vec<_> = status.regions.iter().filter_map(|region| health(region, status.at)).collect();
-    found.extend(status.regions.iter().filter_map(|region| duty(region, status.at)));
+    found.extend(status.regions.iter().filter_map(|region| duty(region, status)));
     for rule in [load_rules::stale, load_rules::steered, load_rules::shortfall] {
         found.extend(status.regions.iter().filter_map(rule));
     }
     found.extend(pool_rules::pools(&status.pools));
     found.extend(status.part_drains.iter().map(|drain| pool_rules::drain(drain, status.at)));
-    found.extend(service_rules::services(services));
+    found.extend(service_rules::services(services, &status.stranded));
     found.extend(status.staying_services.iter().map(service_rules::staying));
     found.extend(this_site(status));
     found.extend(anycast_rules::anycast(status));
@@ -51,8 +52,9 @@ pub fn problems(
     found.extend(service_rules::checks(status, services));
     found.extend(names(status));
     found.extend(status.global_services.iter().flat_map(|view| declared_rules::problems(view, status.at)));
-    found.extend(executions.iter().flat_map(decisions));
+    found.extend(executions.iter().flat_map(|view| decisions(view, status)));
     found.extend(obligations.iter().filter_map(|owed| obligation(owed, status)));
+    found.sort_by_key(|problem| !problem.blocks_recovery);
     found
 }
 
@@ -70,22 +72,32 @@ fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
     };
     Some(
         Problem::new(Kind::RegionHealth, severity, Subject::Region(name.clone()), summary)
-            .because(&region.why),
+            .because(&region.why)
+            .or_several(match region.health {
+                Health::NoQuorum => "regions have no quorum".to_owned(),
+                Health::Unknown => "regions cannot be measured".to_owned(),
+                health => format!("regions are {health}"),
+            }),
     )
 }
 
-fn duty(region: &RegionView, now: Timestamp) -> Option<Problem> {
+fn duty(region: &RegionView, status: &Status) -> Option<Problem> {
     let name = &region.name;
     let commands = match region.duty {
         Duty::Active => return None,
         Duty::Quarantined => Vec::new(),
         Duty::Drained | Duty::Forced | Duty::Held => {
-            vec![suggested(&OrderKind::Release { region: name.clone() }, now)]
+            vec![suggested(&OrderKind::Release { region: name.clone() }, status.at)]
         }
     };
     let summary = format!("{name} is {}", region.duty.as_str());
     let problem = Problem::new(Kind::RegionDuty, Warning, Subject::Region(name.clone()), summary);
-    Some(Problem { commands, ..problem.because(region.duty_why.clone().unwrap_or_default()) })
+    let problem = problem.or_several(format!("regions are {}", region.duty.as_str()));
+    Some(Problem {
+        commands,
+        needs_operator: status.awaiting_release.contains(name),
+        ..problem.because(region.duty_why.clone().unwrap_or_default())
+    })
 }
 
 fn this_site(status: &Status) -> Vec<Problem> {
@@ -279,7 +291,8 @@ fn site(site: &SiteView, now: Timestamp) -> Option<Problem> {
     let reasons: Vec<_> = away.iter().chain(&site.blind).chain(&site.differs).collect();
     Some(
         Problem::new(Kind::Site, site.severity()?, Subject::Site(site.name.clone()), summary)
-            .because(listed(&reasons)),
+            .because(listed(&reasons))
+            .or_several(format!("sites have the state \"{}\"", describe_site(site))),
     )
 }
 
@@ -336,15 +349,35 @@ fn names(status: &Status) -> Vec<Problem> {
 }
 
 /// What an operator must decide about an execution.
-pub fn decisions(view: &ExecutionView) -> impl Iterator<Item = Problem> {
-    view.decisions.iter().filter(|_| !view.state.is_over()).map(|decision| {
-        let (about, summary) =
-            (Subject::Execution(view.id.0.clone()), format!("{} waits for an operator", view.id));
-        let problem = Problem::new(Kind::Decision, Warning, about, summary)
+pub fn decisions<'a>(view: &'a ExecutionView, status: &Status) -> impl Iterator<Item = Problem> + use<'a> {
+    let blocks_recovery = !view.decisions.is_empty() && is_recovery(view, status);
+    view.decisions.iter().filter(|_| !view.state.is_over()).map(move |decision| {
+        let (severity, impact) =
+            if blocks_recovery { (Critical, ", and blocks a recovery") } else { (Warning, "") };
+        let summary = format!("{} waits for an operator{impact}", view.id);
+        let problem = Problem::new(Kind::Decision, severity, Subject::Execution(view.id.0.clone()), summary)
             .because(describe_decision(view, decision))
             .waiting_for(decision.commands.clone());
-        Problem { question: decision.question.clone(), ..problem }
+        Problem {
+            question: decision.question.clone(),
+            decision: Some(view.subject(decision.stage.as_deref())),
+            blocks_recovery,
+            ..problem
+        }
     })
+}
+
+/// Whether clients are affected until an execution continues.
+fn is_recovery(view: &ExecutionView, status: &Status) -> bool {
+    let is_lost = |region: &RegionView| {
+        region.name == view.deactivate && region.last_known.unwrap_or(region.health).is_bad()
+    };
+    let has_begun = |it: &workflow::Move| {
+        matches!(it.what, workflow::Moved::Database(_)) && (it.shut.is_some() || it.done.is_some())
+    };
+    // An execution without moves may recover something with programs of its own.
+    let is_unfinished = view.moves.is_empty() || view.moves.iter().any(|it| it.done.is_none());
+    is_unfinished && (status.regions.iter().any(is_lost) || view.moves.iter().any(has_begun))
 }
 
 pub(crate) fn describe_decision(view: &ExecutionView, decision: &Decision) -> String {
@@ -364,6 +397,7 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     };
     let problem =
         Problem::new(Kind::Obligation, Warning, Subject::Execution(owed.execution.0.clone()), summary);
+    let problem = Problem { decision: Some(workflow::Subject::Obligation(id)), ..problem };
     if !owed.waits_for_operator {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }

@@ -1,16 +1,20 @@
 //! The problems of services and checks. There can be thousands, so those with the same cause form one problem.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Health, listed};
+use pointsman_decide::view::Stranded;
 use pointsman_decide::view::{Status, StayingService};
 
 use super::entry::{Entry, Severity};
 use super::problem::{Problem, ProblemKind, Subject};
 use super::routing::{Condition, Routing};
 
+/// Most different outlooks in one problem. The page of each service has its own.
+const OUTLOOKS_MAX: usize = 3;
+
 /// One problem for each condition and each region that causes it.
-pub(super) fn services(services: &[Routing]) -> Vec<Problem> {
+pub(super) fn services(services: &[Routing], stranded: &[Stranded]) -> Vec<Problem> {
     let mut groups: BTreeMap<(Condition, Option<&str>), Vec<&str>> = BTreeMap::new();
     for service in services.iter().filter(|service| service.has_problem()) {
         let mut add = |region| groups.entry((service.condition, region)).or_default().push(&service.name);
@@ -22,7 +26,38 @@ pub(super) fn services(services: &[Routing]) -> Vec<Problem> {
             _ => add(None),
         }
     }
-    groups.into_iter().filter_map(|((condition, region), names)| group(condition, region, &names)).collect()
+    let problems = groups.into_iter().filter_map(|((condition, region), names)| {
+        let here = stranded.iter().filter(|it| Some(it.region.as_str()) == region);
+        Some(with_outlooks(group(condition, region, &names)?, &names, here))
+    });
+    problems.collect()
+}
+
+/// Adds what will move the services, and the commands for those that nothing will.
+fn with_outlooks<'a>(
+    mut problem: Problem,
+    names: &[&str],
+    stranded: impl Iterator<Item = &'a Stranded>,
+) -> Problem {
+    let mut others: BTreeSet<&str> = names.iter().copied().collect();
+    let mut parts = Vec::new();
+    for group in stranded.take(OUTLOOKS_MAX) {
+        let services: Vec<_> = group.services.iter().filter(|name| others.remove(name.as_str())).collect();
+        if services.is_empty() {
+            continue;
+        }
+        parts.push(if names.len() == 1 {
+            group.outlook.clone()
+        } else {
+            format!("{}: {}", listed(&services), group.outlook)
+        });
+        problem.commands.extend_from_slice(&group.commands);
+    }
+    if !parts.is_empty() {
+        parts.extend((!others.is_empty()).then(|| format!("Others: {}", listed(&Vec::from_iter(others)))));
+        problem.detail = parts.join(". ");
+    }
+    Problem { needs_operator: !problem.commands.is_empty(), ..problem }
 }
 
 fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<Problem> {

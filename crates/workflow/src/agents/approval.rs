@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pointsman_base::marked_lines;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::schema::shape_of;
 use pointsman_config::yaml::Node;
@@ -39,7 +40,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .diagnostics
             .error(&written.place, format!("{persons} is not between 1 and {PERSONS_MAX} persons"));
     }
-    Some(Spec::Fixed(Op::Approval(ApprovalOp { question: spec.question.value, persons })))
+    Some(Spec::Fixed(Op::Approval(ApprovalOp { question: marked_lines(&spec.question.value), persons })))
 }
 
 /// Asks operators for approval to continue.

@@ -3,6 +3,8 @@
 use super::{Engine, Receipt, Refusal};
 use crate::cause::{By, OrderVerb};
 use crate::execution::Execution;
+use crate::identity::Identity;
+use crate::plan::Plan;
 use crate::record::{Order, Record, Subject};
 use crate::view::QuestionId;
 use crate::{ExecutionId, Op};
@@ -72,6 +74,26 @@ impl Engine {
             Some((Op::Approval(approval), given)) => (approval.persons as usize).saturating_sub(given),
             _ => 1,
         }
+    }
+
+    /// Who has approved a stage so far; `None` unless several persons have to.
+    pub fn joint_approvers(&self, id: &ExecutionId, stage: &str) -> Option<Vec<Identity>> {
+        let execution = self.open_execution(id)?;
+        execution.stages[execution.position(stage)?].joint_approvers()
+    }
+
+    /// The executions that lack an approval and would then dial a service, each with its plan.
+    pub fn unapproved_dials<'a>(
+        &'a self,
+        service: &'a str,
+    ) -> impl Iterator<Item = (&'a ExecutionId, &'a Plan)> {
+        let found = self.executions.values().filter(move |execution| {
+let ahead = || execution.main().filter(|stage| !stage.is_settled());
+execution.ending.is_none()
+&& ahead().any(|stage| execution.question(stage).is_some() || (matches!(stage.plan.op, Op::Approval(_)) && !stage.approved))
+&& ahead().any(|stage| matches!(&stage.plan.op, Op::Dial(dial) if dial.services().any(|it| it == service)))
+});
+        found.map(|execution| (&execution.id, &execution.plan))
     }
 
     /// The starts and orders in the batch that the store is about to write.

@@ -33,6 +33,16 @@ impl Engine {
             .any(|claim| matches!(claim, Claim::Execution(_)))
     }
 
+    /// Whether the open execution of a workflow that leaves a region is paused; `None` if there is none, or if it is ending.
+    pub fn is_paused_leaving(&self, workflow: &str, region: &str) -> Option<bool> {
+        self.holders(&Claimed::Workflow(workflow.to_owned())).find_map(|claim| {
+            let Claim::Execution(id) = claim else { return None };
+            let execution =
+                self.open_execution(id).filter(|it| it.plan.deactivate == region && it.ending.is_none())?;
+            Some(self.holds(&execution.plan).is_some() || execution.waits_for_operator())
+        })
+    }
+
     /// The open executions, oldest first.
     pub fn executions(&self, now: Now) -> impl Iterator<Item = ExecutionView> {
         self.executions.values().map(move |execution| self.view(execution, now))

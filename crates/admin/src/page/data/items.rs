@@ -121,6 +121,8 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
         let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
+        let stranded = snapshot.status.stranded.iter().filter(|it| it.services.contains(&name));
+        let outlooks = stranded.map(|it| json!({"region": it.region, "outlook": it.outlook}));
         let moving = open(snapshot, |row| row.moves.contains(&Moved::Service(name.clone())));
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
@@ -138,6 +140,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
         };
         Ok(json!({
             "problems": actionable(viewer, problems(snapshot, is_meant), &snapshot.offers),
+            "outlooks": outlooks.collect::<Vec<_>>(),
             "routing": routing,
             "answers": counted.first(),
             "regions": snapshot.regions.iter().filter(|row| is_used(&row.name)).collect::<Vec<_>>(),
@@ -182,15 +185,25 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
     let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
     let select = move |snapshot: &Snapshot, viewer: &Viewer| {
         // Questions are not taken from the snapshot: they must belong to the stages that are shown.
-        let mut found = Vec::from_iter(decisions(&execution));
+        let mut found = Vec::from_iter(decisions(&execution, &snapshot.status));
         let is_owed = |problem: &Found| {
             problem.kind == ProblemKind::Obligation && problem.about.name() == Some(&execution.id.0)
         };
         found.extend(problems(snapshot, is_owed).into_iter().cloned());
+        found.extend(
+            problems(snapshot, |it| it.kind == ProblemKind::Automation && !execution.state.is_over())
+                .into_iter()
+                .cloned(),
+        );
+        let others = offers.iter().filter(|offer| !found.iter().any(|problem| offer.responds_to(problem)));
+        let problems = found.iter().map(|it| {
+            viewer.actionable(it, if it.kind == ProblemKind::Decision { &offers } else { &snapshot.offers })
+        });
         let losses = execution.losses.iter().map(|loss| json!({"summary": loss.summary(), "loss": loss}));
         Ok(json!({
             "row": ExecutionRow::of(&execution),
-            "problems": actionable(viewer, &found, &offers),
+            "problems": problems.collect::<Vec<_>>(),
+            "offers": viewer.allowed(others),
             "commands": execution_commands(&execution, snapshot.status.at),
             "losses": losses.collect::<Vec<_>>(),
             "execution": execution,

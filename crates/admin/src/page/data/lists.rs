@@ -1,7 +1,8 @@
 //! Filtered lists, and the search across all of them.
 
 use pointsman_report::console::{
-    ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot,
+    ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot, automation_offer,
+    workflow_offer,
 };
 use pointsman_report::problems::{Condition, Entry, Problem};
 use serde::Deserialize;
@@ -10,9 +11,11 @@ use serde_json::{Value, json};
 use super::paging::{Page, ROWS_MAX, Search};
 use super::source::{Answer, Asked, Source, parameters};
 use super::viewer::Viewer;
+use crate::problem::within;
 
 /// Rows of each list in the results of a search.
 const FOUND_MAX: usize = 10;
+const WORKFLOWS_MAX: usize = 20;
 
 /// The parameters of a list. Each list uses those that apply to its rows.
 #[derive(Default, Deserialize)]
@@ -33,6 +36,8 @@ enum Only {
     NeedsOperator,
     Dialled,
     Open,
+    /// Problems one by one, even if they are equal.
+    Single,
 }
 
 impl Filter {
@@ -46,7 +51,10 @@ impl Filter {
     }
 
     fn problems<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Problem> {
-        snapshot.problems.iter().filter(|problem| {
+        // A search must find each of several equal problems.
+        let is_merged = self.only != Some(Only::Single) && self.q.matches([&String::new()]);
+        let problems = if is_merged { &snapshot.items } else { &snapshot.problems };
+        problems.iter().filter(|problem| {
             (self.only != Some(Only::NeedsOperator) || problem.needs_operator)
                 && self.q.matches([&problem.summary, &problem.detail])
         })
@@ -125,6 +133,26 @@ pub(super) async fn executions(source: Source, asked: Asked<Filter>) -> Answer {
         page
     })
     .await
+}
+
+/// Runs are planned in the control loop, so only for the rows that are shown.
+pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
+    let filter = parameters(asked)?;
+    let found = source.handle.query(move |daemon, running| {
+        let matching = daemon.setup().workflows.iter().filter(|workflow| filter.q.matches([&workflow.name]));
+        let page = Page::at(filter.offset, WORKFLOWS_MAX, matching)
+            .map(|it| (it.name.clone(), workflow_offer(daemon, it, running.now)));
+        (page, daemon.situation().automation(), automation_offer(daemon, running.now))
+    });
+    let (page, automation, switch) = within(found).await?;
+    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+        let page = page.map(|(name, run)| {
+            let view = snapshot.status.workflows.iter().find(|view| view.name == name);
+            json!({"name": name, "view": view, "offers": viewer.allowed(&run)})
+        });
+        Ok(json!({"workflows": page, "automation": automation, "offers": viewer.allowed(&switch)}))
+    };
+    source.answer(select).await
 }
 
 pub(super) async fn timeline(source: Source, asked: Asked<Filter>) -> Answer {

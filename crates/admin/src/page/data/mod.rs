@@ -12,6 +12,7 @@ mod viewer;
 use pointsman_config::Action;
 
 use crate::access::Permission;
+use crate::history;
 use crate::route::{Route, get};
 use items::Item;
 use lists::Filter;
@@ -19,7 +20,7 @@ use lists::Filter;
 const READ: Permission = Permission::Action(Action::Read);
 
 #[rustfmt::skip]
-pub(super) fn routes() -> [Route; 13] {
+pub(super) fn routes() -> [Route; 15] {
     [
         get("/v1/page/overview", READ, overview::overview, "For the status page: totals, and the first rows of each list"),
         get("/v1/page/search", READ, lists::search, "For the status page: search results").query::<Filter>(),
@@ -28,6 +29,8 @@ pub(super) fn routes() -> [Route; 13] {
         get("/v1/page/services", READ, lists::services, "For the status page: services").query::<Filter>(),
         get("/v1/page/clusters", READ, lists::clusters, "For the status page: clusters").query::<Filter>(),
         get("/v1/page/executions", READ, lists::executions, "For the status page: executions").query::<Filter>(),
+        get("/v1/page/workflows", READ, lists::workflows, "For the status page: workflows").query::<Filter>(),
+        get("/v1/page/strip", READ, history::strip, "For the status page: the last hours").query::<history::StripQuery>(),
         get("/v1/page/timeline", READ, lists::timeline, "For the status page: the timeline").query::<Filter>(),
         get("/v1/page/region", READ, items::region, "For the status page: one region").query::<Item>(),
         get("/v1/page/service", READ, items::service, "For the status page: one service").query::<Item>(),

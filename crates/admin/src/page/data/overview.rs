@@ -26,15 +26,15 @@ fn select(snapshot: &Snapshot, viewer: &Viewer) -> Value {
         *conditions.entry(row.routing.condition).or_default() += 1;
     }
     let (waiting, others): (Vec<_>, Vec<_>) =
-        snapshot.problems.iter().partition(|problem| problem.needs_operator);
+        snapshot.items.iter().partition(|problem| problem.needs_operator);
     let open = snapshot.executions.iter().filter(|row| !row.state.is_over());
     let actionable = |problem| viewer.actionable(problem, &snapshot.offers);
     json!({
         "conditions": conditions,
         "blind": snapshot.status.blind.is_some(),
         "serving": snapshot.status.serving,
-        "affecting_clients": snapshot.problems.iter().find(|problem| problem.affects_clients),
-        "worst": snapshot.problems.iter().find(|problem| !problem.affects_clients).or(snapshot.problems.first()),
+        "affecting_clients": snapshot.items.iter().find(|problem| problem.affects_clients),
+        "worst": snapshot.items.iter().find(|problem| !problem.affects_clients).or(snapshot.items.first()),
         "waiting": Page::first(WAITING_ROWS, waiting).map(actionable),
         "problems": Page::first(ROWS, others).map(actionable),
         "regions": Page::first(REGION_ROWS, &snapshot.regions),

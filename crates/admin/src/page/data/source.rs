@@ -12,7 +12,7 @@ use pointsman_base::Mono;
 use pointsman_control::{DaemonStopped, Handle};
 use pointsman_io::Clock;
 use pointsman_report::console::Snapshot;
-use pointsman_report::problems::Severity;
+use pointsman_report::problems::Tally;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -96,16 +96,16 @@ impl Source {
 
 /// What the frame around every view shows.
 fn head(snapshot: &Snapshot, viewer: &Viewer) -> Value {
-    let (status, problems) = (&snapshot.status, &snapshot.problems);
-    let count = |severity| problems.iter().filter(|problem| problem.severity == severity).count();
+    let status = &snapshot.status;
+    let tally = Tally::of(&snapshot.items);
     json!({
         "login": viewer.login(),
         "site": status.site,
         "mode": status.mode,
         "version": status.version,
         "at": status.at,
-        "critical": count(Severity::Critical),
-        "warnings": count(Severity::Warning),
-        "needs_operator": problems.iter().filter(|problem| problem.needs_operator).count(),
+        "critical": tally.critical,
+        "warnings": tally.warnings,
+        "needs_operator": tally.needs_operator,
     })
 }

@@ -9,7 +9,10 @@ use pointsman_report::problems::Problem;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::access::{Caller, Listener, Whoami};
+use super::paging::Page;
+use crate::access::{Caller, HasSession, Listener, Whoami};
+
+const MEMBERS_MAX: usize = 20;
 
 #[derive(Clone)]
 pub(super) struct Viewer {
@@ -17,6 +20,7 @@ pub(super) struct Viewer {
     holder: Option<Arc<Whoami>>,
     /// Whether the listener accepts orders from a browser.
     takes_orders: bool,
+    has_session: bool,
 }
 
 /// An offer that the viewer's roles allow.
@@ -34,6 +38,8 @@ pub(super) struct Actionable<'a> {
     #[serde(flatten)]
     problem: &'a Problem,
     offers: Vec<Allowed<'a>>,
+    /// The first of the equal problems that it stands for.
+    members: Page<Actionable<'a>>,
 }
 
 impl Viewer {
@@ -43,13 +49,22 @@ impl Viewer {
             Some(Caller::Remote(holder)) => Some(Arc::clone(holder)),
             Some(Caller::Local { .. }) | None => None,
         };
-        Self { holder, takes_orders: request.get::<Listener>() == Some(&Listener::Api) }
+        Self {
+            holder,
+            takes_orders: request.get::<Listener>() == Some(&Listener::Api),
+            has_session: request.get::<HasSession>().is_some(),
+        }
     }
 
     /// Who is signed in; null if nobody is.
     pub(super) fn login(&self) -> Value {
         let Some(holder) = &self.holder else { return Value::Null };
-        json!({"name": holder.name, "owner": holder.owner, "takes_orders": self.takes_orders})
+        json!({
+            "name": holder.name,
+            "owner": holder.owner,
+            "takes_orders": self.takes_orders,
+            "has_session": self.has_session,
+        })
     }
 
     /// The offers that the viewer's roles allow. The orders are authorised again when they are given.
@@ -57,13 +72,17 @@ impl Viewer {
         let Some(holder) = self.holder.as_ref().filter(|_| self.takes_orders) else { return Vec::new() };
         let allowed = offers.into_iter().filter_map(|offer| {
             let may = |action| offer.reach.is_allowed(action, holder.roles.values());
-            let is_allowed = offer.what.actions()?.into_iter().all(may);
+            let is_allowed = offer.what.actions()?.into_iter().all(may) && offer.is_open_to(&holder.owner);
             is_allowed.then(|| Allowed { offer, may_override: may(Action::OverrideGuards) })
         });
         allowed.collect()
     }
 
     pub(super) fn actionable<'a>(&self, problem: &'a Problem, offers: &'a [Offer]) -> Actionable<'a> {
-        Actionable { problem, offers: self.allowed(offers.iter().filter(|offer| offer.responds_to(problem))) }
+        Actionable {
+            problem,
+            members: Page::first(MEMBERS_MAX, &problem.members).map(|member| self.actionable(member, offers)),
+            offers: self.allowed(offers.iter().filter(|offer| offer.responds_to(problem))),
+        }
     }
 }

@@ -2,15 +2,16 @@
 
 import { closeDialog, isDialogOpen, openDialog } from "./orders/dialog.js";
 import { offerOf } from "./orders/offer.js";
-import { copy } from "./parts/actions.js";
+import { copy, foldCommands } from "./parts/actions.js";
 import { changed, current, toList } from "./parts/address.js";
 import { fixed, html, update } from "./parts/dom.js";
 import { revealSection, showFrame, showLogin } from "./parts/frame.js";
 import * as journal from "./parts/journal.js";
 import { empty } from "./parts/layout.js";
 import { poll, stopPolling } from "./parts/poll.js";
-import { keepToken, reasonOf, token } from "./parts/request.js";
-import { signInForm } from "./parts/signin.js";
+import { reasonOf } from "./parts/request.js";
+import { endSession, leaveForProvider, returnFromProvider, signInForm, signInWithToken } from "./parts/signin.js";
+import { stripUrl } from "./parts/strip.js";
 import { prose } from "./parts/text.js";
 import { cluster } from "./views/cluster.js";
 import { execution } from "./views/execution.js";
@@ -20,6 +21,7 @@ import { overview } from "./views/overview.js";
 import { region } from "./views/region.js";
 import { report, reportUrl } from "./views/report.js";
 import { service } from "./views/service.js";
+import { workflows } from "./views/workflows.js";
 
 /** @type {View} */
 const OVERVIEW = { route: "overview", title: "Overview", render: overview };
@@ -29,11 +31,12 @@ const VIEWS = new Map([
   ["regions", { route: "regions", title: "Regions", render: lists.regions }],
   ["services", { route: "services", title: "Services", render: lists.services }],
   ["clusters", { route: "clusters", title: "Clusters", render: lists.clusters }],
+  ["workflows", { route: "workflows", title: "Workflows", render: workflows }],
   ["executions", { route: "executions", title: "Executions", render: lists.executions }],
   ["timeline", { route: "timeline", title: "Timeline", journal: historyUrl, render: timeline }],
   ["search", { route: "search", title: "Search", render: lists.search }],
-  ["regions/", { route: "region", title: "Region", render: region }],
-  ["services/", { route: "service", title: "Service", render: service }],
+  ["regions/", { route: "region", title: "Region", journal: stripUrl("region"), render: region }],
+  ["services/", { route: "service", title: "Service", journal: stripUrl("service"), render: service }],
   ["clusters/", { route: "cluster", title: "Cluster", render: cluster }],
   ["executions/", { route: "execution", title: "Execution", render: execution }],
   ["reports/", { route: "execution", title: "Report", section: "executions", journal: reportUrl, render: report }],
@@ -54,6 +57,8 @@ let shown = null;
 let typing = 0;
 /** While the sign-in form is shown, the page sends no requests. */
 let isSignedOut = false;
+/** Shown only if there is no earlier sign-in, which the back button can lead to. */
+let returnFailure = await returnFromProvider();
 
 /** @param {Address} address */
 const viewOf = ({ section, name }) => VIEWS.get(name ? `${section}/` : section) ?? OVERVIEW;
@@ -77,29 +82,47 @@ function show(address, content) {
 }
 
 /** Replaces all state with the sign-in form. The address stays, so a link survives. @param {string | null} why */
-function signOut(why) {
+async function showSignIn(why) {
   stopPolling();
   closeDialog();
-  keepToken(null);
   journal.forget();
   Object.assign(contact, { head: null, received: Date.now(), failure: null });
   showFrame("", "Sign in", contact);
   showLogin(null);
   [isSignedOut, shown] = [true, null];
   document.documentElement.classList.add("is-signed-out");
-  main.replaceChildren(signInForm(why));
-  main.querySelector("input")?.focus();
+  main.replaceChildren();
+  main.replaceChildren(await signInForm(why));
+  /** @type {HTMLElement | null} */ (main.querySelector("#sso, input"))?.focus();
 }
 
 /** @param {SubmitEvent} event */
-function signIn(event) {
+async function signIn(event) {
   event.preventDefault();
-  keepToken(/** @type {HTMLInputElement} */ (fixed("#token")).value.trim());
+  const token = /** @type {HTMLInputElement} */ (fixed("#token")).value.trim();
+  main.replaceChildren(empty("Signing in …"));
+  const failure = await signInWithToken(token);
+  if (failure) return showSignIn(failure);
   isSignedOut = false;
   document.documentElement.classList.remove("is-signed-out");
-  main.replaceChildren(empty("Loading …"));
   contact.received = Date.now();
   load();
+}
+
+/** The form stays, for an operator who returns from the provider with the back button. @param {Element} button */
+async function signInWithProvider(button) {
+  button.toggleAttribute("disabled", true);
+  const failure = await leaveForProvider();
+  button.toggleAttribute("disabled", false);
+  if (failure) showSignIn(failure);
+}
+
+async function signOut() {
+  stopPolling();
+  // The cookie is still valid if the daemon has not answered, so the page must not look signed out.
+  contact.failure = await endSession();
+  if (contact.failure) load();
+  else showSignIn(null);
 }
 
 function load() {
@@ -114,8 +137,10 @@ function load() {
   poll(`v1/page/${view.route}?${query}`, (result) => {
     if ("unknown" in result || "forbidden" in result) {
       // A first visit without a credential is no error.
-      const hasTried = token() || contact.head || "forbidden" in result;
-      return signOut(hasTried ? reasonOf(result) : null);
+      const hasTried = contact.head || "forbidden" in result;
+      showSignIn(returnFailure ?? (hasTried ? reasonOf(result) : null));
+      returnFailure = null;
+      return;
     }
     if ("failed" in result) {
       contact.failure = result.failed;
@@ -125,9 +150,11 @@ function load() {
       Object.assign(contact, { head: null, received: Date.now(), failure: null });
       show(address, [html("header", { class: "heading" }, html("h1", {}, "Not found")), empty(prose(result.refused))]);
     } else {
+      returnFailure = null;
       const { head, view: data } = result.reply;
       // After an upgrade, these scripts may not understand the data.
       if (contact.head && contact.head.version !== head.version) return isDialogOpen() || location.reload();
+      foldCommands(head.login?.takes_orders ?? false);
       const now = Date.parse(head.at);
       const reading = view.journal ? journal.read(view.journal(address), now, load) : NO_READING;
       show(address, view.render(data, { address, head, now }, reading));
@@ -152,7 +179,7 @@ function typed({ target }) {
 
 /** @param {KeyboardEvent} event */
 function pressed(event) {
-  if (event.key === "/" && !(event.target instanceof HTMLInputElement)) {
+  if (event.key === "/" && !(event.target instanceof HTMLInputElement) && !isDialogOpen()) {
     event.preventDefault();
     search.focus();
     search.select();
@@ -167,7 +194,8 @@ function clicked({ target }) {
   if (!(target instanceof Element)) return;
   if (target.matches("button.copy")) copy(target);
   if (target.matches("#skip")) main.focus();
-  if (target.matches("#signout")) signOut(null);
+  if (target.matches("#signout")) signOut();
+  if (target.matches("#sso")) signInWithProvider(target);
   if (target.matches("#reread")) refresh();
   const [offer, { head, received }] = [offerOf(target), contact];
   if (offer && head?.login) {

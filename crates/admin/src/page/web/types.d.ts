@@ -33,7 +33,7 @@ type View = {
   render: (data: any, context: Context, reading: Reading<any>) => Child;
 };
 
-type Login = { name: string; owner: string; takes_orders: boolean };
+type Login = { name: string; owner: string; takes_orders: boolean; has_session: boolean };
 type Head = {
   login: Login | null;
   site: string;
@@ -59,6 +59,7 @@ type Problem = {
   commands: string[];
   offers: Offer[];
   question?: string;
+  members: Page<Problem>;
   needs_operator: boolean;
 };
 type Happening = {
@@ -190,6 +191,7 @@ type RegionItem = {
   timeline: Page<Happening>;
 };
 type ServiceItem = {
+  outlooks: { region: string; outlook: string }[];
   answers: ServiceAnswers | null;
   routing: Routing;
   regions: RegionRow[];
@@ -234,12 +236,15 @@ type Stage = {
   state: string;
   attempts: number;
   why?: string;
-  waits_for?: string[];
+  needs?: string[];
+  approved_by?: string[];
+  runs_last?: boolean;
   began?: string;
   ended?: string;
 };
 type ExecutionItem = {
   row: ExecutionRow;
+  offers: Offer[];
   problems: Problem[];
   commands: string[];
   losses: { summary: string; loss: { transactions: number; at_least?: boolean; detail: string } }[];
@@ -252,6 +257,17 @@ type ExecutionItem = {
     stages: Stage[];
   };
 };
+type Workflows = {
+  workflows: Page<{
+    name: string;
+    view: { trigger: string | null; state: string; words: string } | null;
+    offers: Offer[];
+  }>;
+  automation: { enabled: boolean; because: string[] };
+  offers: Offer[];
+};
+type Period = { from: number; until: number; caption: string; severity: Severity | null };
+type Strip = { from: number; until: number; lanes: { name: string; periods: Period[] }[] };
 type IncidentReport = {
   figures: [string, string][];
   steps: { at: string; about: string; what: string; by_person: boolean }[];
@@ -277,8 +293,12 @@ type Order =
   | { release: { region: string } }
   | { dial: { service: string; shares: Record<string, number> } }
   | { release_dial: { service: string } }
-  | { steer: { of: { execution: string }; word: "approve" | "decline"; question: string } };
-type Offer = { what: Order; asks: string | null; may_expire: boolean; may_override: boolean };
+  | "automation_on"
+  | { automation_off: object }
+  | { run: { workflow: string; activate: string; deactivate: string } }
+  | { steer: { of: Steered; word: string; question?: string } };
+type Steered = { execution: string } | { stage: { stage: string } } | { obligation: number };
+type Offer = { what: Order; asks: string | null; may_expire: boolean; may_override: boolean; regions?: string[] };
 type DnsAnswer = { result: string; variants?: { regions: string[]; records: string[]; share: number }[] };
 type Preview = {
   refusal: string | null;

@@ -69,7 +69,7 @@ impl Storage {
             sites.check_all_read_part_drains()?;
         }
         match (sites.cut_off(), sites.alone()) {
-_ if order.what == OrderKind::StartEmpty => Ok(false),
+_ if order.what == OrderKind::StartEmpty || order.what.is_about_access() => Ok(false),
             (Some(_), _) if may_be_owed(&order.what) => Ok(false),
             (_, Some(why)) => {
                 Err(RefusedKind::Unavailable.because(format!("this order needs the shared store, which cannot be reached: {why}")))
@@ -83,8 +83,8 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
                 (Some(leader), Some((ignored, instead))) => Err(RefusedKind::Unavailable.because(format!(
                     "the leader site {leader} runs a release that is too old to check {ignored}, so nothing was done: upgrade {leader}, or {instead}"
                 ))),
-                (Some(_), None) => check_approver(engine, order).map(|()| true),
-                (None, _) => Ok(true),
+                _ if sites.has_lenient_leader() => check_approver(engine, order).map(|()| true),
+                _ => Ok(true),
             },
         }
     }
@@ -166,7 +166,7 @@ _ if order.what == OrderKind::StartEmpty => Ok(false),
 
     /// The write that will hold an order that is carried out now.
     pub(crate) fn ticket(&self, what: &OrderKind) -> Ticket {
-        let shared = self.sites.as_ref().filter(|sites| sites.leads());
+        let shared = self.sites.as_ref().filter(|sites| sites.leads() && !what.is_about_access());
         Ticket {
             epoch: shared.map(|_| self.epoch),
             round: shared.map_or(&self.outbox, |sites| &sites.outbox).ticket(),

@@ -104,7 +104,7 @@ class OrderDialog {
     update(this.confirm, new Map(Object.entries(labels)).get(step) ?? label);
     this.confirm.className = this.flags.size > 0 ? "primary critical" : "primary";
     this.confirm.toggleAttribute("disabled", !(isReady || step === "no_preview" || step === "unsure"));
-    update(this.cancel, isFixed ? "Close" : "Cancel");
+    update(this.cancel, isFixed ? "Close" : "Back");
     this.cancel.toggleAttribute("disabled", step === "sending");
     if (step === "over") this.cancel.focus();
   }
@@ -126,7 +126,7 @@ class OrderDialog {
   /** The body of a request; `null` if a field is not valid. */
   body() {
     const what = adjusted(this.offer, this.form, this.flags, this.surroundings.now());
-    return what && { what, reason: this.reason.value.trim(), idempotency_key: this.key };
+    return what === null ? null : { what, reason: this.reason.value.trim(), idempotency_key: this.key };
   }
 
   /** Shows the preview for the current values. */
@@ -165,8 +165,9 @@ class OrderDialog {
 
   /** What the execution asks instead of this dialog's question; `null` unless that is known to be stale. */
   async successors() {
-    if (!("steer" in this.offer.what)) return null;
+    if (typeof this.offer.what === "string" || !("steer" in this.offer.what)) return null;
     const { of, question } = this.offer.what.steer;
+    if (!question || !("execution" in of)) return null;
     /** @type {import("../parts/request.js").Result<{view: ExecutionItem}>} */
     const result = await request(`v1/page/execution?${new URLSearchParams({ name: of.execution })}`, PREVIEW_TIMEOUT);
     if (!("reply" in result)) return null;

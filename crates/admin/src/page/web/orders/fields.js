@@ -12,17 +12,11 @@ const SPANS = [
   [48 * 60, "after 2 days"],
 ];
 const MINUTES_DEFAULT = 60;
-/** The field of an order for each flag that a preview can name. */
-const OVERRIDES = new Map([
-  ["--even-if-empty", "even_if_empty"],
-  ["--even-if-unfit", "even_if_unfit"],
-  ["--even-if-standby", "even_if_standby"],
-  ["--even-if-contradictory", "even_if_contradictory"],
-  ["--even-if-overloaded", "even_if_overloaded"],
-]);
 
 /** @param {Offer} offer */
-export function fields({ what, may_expire }) {
+export function fields({ what, may_expire, regions = [] }) {
+  if (typeof what === "string") return null;
+  if ("run" in what) return runFields(what.run, regions);
   const share = (/** @type {[string, number]} */ [region, value]) => {
     const limits = { type: "number", inputmode: "numeric", min: 0, max: 1e6, required: "required" };
     return html("label", {}, html("span", {}, region), html("input", { class: "portion", ...limits, value }));
@@ -33,16 +27,37 @@ export function fields({ what, may_expire }) {
   return [
     "dial" in what &&
       html("div", { class: "shares" }, html("h3", {}, "Shares"), Object.entries(what.dial.shares).map(share)),
-    may_expire && html("label", { class: "field" }, "Ends", html("select", {}, SPANS.map(option), never)),
+    may_expire && html("label", { class: "field" }, "Ends", html("select", { id: "ends" }, SPANS.map(option), never)),
+  ];
+}
+
+/** @param {{activate: string, deactivate: string}} run @param {string[]} regions */
+function runFields({ activate, deactivate }, regions) {
+  const choice = (/** @type {string} */ label, /** @type {string} */ id, /** @type {string} */ chosen) => {
+    const options = regions.map((region) => html("option", { selected: region === chosen && "selected" }, region));
+    return html("label", { class: "field" }, label, html("select", { id }, options));
+  };
+  const lines = html("textarea", { id: "parameters", rows: 2, autocapitalize: "off", spellcheck: "false" });
+  return [
+    html("div", { class: "pair" }, choice("From", "from", deactivate), choice("To", "to", activate)),
+    html(
+      "details",
+      {},
+      html("summary", {}, "Parameters"),
+      html("label", { class: "field" }, "One NAME=VALUE on each line", lines),
+    ),
   ];
 }
 
 /**
  * The offer with the values of its fields; `null` if one is not valid.
  * @param {Offer} offer @param {Element} form @param {Set<string>} flags the guards to override
- * @param {number} from the time from which an expiry counts @returns {object | null}
+ * @param {number} from the time from which an expiry counts @returns {object | string | null}
  */
 export function adjusted({ what }, form, flags, from) {
+  if (typeof what === "string") return what;
+  const value = (/** @type {string} */ id) =>
+    /** @type {HTMLSelectElement | null} */ (form.querySelector(id))?.value ?? "";
   const inputs = [...form.querySelectorAll("input")].filter((input) => input.matches(".portion"));
   if (!inputs.every((input) => input.validity.valid)) return null;
   /** @type {Record<string, unknown>} */
@@ -51,8 +66,17 @@ export function adjusted({ what }, form, flags, from) {
     const shares = Object.keys(what.dial.shares).map((region, position) => [region, inputs[position]?.valueAsNumber]);
     changes.shares = Object.fromEntries(shares.filter(([, share]) => share));
   }
-  const minutes = Number(form.querySelector("select")?.value);
+  if ("run" in what) {
+    const pairs = value("#parameters")
+      .split("\n")
+      .filter((line) => line.trim())
+      .map((line) => line.split("="));
+    changes.parameters = Object.fromEntries(pairs.map(([name, ...rest]) => [name?.trim(), rest.join("=").trim()]));
+    changes.deactivate = value("#from");
+    changes.activate = value("#to");
+  }
+  const minutes = Number(value("#ends"));
   if (minutes) changes.expires = new Date(Math.floor(from / 1000 + minutes * 60) * 1000).toISOString();
-  for (const [flag, field] of OVERRIDES) if (flags.has(flag)) changes[field] = true;
+  for (const flag of flags) changes[flag.slice(2).replaceAll("-", "_")] = true;
   return Object.fromEntries(Object.entries(what).map(([kind, order]) => [kind, { ...order, ...changes }]));
 }

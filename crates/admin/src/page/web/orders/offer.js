@@ -2,15 +2,36 @@
 
 import { html } from "../parts/dom.js";
 
+const VERBS = new Map([
+  ["approve", "Approve"],
+  ["decline", "Decline"],
+  ["retry", "Retry"],
+  ["skip", "Skip"],
+  ["applied", "Resolve as done"],
+  ["not_applied", "Resolve as not done"],
+  ["pause", "Pause"],
+  ["resume", "Resume"],
+  ["cancel", "Cancel execution"],
+]);
+
 /** @param {Order} what @returns {{verb: string, title: string}} */
 export function describe(what) {
   const named = (/** @type {string} */ verb, /** @type {string} */ name) => ({ verb, title: `${verb} ${name}` });
+  if (typeof what === "string") return { verb: "Switch on", title: "Switch automation on" };
+  if ("automation_off" in what) return { verb: "Switch off", title: "Switch automation off" };
+  if ("run" in what) return named("Run", what.run.workflow);
   if ("override" in what) return named("Drain", what.override.region);
   if ("release" in what) return named("Release", what.release.region);
   if ("dial" in what) return named("Dial", what.dial.service);
   if ("release_dial" in what) return { verb: "Release", title: `Release the dial of ${what.release_dial.service}` };
-  return named(what.steer.word === "approve" ? "Approve" : "Decline", what.steer.of.execution);
+  const { of, word } = what.steer;
+  const verb = VERBS.get(word) ?? word;
+  if ("execution" in of) return named(verb, of.execution);
+  return { verb, title: "stage" in of ? `${verb}: stage ${of.stage.stage}` : `${verb}: obligation ${of.obligation}` };
 }
+
+/** @param {Order} what */
+const isForExecution = (what) => typeof what !== "string" && "steer" in what && "execution" in what.steer.of;
 
 /** @param {Offer[]} offers */
 export function offerButtons(offers) {
@@ -18,7 +39,11 @@ export function offerButtons(offers) {
     const { verb, title } = describe(offer.what);
     // The encoding keeps `html` from rewriting invisible characters.
     const data = encodeURIComponent(JSON.stringify(offer));
-    return html("button", { type: "button", "data-offer": data }, `${"steer" in offer.what ? verb : title}…`);
+    return html(
+      "button",
+      { type: "button", "data-offer": data },
+      `${offer.asks || isForExecution(offer.what) ? verb : title}…`,
+    );
   };
   return offers.length > 0 && html("div", { class: "offers" }, offers.map(button));
 }

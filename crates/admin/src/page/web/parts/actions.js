@@ -5,9 +5,16 @@ import { html, update } from "./dom.js";
 import { panel } from "./layout.js";
 import { unbroken } from "./text.js";
 
+let isFolded = false;
+
+/** Where the page takes orders, commands must not look like things that the viewer may do. @param {boolean} value */
+export function foldCommands(value) {
+  isFolded = value;
+}
+
 /** Buttons for the orders that the viewer can give here, and commands. @param {string[]} commands @param {Offer[]} offers */
 export function actions(commands, offers) {
-  if (offers.length === 0) return commandList(commands);
+  if (!isFolded) return commandList(commands);
   const folded = commands.length > 0 && html("details", {}, html("summary", {}, "Commands"), commandList(commands));
   return [offerButtons(offers), folded];
 }
@@ -25,7 +32,8 @@ function commandList(commands) {
 }
 
 /** The actions on the page of one item. @param {string[]} commands */
-export const actionPanel = (commands) => commands.length > 0 && panel("Commands", null, commandList(commands));
+export const actionPanel = (commands) =>
+  !isFolded && commands.length > 0 && panel("Commands", null, commandList(commands));
 
 /** Copies the command of a button. @param {Element} button */
 export function copy(button) {

@@ -2,11 +2,10 @@
 
 import { toList } from "./address.js";
 import { fixed, html, legible, update } from "./dom.js";
-import { token } from "./request.js";
 import { state } from "./states.js";
 import { clock, count, number, span } from "./text.js";
 
-const SECTIONS = ["Overview", "Problems", "Regions", "Services", "Clusters", "Executions", "Timeline"];
+const SECTIONS = ["Overview", "Problems", "Regions", "Services", "Clusters", "Workflows", "Executions", "Timeline"];
 
 /**
  * The state of the connection. `received`: when `head` arrived, by the browser's clock. `failure`: why there is no
@@ -42,11 +41,11 @@ export function showFrame(section, title, contact) {
 
 /** A client certificate has no sign-out, because the browser decides whether to send it. @param {Login | null} login */
 export function showLogin(login) {
-  const signOut = token() && html("button", { type: "button", id: "signout" }, "Sign out");
+  const signOut = login?.has_session && html("button", { type: "button", id: "signout" }, "Sign out");
   update(fixed("#login"), login && [html("span", { title: login.owner }, login.name), signOut]);
   update(fixed("#access"), [
     login && `Signed in as ${login.owner}. `,
-    !login?.takes_orders && "This page is read-only.",
+    !login?.takes_orders && "This page is read-only. Run its commands on a host of Pointsman.",
   ]);
 }
 

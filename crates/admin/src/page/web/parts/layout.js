@@ -102,7 +102,8 @@ export function filters(address, key, choices) {
       placeholder: label,
       "aria-label": label,
     }),
-    html("div", { class: "choices" }, Object.entries({ "": "All", ...choices }).map(choice)),
+    Object.keys(choices).length > 0 &&
+      html("div", { class: "choices" }, Object.entries({ "": "All", ...choices }).map(choice)),
     others.map(removal),
   );
 }

@@ -1,9 +1,9 @@
 // A list of problems.
 
 import { actions } from "./actions.js";
-import { toSubject } from "./address.js";
+import { toList, toSubject } from "./address.js";
 import { html } from "./dom.js";
-import { panel } from "./layout.js";
+import { more, panel } from "./layout.js";
 import { badge } from "./states.js";
 import { prose } from "./text.js";
 
@@ -18,8 +18,8 @@ export const problemList = (problems, linked) =>
 /** The problems on the page of one item. @param {Problem[]} problems */
 export const problemPanel = (problems) => problems.length > 0 && panel("Problems", null, problemList(problems));
 
-/** @param {Problem} problem @param {boolean} isLinked */
-function item({ severity, about, summary, detail, commands, offers, needs_operator }, isLinked) {
+/** @param {Problem} problem @param {boolean} isLinked @returns {Element} */
+function item({ severity, about, summary, detail, commands, offers, needs_operator, members }, isLinked) {
   const href = toSubject(about);
   const title = href && href !== location.hash.split("?")[0] ? html("a", { href }, prose(summary)) : prose(summary);
   return html(
@@ -28,6 +28,14 @@ function item({ severity, about, summary, detail, commands, offers, needs_operat
     badge({ tone: severity, caption: severity }),
     html("h3", {}, title),
     detail && html("p", {}, prose(detail)),
-    actions(commands, offers),
+    members.total > 0
+      ? html(
+          "details",
+          { class: "members" },
+          html("summary", {}, "Show each"),
+          problemList(members.rows),
+          more(members, toList("problems", { only: "single" })),
+        )
+      : actions(commands, offers),
   );
 }

@@ -1,15 +1,4 @@
-// Sends requests to the daemon, with the token if there is one.
-
-// Session storage belongs to one tab and one origin. Unlike a cookie, it is never sent with another page's request.
-const KEY = "pointsman-token";
-
-/** Whether the connection can keep a token secret: it has TLS, or stays on this host. */
-export const mayUseToken = isSecureContext;
-
-export const token = () => (mayUseToken ? sessionStorage.getItem(KEY) : null);
-
-/** @param {string | null} value */
-export const keepToken = (value) => (value ? sessionStorage.setItem(KEY, value) : sessionStorage.removeItem(KEY));
+// Sends requests to the daemon. A sign-in is a cookie that scripts cannot read.
 
 /**
  * `unknown`: the credential is missing or not valid. `forbidden`: its roles do not allow the request. `refused`: the
@@ -21,10 +10,10 @@ export const keepToken = (value) => (value ? sessionStorage.setItem(KEY, value) 
 /**
  * @template T
  * @param {string} url @param {number} timeout in milliseconds @param {object} [body] makes it a POST
+ * @param {string} [bearer] a token
  * @returns {Promise<Result<T>>}
  */
-export async function request(url, timeout, body) {
-  const bearer = token();
+export async function request(url, timeout, body, bearer) {
   try {
     const response = await fetch(url, {
       method: body ? "POST" : "GET",

@@ -21,7 +21,7 @@ export function list(title, page, address, controls, rows, remark) {
       "header",
       { class: "heading" },
       html("h1", {}, title, " ", quiet(number(page.total))),
-      remark && html("p", { class: "quiet" }, remark),
+      remark && html("div", { class: "quiet" }, remark),
     ),
     html("section", { class: "panel" }, controls, page.total > 0 ? rows : empty(nothing), pager(page, address)),
   ];

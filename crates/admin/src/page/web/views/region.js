@@ -8,6 +8,7 @@ import { columns, empty, facts, heading, more, pager, panel } from "../parts/lay
 import { drainsPanel, poolsPanel } from "../parts/pools.js";
 import { problemPanel } from "../parts/problems.js";
 import { ofRegion } from "../parts/states.js";
+import { stripPanel } from "../parts/strip.js";
 import { checkTable, serviceTable } from "../parts/tables.js";
 import { lasting, number, plain, prose, span } from "../parts/text.js";
 import { timelineList } from "../parts/timeline.js";
@@ -30,11 +31,12 @@ function loadPanel({ state, value, capacity, utilisation, target, age, error }, 
   return panel("Load", null, details);
 }
 
-/** @param {RegionItem} item @param {Context} context */
-export function region(item, { address, now }) {
+/** @param {RegionItem} item @param {Context} context @param {Reading<Strip>} past */
+export function region(item, { address, now }, past) {
   const { region, last_known, duty_why, together, problems, commands, checks, services, timeline } = item;
   const filter = { region: region.name };
   const main = [
+    stripPanel(past, now),
     panel(
       "Checks",
       null,

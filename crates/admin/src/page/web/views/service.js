@@ -1,6 +1,7 @@
 // One service: where it sends clients, and why.
 
 import { offerButtons } from "../orders/offer.js";
+import { callout, message } from "../orders/preview.js";
 import { actionPanel } from "../parts/actions.js";
 import { serviceAnswers } from "../parts/answers.js";
 import { html } from "../parts/dom.js";
@@ -8,15 +9,17 @@ import { bar, columns, empty, facts, heading, link, panel, quiet, table } from "
 import { addressPanel } from "../parts/pools.js";
 import { problemPanel } from "../parts/problems.js";
 import { CONDITIONS, ofRegion, state } from "../parts/states.js";
+import { stripPanel } from "../parts/strip.js";
 import { checkTable } from "../parts/tables.js";
 import { prose } from "../parts/text.js";
 
-/** @param {ServiceItem} item */
-export function service(item) {
+/** @param {ServiceItem} item @param {Context} context @param {Reading<Strip>} past */
+export function service(item, { now }, past) {
   const { service, routing, problems, commands } = item;
   const checks = (service.places ?? []).flatMap((place) => place.checks);
   const main = [
     panel("Who is sent where", null, service.regions.length > 0 ? regionTable(item) : empty("It has no answer yet.")),
+    stripPanel(past, now),
     service.pools?.map(addressPanel),
     item.answers && serviceAnswers(item.answers, routing),
     actionPanel(commands),
@@ -34,9 +37,23 @@ export function service(item) {
   ]);
   return [
     heading("Services", service.name, CONDITIONS[routing.condition], prose(service.rule), offerButtons(item.offers)),
+    outlook(item),
     problemPanel(problems),
     columns(main, panel("Details", null, details)),
   ];
+}
+
+/** What will move the clients that are sent to an unfit region. @param {ServiceItem} item */
+function outlook({ outlooks, routing, service }) {
+  const { tone } = CONDITIONS[routing.condition];
+  if (routing.condition === "unhealthy_region" && service.switched_by === "health") {
+    const text =
+      "No failover is coming. Clients move when another region can take them, or when an order no longer keeps them here.";
+    return callout(tone, "Clients are still sent to an unhealthy region", message(text));
+  }
+  return outlooks.map(({ region, outlook }) =>
+    callout(tone, `Clients are still sent to ${region}`, message(`${outlook}.`)),
+  );
 }
 
 /** @param {ServiceItem} item */

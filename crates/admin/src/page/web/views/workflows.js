@@ -1,0 +1,29 @@
+// The workflows, and the switch for automation.
+
+import { offerButtons } from "../orders/offer.js";
+import { toList } from "../parts/address.js";
+import { html } from "../parts/dom.js";
+import { filters, table } from "../parts/layout.js";
+import { state } from "../parts/states.js";
+import { prose } from "../parts/text.js";
+import { list } from "./lists.js";
+
+/** @type {Map<string, Tone>} */
+const TONES = new Map([
+  ["blocked", "critical"],
+  ["holding", "warning"],
+]);
+
+/** @param {Workflows} data @param {Context} context */
+export function workflows({ workflows, automation, offers }, { address }) {
+  const rows = table(workflows.rows, [
+    ["Workflow", ({ name }) => html("a", { href: toList("executions", { q: name }) }, name), "name"],
+    ["Trigger", ({ view }) => view && state({ tone: TONES.get(view.state) ?? "notice", caption: view.state }), "short"],
+    ["Starts when", ({ view }) => view && prose([view.trigger, view.words].filter(Boolean).join(" · ")), "long quiet"],
+    ["Orders", (row) => offerButtons(row.offers)],
+  ]);
+  const line = automation.enabled
+    ? "Automation is on."
+    : prose(`Workflows cannot run: ${automation.because.join("; ")}`);
+  return list("Workflows", workflows, address, filters(address, "only", {}), rows, [line, offerButtons(offers)]);
+}

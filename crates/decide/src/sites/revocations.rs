@@ -1,0 +1,164 @@
+//! Spreads revocations. A site applies one at once, and carries it in its report until the leader has stored it. So it
+//! reaches the connected sites without a leader, and returns to a store that was restored.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now};
+use pointsman_config::Config;
+use pointsman_order::{Accepted, AcceptedKind, AccessRecord, Revocations};
+use pointsman_stored::StateKey;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::content::read;
+use super::{Sites, Ticket};
+use crate::reply::Pending;
+use crate::{Event, Remark, SitesEvent, Storage};
+
+/// How long the reply waits for connected sites.
+const OTHERS_WAIT: Duration = Duration::from_secs(1);
+/// Most records in a site's report. The others follow once the leader has stored these.
+const REPORTED_MAX: usize = 100;
+
+pub(crate) fn stored_revocations(state: &BTreeMap<String, Value>) -> Revocations {
+    let mut revocations = Revocations::default();
+    for (key, value) in state {
+        if let StateKey::Access(id) = StateKey::parse(key)
+            && let Ok(record) = AccessRecord::deserialize(value)
+        {
+            revocations.insert(id, record);
+        }
+    }
+    revocations
+}
+
+impl Storage {
+    /// The revocations that this site knows.
+    pub fn revocations(&self) -> &Arc<Revocations> {
+        &self.revocations
+    }
+
+    /// Applies the record of an order that was given at this site.
+    pub(crate) fn change_access(
+        &mut self,
+        events: &mut Vec<Event>,
+        id: u64,
+        record: AccessRecord,
+        ticket: Ticket,
+        now: Now,
+    ) -> Pending {
+        let mut message = record.to_string();
+        if record.has_unknown_target() {
+            message.push_str(
+                "\nwarning: this site's configuration does not have that name, so check its spelling",
+            );
+            message.push_str("; an unlinked user of single sign-on is `--credential sso:SUBJECT`");
+        }
+        self.apply_access(events, &format!("{id:016x}"), record, now);
+        Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT)
+    }
+
+    fn apply_access(&mut self, events: &mut Vec<Event>, id: &str, record: AccessRecord, now: Now) {
+        let what = if record.revokes() { SitesEvent::Revoked } else { SitesEvent::Reinstated };
+        events.push(Event::Sites {
+            what,
+            description: format!("{record} by {}: {}", record.owner, record.reason),
+        });
+        self.outbox.put(StateKey::Access(id), &record);
+        self.outbox.remark(now.wall, Remark::Access { record: record.clone() });
+        Arc::make_mut(&mut self.revocations).insert(id, record);
+        if let Some(sites) = &mut self.sites {
+            sites.unshared_access = None;
+        }
+    }
+
+    /// Applies the records of the store and of the other sites, and offers them those that they lack.
+    pub(crate) fn merge_revocations(&mut self, events: &mut Vec<Event>, now: Now) {
+        let Some(sites) = &self.sites else { return };
+        for (id, record) in sites.records_beyond(&self.revocations) {
+            self.apply_access(events, &id, record, now);
+        }
+        let Some(sites) = &mut self.sites else { return };
+        let unshared = sites.unshared_access.take().unwrap_or_else(|| {
+            let lacking = self
+                .revocations
+                .records()
+                .iter()
+                .filter(|(id, _)| sites.copy.text(StateKey::Access(id)).is_none());
+            lacking.take(REPORTED_MAX).map(|(id, record)| (id.clone(), record.clone())).collect()
+        });
+        if sites.leads() {
+            unshared.iter().for_each(|(id, record)| sites.share(StateKey::Access(id), Some(record)));
+        }
+        sites.unshared_access = Some(unshared);
+    }
+
+    /// The reply with the sites that have not applied the order; `None` while it waits for connected ones.
+    pub(crate) fn confirm_access(
+        &self,
+        config: &Config,
+        accepted: &Accepted,
+        until: Mono,
+        now: Mono,
+    ) -> Option<Accepted> {
+        let mut applied = vec![config.site.name.as_str()];
+        let mut missing = String::new();
+        for site in config.sites.iter().filter(|site| **site != config.site.name) {
+            let why = match self
+                .sites
+                .as_ref()
+                .map(|sites| sites.report_of(site).map(|report| report.access_digest))
+            {
+                Some(Some(Some(digest))) if digest == self.revocations.digest() => {
+                    applied.push(site);
+                    continue;
+                }
+                Some(Some(Some(_))) if now < until => return None,
+                Some(Some(None)) => "its release is too old: upgrade it, or change its configuration",
+                Some(_) => {
+                    "it gets the order once both sites reach etcd; until then, give the order there too"
+                }
+                None => "the sites share no store: give the order there too",
+            };
+            missing.push_str(&format!("\nnot applied at {site}: {why}"));
+        }
+        let kind = if applied.len() == 1 && !missing.is_empty() {
+            AcceptedKind::Local
+        } else {
+            AcceptedKind::Stored
+        };
+        Some(Accepted {
+            kind,
+            ..Accepted::stored(format!("{accepted}\nin force at {}{missing}", applied.join(", ")))
+        })
+    }
+}
+
+impl Sites {
+    fn records_beyond(&self, known: &Revocations) -> BTreeMap<String, AccessRecord> {
+        let reported = self.peers.reports.values().flat_map(|report| &report.unshared_access);
+        let mut found: BTreeMap<_, _> =
+            reported.filter(|(id, _)| !known.has(id)).map(|(id, it)| (id.clone(), it.clone())).collect();
+        if self.unshared_access.is_none() {
+            let prefix = StateKey::Access("").shared();
+            let stored = self.copy.below(prefix.clone()).map(|(key, text)| (&key[prefix.len()..], text));
+            found.extend(
+                stored
+                    .filter(|(id, _)| !known.has(id))
+                    .filter_map(|(id, text)| Some((id.to_owned(), read(text)?))),
+            );
+        }
+        found
+    }
+
+    /// Whether the leader's release would let one person bypass an approval, by a dial or with single sign-on.
+    pub(crate) fn has_lenient_leader(&self) -> bool {
+        !self.leads()
+            && self
+                .leader()
+                .and_then(|leader| self.report_of(&leader))
+                .is_some_and(|report| report.access_digest.is_none())
+    }
+}
