@@ -6,6 +6,8 @@ mod beacon;
 pub(crate) mod chromium;
 mod hostile;
 mod incident;
+mod keycloak;
+mod phone;
 mod login;
 mod operator;
 mod orders;

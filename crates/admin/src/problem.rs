@@ -84,8 +84,12 @@ pub(super) async fn in_documented_form(response: Response) -> Response {
     if is_json || status.as_u16() < 400 || status == StatusCode::SERVICE_UNAVAILABLE {
         return response;
     }
-    let text = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
-    problem(status, &String::from_utf8_lossy(&text))
+    let (mut head, body) = response.into_parts();
+    let text = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let (own, body) = problem(status, &String::from_utf8_lossy(&text)).into_parts();
+    head.headers.remove(header::CONTENT_LENGTH);
+    head.headers.extend(own.headers);
+    Response::from_parts(head, body)
 }
 
 fn problem_with(status: StatusCode, detail: &str, mut body: Value) -> Response {

@@ -22,7 +22,7 @@ pub fn wise_order(
             of,
             verb,
             question: None,
-            even_if: EvenIf { unfit: true, standby: true, contradictory: true },
+            even_if: EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false },
         })
     };
     for execution in daemon.executions(now, 0) {

@@ -15,6 +15,27 @@ use crate::common::{cache, find, ports, until};
 const OPERATOR: &str = "{allow: [read, dial, drain, run, approve, reload, upgrade]}";
 
 #[test]
+fn the_certificate_from_the_manual_works() {
+    let mut site = Site::prepare("api-manual", &[("alice", "{allow: [read]}")], "");
+    let manual = include_str!("../../../docs/how-to/operate-remotely.md");
+    let script = manual
+        .split("\n\n")
+        .find(|block| block.trim().starts_with("openssl"))
+        .unwrap()
+        .replace("192.0.2.1", "127.0.0.1");
+    let made = std::process::Command::new("sh")
+        .args(["-ec", &script])
+        .current_dir(site.daemon.directory())
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
+    site.edit("key: api.pem", "key: api.key");
+    site.daemon.start();
+    let output = site.remote(&site.api, "alice", &["api", "whoami"]);
+    assert!(output.succeeded(), "{output}");
+}
+
+#[test]
 fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     let site = Site::start("api-remote", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
     site.edit("person: phone", "person: alice");

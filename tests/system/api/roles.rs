@@ -22,6 +22,12 @@ const PERMISSIONS: &[(&str, &str)] = &[
     ("POST /v1/alertmanager/{name}", "own_token"),
     ("POST /v1/workflows/{name}/run", "own_token"),
     ("GET /v1/whoami", "login"),
+    ("GET /v1/revocations", "revoke"),
+    ("GET /v1/sign-in", "none"),
+    ("POST /v1/sign-in", "read"),
+    ("POST /v1/sign-in/start", "none"),
+    ("POST /v1/sign-in/finish", "none"),
+    ("POST /v1/sign-out", "none"),
     ("POST /v1/orders", "by_order"),
     ("POST /v1/orders/preview", "by_order"),
     ("GET /v1/orders/features", "login"),
@@ -102,11 +108,15 @@ fn every_route_is_tried_with_every_role() {
                 let answer = client.ask(&request, &site.bearer(role), body);
                 let status = Some(answer.status).filter(|status| [401, 403, 429].contains(status));
                 assert_eq!(status, denial, "{route} as {role}: {answer:?}");
+                assert!(
+                    answer.status < 400 || answer.head.contains("application/problem+json"),
+                    "{route}: {answer:?}"
+                );
                 assert!(answer.head.contains("x-frame-options: DENY"), "{route}: {answer:?}");
             }
             // The HTTP port has only the routes that change nothing without a token of their own.
             let open = http::request(&site.http, &method, &target, &site.bearer("all"), "").unwrap();
-            let is_missing = [404, 405].contains(&open.0) && open.1.is_empty();
+            let is_missing = [404, 405].contains(&open.0) && open.1.contains("unknown_route");
             assert_eq!(is_missing, !["none", "read", "own_token"].contains(&permission), "{route}: {open:?}");
             seen.insert(route);
         }
@@ -157,6 +167,12 @@ fn every_order_is_tried_with_every_role() {
             &["drain_site", "override_guards"],
         ),
         (json!({"release_site": {"site": "x"}}), &["drain_site"]),
+        (json!({"revoke": {"person": "x"}}), &["revoke"]),
+        (json!({"reinstate": {"credential": "x"}}), &["revoke"]),
+        (
+            json!({"dial": {"service": "x", "shares": {}, "even_if_unapproved": true}}),
+            &["dial", "override_guards"],
+        ),
         (json!("adopt"), &["adopt"]),
         (json!({"adopt_copy": {"site": "x"}}), &["adopt"]),
         (json!("start_empty"), &["adopt"]),
@@ -191,6 +207,23 @@ fn every_order_is_tried_with_every_role() {
             assert!(expected.contains(&answer.status), "{what} as {role}: {answer:?}");
         }
     }
+    let logged = |events: &[&str]| -> BTreeSet<String> {
+        let events = events.iter().flat_map(|event| site.daemon.events(event));
+        events
+            .map(|it| {
+                json!([it["what"], it["person"], it["credential"], it["client"], it["site"]]).to_string()
+            })
+            .collect()
+    };
+    let name = site.daemon.status().site;
+    let given = orders.iter().flat_map(|(what, _)| {
+        roles.iter().map(|(role, _)| json!([what.to_string(), role, role, "127.0.0.1", name]).to_string())
+    });
+    let given: BTreeSet<_> = given.collect();
+    for events in [&["audit.request"][..], &["audit.accepted", "audit.refused"]] {
+        assert_eq!(given.difference(&logged(events)).next(), None, "every order is in {events:?}");
+    }
+
     // Serde lists all kinds of orders. Each must be tried here, and be in the OpenAPI document if a role can allow it.
     let unknown = serde_json::from_str::<OrderKind>("\"?\"").unwrap_err().to_string();
     let document = pointsman_admin::openapi()["components"]["schemas"].to_string();
@@ -336,6 +369,8 @@ fn errors_in_roles_and_credentials_are_reported() {
         ("2090-01-01", "soon", "neither a date nor a time"),
         ("token_sha256: \"", "token_sha256: \"x", "not 64 hexadecimal digits"),
         ("  tls: {certificate: api.pem, key: api.pem}\n", "", "needs a certificate"),
+        ("  roles:\n", "  sign_in_for: 8d\n  roles:\n", "is not between"),
+        ("  roles:\n", "  trusted_proxies: [proxy]\n  roles:\n", "pointsman.yaml:"),
         ("clients.pem", "move.yaml", "no certificate in it"),
     ] {
         site.daemon.write("pointsman.yaml", &valid.replace(from, to));

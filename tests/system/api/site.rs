@@ -142,6 +142,16 @@ api:
         format!("authorization: Bearer {}\r\n", self.tokens[role])
     }
 
+    /// Signs in with the token of a role, as a browser does. Returns the header with the cookie.
+    pub fn session(&self, role: &str) -> String {
+        self.connect().ask("POST /v1/sign-in", &self.bearer(role), "").cookie()
+    }
+
+    /// The status with which a request with these headers is answered.
+    pub fn access(&self, headers: &str) -> u16 {
+        self.connect().ask("GET /v1/whoami", headers, "").status
+    }
+
     /// `identity`: a client certificate with its key.
     pub fn connect_to(&self, address: &str, identity: Option<&str>) -> Client {
         let mut roots = RootCertStore::empty();
@@ -191,6 +201,13 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// The header that sends the answer's cookie back.
+    #[track_caller]
+    pub fn cookie(&self) -> String {
+        let set = self.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+        format!("cookie: other=1; {}\r\n", set.unwrap_or_else(|| panic!("{self:?}")))
+    }
+
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap()
     }

@@ -57,15 +57,21 @@ impl Browser {
         drop(command);
         let mut browser =
             Self { program, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
-        let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}));
-        let attached =
-            browser.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
-        browser.session = Some(attached["sessionId"].clone());
-        for domain in ["Runtime", "Log", "Page"] {
-            browser.call(&format!("{domain}.enable"), json!({}));
-        }
-        browser.resize(DESKTOP);
+        browser.new_tab();
         Some(browser)
+    }
+
+    /// Continues in a new tab.
+    pub fn new_tab(&mut self) {
+        self.session = None;
+        let tab = self.call("Target.createTarget", json!({"url": "about:blank"}));
+        let attached =
+            self.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
+        self.session = Some(attached["sessionId"].clone());
+        for domain in ["Runtime", "Log", "Page"] {
+            self.call(&format!("{domain}.enable"), json!({}));
+        }
+        self.resize(DESKTOP);
     }
 
     pub fn call(&mut self, method: &str, parameters: Value) -> Value {
@@ -189,6 +195,25 @@ impl Browser {
         let image = self.call("Page.captureScreenshot", json!({}));
         let image = pointsman_base::from_base64(image["data"].as_str().unwrap()).unwrap();
         std::fs::write(std::path::Path::new(&directory).join(format!("{name}.png")), image).unwrap();
+    }
+
+    /// Checks that a phone's page fits, and saves screenshots for a phone and a desktop, light and dark.
+    #[track_caller]
+    pub fn shoot_all(&mut self, name: &str) {
+        self.assert_fits();
+        if std::env::var_os("POINTSMAN_TEST_SCREENSHOTS").is_none() {
+            return;
+        }
+        for (device, size) in [("desktop", DESKTOP), ("phone", PHONE)] {
+            self.resize(size);
+            for scheme in ["dark", "light"] {
+                self.call(
+                    "Emulation.setEmulatedMedia",
+                    json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]}),
+                );
+                self.shoot(&format!("{name}-{device}-{scheme}"));
+            }
+        }
     }
 
     /// Fails if the page must be scrolled sideways, or a panel cuts off its content.

@@ -71,7 +71,8 @@ fn hostile_text_in_every_field_stays_text() {
 
     poison(&mut browser);
     browser.open(&daemon, "");
-    let lists = ["problems", "regions", "services", "clusters", "executions", "timeline", "search?q=s"];
+    let lists =
+        ["problems", "regions", "services", "clusters", "workflows", "executions", "timeline", "search?q=s"];
     let items = ["regions/eu-west", "services/www", "clusters/locks", &format!("executions/{id}"), ""];
     for page in lists.iter().chain(&items) {
         browser.evaluate(&format!(

@@ -72,7 +72,7 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
 
     paste(&daemon, commands.iter().find(|command| command.contains(" cancel ")).unwrap());
     browser.wait_for("h1", "cancelled");
-    assert_eq!(browser.texts("td .state"), ["not answered", "not started"]);
+    assert_eq!(browser.texts(".graph .state"), ["not answered", "not started"]);
     assert!(browser.texts(".actions").is_empty());
     browser.open(&daemon, &format!("v1/executions/{id}/report"));
     browser.wait_for(".person", "Operator: cancel");

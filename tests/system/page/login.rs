@@ -46,6 +46,7 @@ fn a_link_survives_the_sign_in_and_never_acts() {
     browser.resize(PHONE);
     browser.assert_fits();
     browser.tap("#signout", "Sign out");
+    browser.wait_for("h1", "Sign in");
     browser.assert_fits();
     assert_eq!(browser.evaluate("sessionStorage.length"), 0);
     assert!(!browser.texts("body").concat().contains(&id));
@@ -110,9 +111,6 @@ fn the_http_listener_stays_read_only_and_gets_no_token_in_the_clear() {
     browser.open_url(&remote);
     assert!(browser.texts("#token").is_empty());
     browser.shoot("needs-https");
-    // The daemon would accept this token.
-    browser.evaluate(&format!("sessionStorage.setItem('pointsman-token', '{}')", token(&site, "alice")));
-    browser.open_url(&remote);
     assert_eq!(browser.texts("h1"), ["Sign-in needs HTTPS"]);
 }
 

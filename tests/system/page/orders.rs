@@ -56,12 +56,7 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
 
     browser.sign_in(&site, "phone");
     browser.wait_for(".waits", "Approved by alice");
-    browser.tap(".offers button", "Approve");
-    browser.wait_for("dialog .callout", "somebody else has to");
-    browser.fill("#reason", "again");
-    browser.shoot("approve-refused");
-    assert!(!browser.can_confirm());
-    browser.tap("dialog button", "Cancel");
+    assert_eq!(browser.texts(".waits .offers button"), ["Decline…"]);
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
 
     browser.sign_in(&site, "bob");

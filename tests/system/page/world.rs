@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::common::daemon::{Daemon, binary, complete};
 use crate::common::{http, ports, until};
 
-const TOKEN: &str = "token-of-the-page";
+pub const TOKEN: &str = "token-of-the-page";
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A name, a latitude and a longitude.

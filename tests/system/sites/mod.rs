@@ -5,7 +5,7 @@
 mod backup;
 mod emptied;
 mod interrupted;
-mod link;
+pub(crate) mod link;
 mod lost_store;
 mod maintenance;
 mod mixed;

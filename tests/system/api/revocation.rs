@@ -1,0 +1,111 @@
+//! Revoking credentials and persons.
+
+use serde_json::{Value, json};
+
+use super::site::{PATIENCE, Site, issue};
+use crate::common::etcd::Etcd;
+use crate::common::until;
+use crate::sites::link::{Link, LinkState};
+
+const ROLES: [(&str, &str); 2] = [("alice", "{allow: [read]}"), ("chief", "{allow: [read, revoke]}")];
+
+#[test]
+fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
+    let mut site = Site::start("revoke", &ROLES, "");
+    let [token, session, idle] = [site.bearer("alice"), site.session("alice"), site.session("alice")];
+    site.edit("    alice: {person: alice", "    renamed: {person: alicia");
+    site.edit("move.yaml", "missing.yaml");
+    assert!(site.daemon.cli(&["reload"]).to_string().contains("has not removed the API credential alice"));
+    let mut open = site.connect();
+    assert_eq!(open.ask("GET /v1/status", &token, "").status, 200);
+    assert_eq!(site.order("chief", &json!({"revoke": {"credential": "alice"}})).status, 200);
+    assert_eq!(open.ask("GET /v1/status", &token, "").status, 401);
+    assert_eq!(site.access(&session), 401);
+    assert_eq!(site.daemon.event("api.denied")["person"], "alice");
+
+    site.daemon.order(&["api", "reinstate", "--credential", "alice"]);
+    assert_eq!([site.access(&token), site.access(&idle)], [200, 401]);
+
+    let valid = site.config().replace("missing.yaml", "move.yaml");
+    site.daemon.write("pointsman.yaml", "{");
+    site.daemon.order(&["api", "revoke", "--person", "Alice"]);
+    site.daemon.kill();
+    site.daemon.write("pointsman.yaml", &valid);
+    site.add_credential("card: {person: alice, certificate_name: alice.test, roles: [alice]}");
+    site.daemon.start();
+    let card = issue(&site.ca, &["alice.test"], 2090);
+    for upgrades in [true, false] {
+        assert_eq!([site.access(&token), site.access(&site.bearer("chief"))], [401, 200]);
+        assert_eq!(site.connect_to(&site.api, Some(&card)).ask("GET /v1/status", "", "").status, 401);
+        if upgrades {
+            site.daemon.run(&["upgrade"]);
+        }
+    }
+    site.daemon.order(&["dial", "shop", "us=1", "--owner", "alice"]);
+    assert_eq!(site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"], json!({"person": "Alice"}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store() {
+    let Some(mut etcd) = Etcd::start(1) else { return };
+    let links = [(); 2].map(|()| Link::to(&etcd.url(0)));
+    let mut sites = [0, 1].map(|n| {
+        let mut site = Site::prepare(&format!("revoke-{n}"), &ROLES, "");
+        let store =
+            json!({"embedded": {"path": "state"}, "etcd": {"endpoints": [links[n].url()], "lease": "3s"}});
+        let mut config: Value = serde_yaml::from_str(&site.config()).unwrap();
+        config["site"] = json!({"name": format!("s{n}")});
+        config["sites"] = json!(["s0", "s1"]);
+        config["store"] = store;
+        site.daemon.write("pointsman.yaml", &config.to_string());
+        site.daemon.start();
+        site
+    });
+    let is_admitted = |site: &Site| site.access(&site.bearer("alice")) == 200;
+    let order = |site: &Site, verb: &str| site.order("chief", &json!({verb: {"person": "alice"}})).json();
+    let until_both = |admits: bool| {
+        until("both sites to agree", PATIENCE, || sites.iter().all(|it| is_admitted(it) == admits))
+    };
+    until("a leader", PATIENCE, || {
+        sites.iter().all(|site| {
+            let views = site.daemon.status().sites;
+            views.iter().all(|it| it.connected) && views.iter().any(|it| it.leads)
+        })
+    });
+    let snapshot = etcd.snapshot();
+    for site in &sites {
+        // On a busy machine the other site may be late, but the reply must say so.
+        let reply = order(site, "revoke");
+        assert!(reply["kind"] == "local" || !sites.iter().any(is_admitted), "{reply}");
+        until_both(false);
+        order(site, "reinstate");
+        until_both(true);
+    }
+
+    links[1].set(LinkState::Cut);
+    let reply = order(&sites[1], "revoke");
+    assert!(
+        reply["kind"] == "local" && reply["said"].as_str().unwrap().contains("not applied at s0"),
+        "{reply}"
+    );
+    order(&sites[0], "revoke");
+    order(&sites[0], "reinstate");
+    assert_eq!(sites.each_ref().map(is_admitted), [true, false]);
+    links[1].set(LinkState::Open);
+    // The reinstatement is later, but its operator did not know the isolated site's revocation.
+    until_both(false);
+
+    let stored =
+        |etcd: &Etcd| etcd.ctl(0, &["get", "", "--prefix", "--keys-only"]).1.matches("state/access/").count();
+    until("the store to have all records", PATIENCE, || stored(&etcd) == 7);
+    etcd.replace_data(Some(&snapshot));
+    until("the records to return", PATIENCE * 2, || {
+        assert!(!sites.iter().any(is_admitted));
+        stored(&etcd) == 7
+    });
+
+    sites.iter_mut().for_each(|site| site.daemon.stop());
+    std::fs::remove_dir_all(sites[0].path("state")).unwrap();
+    sites[0].daemon.start();
+    until("an emptied site to read the store", PATIENCE, || !is_admitted(&sites[0]));
+}

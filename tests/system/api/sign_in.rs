@@ -1,0 +1,148 @@
+//! Sessions, and single sign-on against a provider that misbehaves. `page/keycloak.rs` has a real one.
+
+use pointsman_workflow::State;
+use serde_json::json;
+
+use super::provider::Provider;
+use super::site::{PATIENCE, SHOP, Site};
+use crate::common::until;
+
+const ROLE: &str = "{allow: [read, dial, approve]}";
+const ROLES: [(&str, &str); 2] = [("alice", ROLE), ("bob", ROLE)];
+
+fn dial(site: &Site, headers: &str) -> u16 {
+    let order = json!({"reason": "test", "what": {"dial": {"service": "blog", "shares": {"us": 1}}}});
+    site.connect().ask("POST /v1/orders", headers, &order.to_string()).status
+}
+
+#[test]
+fn a_session_is_limited_in_time_and_to_its_own_page() {
+    let site = Site::start("sign-in-session", &ROLES, "sign_in_for: 1h");
+    let answer = site.connect().ask("POST /v1/sign-in", &site.bearer("alice"), "");
+    assert!(answer.head.contains("Max-Age=3600; HttpOnly; SameSite=Strict; Secure"), "{answer:?}");
+    let session = answer.cookie();
+    for foreign in
+        ["origin: https://blog.example.com", "origin: http://api.example.com", "sec-fetch-site: same-site"]
+    {
+        let headers = format!("{session}{foreign}\r\n");
+        assert_eq!(
+            [dial(&site, &headers), site.connect().ask("POST /v1/sign-out", &headers, "").status],
+            [403; 2]
+        );
+    }
+    assert_eq!(dial(&site, &session), 200);
+    assert_eq!(site.connect().ask("POST /v1/sign-in", &session, "").status, 400, "it cannot prolong itself");
+    site.connect().ask("POST /v1/sign-out", &session, "");
+    assert_eq!(site.access(&session), 401);
+
+    let [other, oldest] = ["bob", "alice"].map(|role| site.session(role));
+    (0..16).for_each(|_| drop(site.session("alice")));
+    assert_eq!([site.access(&other), site.access(&oldest)], [200, 401]);
+    site.edit("sign_in_for: 1h", "sign_in_for: 1s");
+    site.reload();
+    until("the session to end", PATIENCE, || site.access(&other) == 401);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_valid_id_token_with_a_known_group_signs_in() {
+    let site = Site::start("sign-in-tokens", &ROLES, "");
+    let Some(provider) = Provider::start(&site).await else { return };
+    for (claims, status) in [
+        (json!({}), 200),
+        (json!({"groups": "sre"}), 200),
+        (json!({"forged": true}), 401),
+        (json!({"alg": "none"}), 401),
+        (json!({"alg": "HS256"}), 401),
+        (json!({"aud": "other"}), 401),
+        (json!({"aud": ["pointsman", "other"], "azp": "other"}), 401),
+        (json!({"iss": "https://127.0.0.1/"}), 401),
+        (json!({"exp": 1}), 401),
+        (json!({"nonce": "earlier"}), 401),
+        (json!({"sub": ""}), 401),
+        (json!({"state": "of another tab"}), 403),
+        (json!({"groups": ["SRE", "sales"]}), 403),
+    ] {
+        let answer = provider.sign_in(&site, claims.clone());
+        assert_eq!(
+            (answer.status, answer.head.contains("set-cookie")),
+            (status, status == 200),
+            "{claims}: {answer:?}"
+        );
+    }
+    let session = provider.sign_in(&site, json!({})).cookie();
+    site.edit("\"groups\":", "\"groups_claim\": \"realm.roles\", \"groups\":");
+    site.reload();
+    assert_eq!([site.access(&session), provider.sign_in(&site, json!({})).status], [401, 403]);
+    assert_eq!(provider.sign_in(&site, json!({"realm": {"roles": ["sre"]}})).status, 200);
+
+    let valid = site.config();
+    for (from, to, message) in [
+        ("https://", "http://", "an issuer is"),
+        ("[\"alice\"]", "[\"x\"]", "no role `x`"),
+        ("\"sre\":[\"alice\"]", "", "nobody can sign in"),
+        (":\"1\"", ":\"1\", bob: \"1\"", "has this subject too"),
+    ] {
+        site.daemon.write("pointsman.yaml", &valid.replace(from, to));
+        let output = site.daemon.cli(&["check"]);
+        assert!(!output.succeeded() && output.to_string().contains(message), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_subject_identifies_a_person() {
+    let site = Site::start("sign-in-persons", &ROLES, "");
+    let Some(provider) = Provider::start(&site).await else { return };
+    site.daemon.order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
+    let approve = |headers: &str| {
+        let view = site.daemon.until_execution(State::Paused);
+        let steer =
+            json!({"of": {"execution": view.id}, "word": "approve", "question": view.decisions[0].question});
+        site.connect()
+            .ask("POST /v1/orders", headers, &json!({"reason": "test", "what": {"steer": steer}}).to_string())
+            .status
+    };
+    let user = |subject: &str, name: &str| {
+        provider.sign_in(&site, json!({"sub": subject, "preferred_username": name})).cookie()
+    };
+    assert_eq!(approve(&site.bearer("alice")), 200);
+    assert_eq!(approve(&user("1", "bob")), 409, "the subject is linked to alice");
+    assert_eq!(approve(&user("idp|2", "bob (credential bob)")), 409, "an unlinked user could be alice");
+    site.daemon.order(&["workflow", "decline"]);
+    assert_eq!(approve(&user("idp|2", "alice")), 200);
+    assert_eq!(site.daemon.events("audit.accepted").pop().unwrap()["person"], "sso:idp%7C2");
+    assert_eq!(
+        [approve(&site.bearer("bob")), approve(&user("idp|2", "renamed")), approve(&user("1", "alice"))],
+        [409, 409, 200]
+    );
+    site.daemon.until_execution(State::Succeeded);
+
+    let sessions = [user("1", "alice"), user("idp|2", "alice")];
+    site.daemon.order(&["api", "revoke", "--person", "alice"]);
+    assert_eq!(sessions.each_ref().map(|it| site.access(it)), [401, 200]);
+    site.daemon.order(&["api", "revoke", "--credential", "sso:idp|2"]);
+    assert_eq!(site.access(&sessions[1]), 401);
+    site.edit("\"alice\":\"1\"", "");
+    site.reload();
+    assert_eq!(provider.sign_in(&site, json!({})).status, 401, "removing the link restores no access");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_group_ends_a_session_and_a_silent_provider_does_not() {
+    let mut site = Site::start("sign-in-provider", &ROLES, "");
+    let Some(provider) = Provider::start(&site).await else { return };
+    let [removed, kept] = [(); 2].map(|()| provider.sign_in(&site, json!({})).cookie());
+    provider.state.lock().unwrap().claims = json!({"groups": []});
+    until("the group to be gone", PATIENCE, || dial(&site, &removed) == 403);
+    provider.state.lock().unwrap().hangs = true;
+    until("a refresh to fail", PATIENCE * 2, || {
+        assert_eq!(dial(&site, &kept), 200);
+        !site.daemon.events("api.provider_unavailable").is_empty()
+    });
+    assert_eq!(dial(&site, &kept), 200);
+    site.daemon.stop();
+    let contacts = provider.contacts();
+    site.daemon.start();
+    assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
+    assert_eq!(dial(&site, &site.session("bob")), 200);
+    assert_eq!(provider.contacts(), contacts);
+}
