@@ -19,14 +19,16 @@ pub(super) fn describe() {
 
 pub(super) fn refresh(daemon: &Daemon, now: Now) {
     for pool in pointsman_report::pools(daemon, now) {
-        let (name, region) = (("pool", pool.name.clone()), ("region", pool.region.clone()));
+        let (name, region) = (pool.name.clone(), pool.region.clone());
         let notable = AddressState::NOTABLE.map(|state| (state, pool.in_state(state).count()));
         let healthy = (AddressState::Healthy, pool.total - pool.addresses.len());
         for (state, count) in notable.into_iter().chain([healthy]) {
-            let labels = [name.clone(), region.clone(), ("state", state.as_str().to_owned())];
+            let labels =
+                [("pool", name.clone()), ("region", region.clone()), ("state", state.as_str().to_owned())];
             gauge!("pointsman_pool_addresses", &labels).set(count as f64);
         }
-        gauge!("pointsman_pool_below_minimum", &[name, region]).set(f64::from(pool.below_minimum));
+        gauge!("pointsman_pool_below_minimum", "pool" => name, "region" => region)
+            .set(f64::from(pool.below_minimum));
     }
     let drains = daemon.traffic().drains();
     let services = drains.keys().filter(|target| target.place().is_some()).count();
