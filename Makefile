@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions combinations failovers test test-clean test-long lint lint-page lint-python lint-shell doc deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions combinations failovers test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -94,6 +94,23 @@ lint-shell:
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
+
+# Builds the manual as a searchable site in target/manual, together with the files that its pages link to.
+# It copies only files that Git tracks, because a daemon that ran the examples may have left keys in config/.
+MDBOOK_VERSION = 0.5.2
+MDBOOK = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/mdbook-$(MDBOOK_VERSION)
+BOOK = $(TARGET_DIR)/manual-source
+manual:
+	test -x $(MDBOOK)/bin/mdbook || \
+	    micromamba create -y -q -p $(MDBOOK) --override-channels -c conda-forge mdbook=$(MDBOOK_VERSION) || \
+	    cargo install --locked --root $(MDBOOK) mdbook@$(MDBOOK_VERSION)
+	rm -rf $(BOOK) && mkdir -p $(BOOK)/src
+	git ls-files docs config deploy systemd ':(glob)*.md' | xargs cp --parents -t $(BOOK)/src
+	cp docs/book.toml $(BOOK)
+	{ printf '%s\n' '[Pointsman](README.md)'; sed '1d; s|](|](docs/|' docs/SUMMARY.md; \
+	  printf '\n%s\n' '[Architecture](ARCHITECTURE.md)' '[Changelog](CHANGELOG.md)' '[Contents](docs/SUMMARY.md)'; \
+	} >$(BOOK)/src/SUMMARY.md
+	$(MDBOOK)/bin/mdbook build $(BOOK) --dest-dir $(abspath $(TARGET_DIR))/manual
 
 deny:
 	cargo deny --locked check bans licenses sources
