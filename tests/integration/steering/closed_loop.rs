@@ -4,7 +4,7 @@
 //! ask every 10 s. Of their clients, 70 % follow a new answer with a time constant of 30 s, 20 % with 400 s and 10 %
 //! with 5000 s; those of a dead region follow at once. Load is a mean over 30 s that is 30 s old, with 2 % noise.
 //!
-//! `--nocapture` prints the figures that docs/how-to/steer-by-load.md quotes.
+//! `--nocapture` prints the figures that docs/development/performance.md quotes.
 #![allow(clippy::print_stdout, reason = "the manual quotes these figures")]
 
 use std::sync::Arc;

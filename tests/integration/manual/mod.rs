@@ -1,5 +1,12 @@
-//! Every command and configuration that the manual shows is accepted by the program.
+//! Every command and configuration that the manual shows is accepted by the program. The submodules generate the
+//! reference pages that come from the code, and check the rules of docs/development/manual.md.
 #![allow(clippy::unwrap_used, reason = "tests")]
+
+mod generated;
+mod keys;
+mod limits;
+mod rules;
+mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,23 +19,30 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The Markdown files in a directory and its subdirectories.
-fn markdown_files(directory: &Path) -> Vec<PathBuf> {
+/// The text of a file of the repository.
+fn read(file: impl AsRef<Path>) -> String {
+    let path = root().join(file);
+    std::fs::read_to_string(&path).unwrap_or_else(|why| panic!("{}: {why}", path.display()))
+}
+
+/// The files with this extension in a directory and its subdirectories, sorted.
+fn files_below(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            files.extend(markdown_files(&path));
-        } else if path.extension().is_some_and(|extension| extension == "md") {
+            files.extend(files_below(&path, extension));
+        } else if path.extension().is_some_and(|it| it == extension) {
             files.push(path);
         }
     }
+    files.sort();
     files
 }
 
 /// The text of the README and of every page under `docs/`, by path from the repository's root.
 pub(crate) fn pages() -> BTreeMap<String, String> {
-    let mut files = markdown_files(&root().join("docs"));
+    let mut files = files_below(&root().join("docs"), "md");
     files.push(root().join("README.md"));
     let name = |file: &Path| file.strip_prefix(root()).unwrap().display().to_string();
     files.iter().map(|file| (name(file), std::fs::read_to_string(file).unwrap())).collect()
@@ -214,6 +228,10 @@ fn configurations_load() {
             if example.contains("\nscenarios:") {
                 continue;
             }
+            // A workflow file; `tests/system/guides` loads it.
+            if example.lines().any(|line| line == "stages:") {
+                continue;
+            }
             tried += 1;
             let whole = if example.contains("version: 1") { example.to_owned() } else { completed(example) };
             let file = directory.join("pointsman.yaml");
@@ -232,44 +250,4 @@ fn configurations_load() {
     std::fs::remove_dir_all(&directory).unwrap();
     assert!(tried >= 8, "only {tried} examples found: does this test still read the manual?");
     assert!(wrong.is_empty(), "{wrong}");
-}
-
-/// The quoted strings that directly follow this text in the source code.
-fn quoted_after(word: &str) -> BTreeSet<String> {
-    fn read(folder: &Path, all: &mut String) {
-        for entry in std::fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            match path.is_dir() {
-                true => read(&path, all),
-                false => *all += &std::fs::read_to_string(&path).unwrap(),
-            }
-        }
-    }
-    let mut source = String::new();
-    read(&root().join("src"), &mut source);
-    read(&root().join("crates"), &mut source);
-    let after =
-        source.split(word).skip(1).filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
-    after.map(str::to_owned).collect()
-}
-
-#[test]
-fn every_metric_and_log_event_is_listed() {
-    let metrics: BTreeSet<String> = ["describe_gauge!(", "describe_counter!(", "describe_histogram!("]
-        .into_iter()
-        .flat_map(quoted_after)
-        .filter(|name| name.starts_with("pointsman_"))
-        .collect();
-    let kinds = std::fs::read_to_string(root().join("crates/decide/src/event.rs")).unwrap();
-    let kinds = kinds.split("fn kind").nth(1).unwrap().split("\n    }\n").next().unwrap().to_owned();
-    let mut events: BTreeSet<String> = kinds.split('"').skip(1).step_by(2).map(str::to_owned).collect();
-    events.extend(quoted_after("event = "));
-    events.retain(|event| event.chars().all(|c| c.is_ascii_lowercase() || matches!(c, '.' | '_')));
-    assert!(metrics.len() > 60 && events.len() > 50, "{} metrics, {} events", metrics.len(), events.len());
-    for (page, names) in [("docs/reference/metrics.md", metrics), ("docs/reference/log-events.md", events)] {
-        let listed = std::fs::read_to_string(root().join(page)).unwrap();
-        let missing: Vec<_> =
-            names.iter().filter(|name| !listed.contains(&format!("| `{name}` |"))).collect();
-        assert!(missing.is_empty(), "{page} does not list {missing:?}");
-    }
 }

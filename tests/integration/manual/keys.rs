@@ -1,0 +1,128 @@
+//! Generates the lists of keys from the output of `pointsman schema`.
+
+use serde_json::Value;
+
+use super::generated::{assert_current, table};
+
+/// A nested key with more keys below it gets a section of its own.
+const INLINE_KEYS_MAX: usize = 10;
+
+/// A schema, and all alternatives and conditions that apply to the same value.
+fn forms(schema: &Value) -> Vec<&Value> {
+    let listed = ["anyOf", "allOf"].into_iter().filter_map(|keyword| schema[keyword].as_array()).flatten();
+    std::iter::once(schema).chain(listed.chain(schema.get("then")).flat_map(forms)).collect()
+}
+
+/// The keys directly below a value, each with its path from there, such as `.ttl`, `[].file` or `.NAME.url`.
+fn children(schema: &Value) -> Vec<(String, &Value)> {
+    let mut keys: Vec<(String, &Value)> = Vec::new();
+    for form in forms(schema) {
+        let own = form["properties"].as_object().into_iter().flatten();
+        let mut found = Vec::from_iter(own.map(|(key, value)| (format!(".{key}"), value)));
+        for (keyword, step) in [("items", "[]"), ("additionalProperties", ".NAME")] {
+            let nested = form.get(keyword).into_iter().flat_map(children);
+            found.extend(nested.map(|(path, value)| (format!("{step}{path}"), value)));
+        }
+        for (path, value) in found {
+            // A value that may be one item or a list has the same keys twice.
+            if keys.iter().all(|(known, _)| known.trim_start_matches("[]") != path.trim_start_matches("[]")) {
+                keys.push((path, value));
+            }
+        }
+    }
+    keys
+}
+
+fn count_keys(schema: &Value) -> usize {
+    children(schema).iter().map(|(_, child)| 1 + count_keys(child)).sum()
+}
+
+/// The type of one of the [`forms`] of a value.
+fn type_of(form: &Value) -> Option<String> {
+    if let Some(reference) = form["$ref"].as_str() {
+        if let Some(key) = reference.strip_prefix("#/properties/") {
+            return Some(format!("like `{}`", key.replace("/properties/", ".")));
+        }
+        return Some(match reference.rsplit('/').next()? {
+            // Nearly every value of a workflow file can be a parameter.
+            "parameter" => return None,
+            "duration" => "duration".to_owned(),
+            "secret" => "[secret](configuration.md#secrets)".to_owned(),
+            name => format!("[{name}](#type-{name})"),
+        });
+    }
+    if let Some(values) = form["enum"].as_array() {
+        return Some(Vec::from_iter(values.iter().map(|it| it.to_string().replace('"', "`"))).join(", "));
+    }
+    let collection = |name: &str, item: &Value| match types(item).as_str() {
+        item if item.is_empty() || item.starts_with("mapping") => name.to_owned(),
+        item => format!("{name} of {item}"),
+    };
+    match form["type"].as_str().or_else(|| form["type"][0].as_str())? {
+        "null" => None,
+        "object" if form.get("propertyNames").is_some() => None,
+        "object" => Some(collection("mapping", &form["additionalProperties"])),
+        "array" => Some(collection("list", &form["items"])),
+        name => Some(name.to_owned()),
+    }
+}
+
+fn types(schema: &Value) -> String {
+    let mut names = Vec::from_iter(forms(schema).into_iter().filter_map(type_of));
+    names.dedup();
+    // A single item may be written in place of a list.
+    if names.len() == 2 && names[0] == format!("list of {}", names[1]) {
+        names.pop();
+    }
+    names.join(" or ")
+}
+
+/// The table of the keys below `path`, followed by the sections of those keys that have their own.
+fn section(path: &str, schema: &Value) -> String {
+    let (heading, inline_max) = if path.is_empty() { ("##", 0) } else { ("###", INLINE_KEYS_MAX) };
+    let (mut rows, mut sections) = (Vec::new(), Vec::new());
+    let mut pending = Vec::from_iter(children(schema).into_iter().rev());
+    while let Some((key, value)) = pending.pop() {
+        let mut name = format!("`{}`", key.trim_start_matches('.'));
+        if count_keys(value) > inline_max {
+            let path = format!("{path}{key}").trim_start_matches('.').to_owned();
+            name = format!("[{name}](#{})", path.to_lowercase().replace(['.', '[', ']'], ""));
+            sections.push(format!("\n{heading} `{path}`\n\n{}", section(&path, value)));
+        } else {
+            pending
+                .extend(children(value).into_iter().rev().map(|(below, it)| (format!("{key}{below}"), it)));
+        }
+        rows.push([name, types(value), value["description"].as_str().unwrap_or_default().to_owned()]);
+    }
+    table(["Key", "Type", "Description"], rows) + &sections.concat()
+}
+
+fn page(kind: &str, reference: &str) -> String {
+    let output = super::run(&["schema".to_owned(), kind.to_owned()]);
+    let schema: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let introduction = format!(
+        "`NAME` is a name that you choose, and `[]` is an item of a list.\n\
+         [`{reference}`](../../{reference}) shows each key with an example value.\n"
+    );
+    let mut parts = vec![introduction, section("", &schema)];
+    for (name, definition) in schema["definitions"].as_object().unwrap() {
+        if matches!(name.as_str(), "duration" | "parameter" | "secret") {
+            continue;
+        }
+        parts.push(format!("## Type `{name}`\n\nWritten as: {}.\n", types(definition)));
+        if count_keys(definition) > 0 {
+            parts.push(section(name, definition));
+        }
+    }
+    parts.join("\n")
+}
+
+#[test]
+fn the_lists_of_keys_are_current() {
+    assert_current("keys.md", "Configuration keys", &page("config", "config/reference.yaml"));
+    assert_current(
+        "workflow-keys.md",
+        "Keys of workflow files",
+        &page("workflow", "config/workflows/reference.yaml"),
+    );
+}

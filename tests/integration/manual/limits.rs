@@ -1,0 +1,127 @@
+//! Generates the list of limits. Most of the constants are private, so their values are read from the source.
+
+use regex::Regex;
+
+use super::generated::{assert_current, table};
+use super::read;
+
+/// What is limited, the file below `crates/`, and the constant or `CONSTANT.field`.
+type Limit = (&'static str, &'static str, &'static str);
+
+const CONFIGURATION: &[Limit] = &[
+    ("configuration or workflow file", "sys/src/files.rs", "CONFIG_BYTES_MAX"),
+    ("included directories", "config/src/bind/include.rs", "DIRECTORIES_MAX"),
+    ("files in an included directory", "sys/src/included.rs", "FILES_MAX"),
+    ("all included files", "config/src/bind/include.rs", "BYTES_MAX"),
+    ("levels of a policy", "config/src/bind/policies.rs", "DEPTH_MAX"),
+    ("elements of a policy", "config/src/bind/policies.rs", "PARTS_MAX"),
+    ("records per service, region and type", "config/src/bind/records.rs", "RECORDS_MAX"),
+    ("addresses of a pool", "config/src/model/pools.rs", "MEMBERS_MAX"),
+    ("members of a cluster's group", "config/src/bind/clusters.rs", "MEMBERS_MAX"),
+    ("addresses of a canary's group", "config/src/bind/systems/canaries.rs", "ENTRY_POINTS_MAX"),
+    ("geo databases, and network lists", "config/src/bind/geo.rs", "FILES_MAX"),
+    ("latency map", "sys/src/latency.rs", "SIZE_MAX"),
+    ("spec of a `GlobalService`", "declared/src/object.rs", "SPEC_BYTES_MAX"),
+    ("name of a `GlobalService`", "declared/src/object.rs", "NAME_BYTES_MAX"),
+    ("shortest check interval", "config/src/bind/schedule.rs", "INTERVAL_MIN"),
+    ("longest check interval", "config/src/bind/schedule.rs", "INTERVAL_MAX"),
+    ("`reload --confirm-within`", "control/src/reload/trial.rs", "TRIAL_MAX"),
+];
+
+const DNS: &[Limit] = &[
+    ("zone file", "sys/src/read.rs", "ZONE_BYTES_MAX"),
+    ("line of a zone file", "zone/src/read.rs", "LINE_OCTETS_MAX"),
+    ("depth of `$INCLUDE`", "zone/src/read.rs", "INCLUDE_DEPTH_MAX"),
+    ("records per `$GENERATE`", "zone/src/generate.rs", "LINES_MAX"),
+    ("bytes of a UDP response", "dns/src/transport.rs", "UDP_PAYLOAD"),
+    ("concurrent zone transfers", "serve/src/transfer_slots.rs", "TRANSFERS_MAX"),
+    ("concurrent zone transfers per client", "serve/src/transfer_slots.rs", "TRANSFERS_PER_CLIENT_MAX"),
+    ("addresses per alias target and family", "decide/src/aliases.rs", "ADDRESSES_MAX"),
+    ("resolvers", "config/src/bind/dns_options.rs", "RESOLVERS_MAX"),
+    ("updated records per zone, without etcd", "decide/src/updates/accept.rs", "EMBEDDED_MAX.records"),
+    ("updated data per zone, without etcd", "decide/src/updates/accept.rs", "EMBEDDED_MAX.octets"),
+    ("updated records per zone, with etcd", "decide/src/updates/accept.rs", "SHARED_MAX.records"),
+    ("updated data per zone, with etcd", "decide/src/updates/accept.rs", "SHARED_MAX.octets"),
+    ("record sets of one update, with etcd", "decide/src/updates/accept.rs", "VALUE_OCTETS_MAX"),
+    ("changes or prerequisites per update", "update/src/request.rs", "RECORDS_MAX"),
+    ("queued updates per site", "control/src/updates.rs", "PENDING_MAX"),
+];
+
+const STATE: &[Limit] = &[
+    ("stages per workflow", "workflow/src/file/mod.rs", "STAGES_MAX"),
+    ("attempts per stage", "workflow/src/file/policy.rs", "ATTEMPTS_MAX"),
+    ("timeout of a stage", "workflow/src/file/policy.rs", "SPAN_MAX"),
+    ("open executions", "workflow/src/engine/terms.rs", "EXECUTIONS_MAX"),
+    ("finished executions kept", "workflow/src/engine/mod.rs", "SETTLED_MAX"),
+    ("finished executions kept in etcd", "decide/src/sites/journal.rs", "ENDED_MAX"),
+    ("`--expires` of an order", "order/src/order.rs", "OVERRIDE_SPAN_MAX"),
+    ("journal records, besides open executions", "store/src/tables.rs", "RECORDS_MAX"),
+    ("journal size, besides open executions", "store/src/tables.rs", "OCTETS_MAX"),
+    ("recorded answers for `explain --at`", "store/src/frames.rs", "OCTETS_MAX"),
+    ("`history --limit`", "report/src/history/list.rs", "LIMIT_MAX"),
+    ("services whose answers sites compare", "decide/src/sites/report.rs", "LISTED_MAX"),
+    ("measurement of a drain", "decide/src/load/drain/measurement.rs", "SPAN_MAX"),
+    ("measured drains kept", "decide/src/load/drain/drains.rs", "DRAINS_MAX"),
+];
+
+const HTTP: &[Limit] = &[
+    ("connections to `listen.http`", "admin/src/ports.rs", "CONNECTIONS_MAX"),
+    ("connections to the control socket", "admin/src/socket.rs", "CONNECTIONS_MAX"),
+    ("connections to each serving listener", "config/src/model/listen.rs", "POLLERS_MAX"),
+    ("line of an agent check", "admin/src/serving/agent_check.rs", "LINE_BYTES_MAX"),
+    ("`push` report", "admin/src/inbound.rs", "REPORT_BYTES_MAX"),
+    ("load report", "admin/src/load.rs", "REPORT_BYTES_MAX"),
+    ("request to a workflow's webhook", "admin/src/start.rs", "BYTES_MAX"),
+    ("Alertmanager notification", "admin/src/inbound.rs", "NOTIFICATION_BYTES_MAX"),
+];
+
+/// The value of an expression of integers, `*` and `<<`.
+fn evaluate(expression: &str) -> u64 {
+    if let Some((value, shift)) = expression.split_once("<<") {
+        return evaluate(value) << evaluate(shift);
+    }
+    let factors = expression.split('*').map(|factor| factor.trim().replace('_', "").parse::<u64>());
+    factors.product::<Result<_, _>>().unwrap_or_else(|why| panic!("cannot evaluate `{expression}`: {why}"))
+}
+
+fn with_commas(number: u64) -> String {
+    match number {
+        0..1000 => number.to_string(),
+        _ => format!("{},{:03}", with_commas(number / 1000), number % 1000),
+    }
+}
+
+/// The value of a constant, in the largest unit that divides it.
+fn value(file: &str, name: &str) -> String {
+    let start = match name.split_once('.') {
+        Some((constant, field)) => format!("const {constant}:[^;]*{field}:"),
+        None => format!("const {name}:[^=]*="),
+    };
+    let pattern = Regex::new(&format!(r"{start}\s*(?:[\w:]*from_(\w+)\()?([^;,)}}]+)")).unwrap();
+    let source = read(format!("crates/{file}"));
+    let found = pattern.captures(&source).unwrap_or_else(|| panic!("{file} has no constant {name}"));
+    let is_size = ["BYTES", "OCTETS", "SIZE"].iter().any(|word| name.to_uppercase().contains(word));
+    let units: &[(u64, &str)] = match found.get(1).map(|unit| unit.as_str()) {
+        Some("secs") => &[(3600, " h"), (60, " min"), (1, " s")],
+        Some("millis") => &[(1, " ms")],
+        Some(unit) => panic!("{name} has the unknown unit `{unit}`"),
+        None if is_size => &[(1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")],
+        None => &[(1, "")],
+    };
+    let number = evaluate(&found[2]);
+    let (size, unit) = units.iter().find(|(size, _)| number.is_multiple_of(*size)).unwrap();
+    with_commas(number / size) + unit
+}
+
+#[test]
+fn the_list_of_limits_is_current() {
+    let mut parts =
+        vec!["These limits are fixed. Those that you can change are among the [keys](keys.md).\n".to_owned()];
+    for (title, limits) in
+        [("Configuration", CONFIGURATION), ("DNS", DNS), ("Workflows and state", STATE), ("HTTP", HTTP)]
+    {
+        let rows = limits.iter().map(|&(item, file, name)| [item.to_owned(), value(file, name)]);
+        parts.push(format!("## {title}\n\n{}", table(["Item", "Limit"], rows)));
+    }
+    assert_current("limits.md", "Limits", &parts.join("\n"));
+}

@@ -1,0 +1,104 @@
+//! The length of the user manual, and what its pages may mention.
+
+use std::collections::BTreeMap;
+
+use regex::Regex;
+
+use super::{files_below, pages, read, root};
+
+const WORDS_MAX: usize = 40_000;
+
+/// The pages in `docs/reference` whose whole text comes from the code.
+const GENERATED: [&str; 6] = ["alerts", "cli", "keys", "limits", "metrics", "workflow-keys"];
+
+fn user_pages() -> BTreeMap<String, String> {
+    let mut pages = pages();
+    pages.retain(|name, _| name.starts_with("docs/") && !name.starts_with("docs/development/"));
+    pages
+}
+
+/// Counts the words outside code blocks. A word is text between spaces that has a letter or a digit.
+fn count_words(page: &str) -> usize {
+    let (mut words, mut is_fenced, mut is_indented, mut follows_blank) = (0, false, false, true);
+    for line in page.lines() {
+        is_indented = line.starts_with("    ") && (is_indented || follows_blank);
+        follows_blank = line.is_empty();
+        if line.trim_start().starts_with("```") {
+            is_fenced = !is_fenced;
+        } else if !is_fenced && !is_indented {
+            words += line.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
+        }
+    }
+    words
+}
+
+#[test]
+fn tables_and_lists_count_as_words_but_code_blocks_do_not() {
+    assert_eq!(count_words("# One\n\n| two | `three` |\n|---|---|\n\n- four\n    five\n"), 5);
+    assert_eq!(count_words("one\n\n    code\n    code\n\n```sh\ncode\n```\ntwo\n"), 2);
+}
+
+#[test]
+#[allow(clippy::print_stdout, reason = "shows writers how many words are left")]
+fn the_manual_is_within_its_word_budget() {
+    let mut pages = user_pages();
+    for name in GENERATED {
+        pages.remove(&format!("docs/reference/{name}.md")).unwrap();
+    }
+    let counts = BTreeMap::from_iter(pages.iter().map(|(name, text)| (name, count_words(text))));
+    let total: usize = counts.values().sum();
+    println!("{counts:#?}\n{total} of {WORDS_MAX} words");
+    assert!(total <= WORDS_MAX, "the manual has {total} written words, and may have {WORDS_MAX}");
+}
+
+/// Each match of a pattern in the user manual and the changelog, after the name of its page.
+fn mentions(pattern: &str) -> Vec<(String, String)> {
+    let pattern = Regex::new(pattern).unwrap();
+    let mut found = Vec::new();
+    for (name, text) in user_pages().into_iter().chain([("CHANGELOG.md".to_owned(), read("CHANGELOG.md"))]) {
+        // The comment of a generated page tells developers how to regenerate it.
+        let shown = String::from_iter(text.split_inclusive('\n').filter(|line| !line.starts_with("<!--")));
+        found.extend(pattern.find_iter(&shown).map(|it| (name.clone(), it.as_str().to_owned())));
+    }
+    found
+}
+
+#[test]
+fn no_page_names_a_commit_a_seed_or_a_test() {
+    let mut found = mentions(r"\b([0-9a-f]{7,10}|[0-9a-f]{40})\b");
+    found.retain(|(_, hash)| hash.contains(char::is_alphabetic) && hash.contains(char::is_numeric));
+    found.retain(|(_, hash)| hash != "ed25519");
+    found.extend(mentions(r"(?i)\bseeds?\b|\btests/|\w\.rs\b|POINTSMAN_TEST|(make|cargo) test"));
+    assert!(found.is_empty(), "move these to docs/development: {found:#?}");
+}
+
+#[test]
+fn only_the_upgrade_page_and_the_changelog_mention_earlier_releases() {
+    let mut found = mentions(r"(?i)\b(earlier|older|previous)\s+releases?\b|\brelease\s+0\.\d");
+    found.retain(|(page, _)| !matches!(page.as_str(), "docs/how-to/upgrade.md" | "CHANGELOG.md"));
+    assert!(found.is_empty(), "move these to docs/how-to/upgrade.md: {found:#?}");
+}
+
+#[test]
+fn the_table_of_contents_lists_every_page() {
+    let (contents, pages) = (read("docs/SUMMARY.md"), pages());
+    let names = pages.keys().filter_map(|name| name.strip_prefix("docs/"));
+    let missing = Vec::from_iter(names.filter(|name| !contents.contains(&format!("]({name})"))));
+    assert_eq!(missing, ["SUMMARY.md"], "docs/SUMMARY.md must list all other pages");
+}
+
+#[test]
+fn the_pages_that_messages_and_examples_name_exist() {
+    let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
+    for (directory, extension) in
+        [("src", "rs"), ("crates", "rs"), ("config", "yaml"), ("deploy", "yaml"), ("systemd", "service")]
+    {
+        for file in files_below(&root().join(directory), extension) {
+            let text = read(&file);
+            let lines = text.lines().filter(|line| line.contains("docs/"));
+            for name in lines.flat_map(|line| page.find_iter(line)).map(|it| it.as_str()) {
+                assert!(root().join(name).exists(), "{} names {name}, which does not exist", file.display());
+            }
+        }
+    }
+}
