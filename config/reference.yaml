@@ -150,8 +150,8 @@ dns:                            # DNS server settings
                                 # above that, clients are sent to TCP; default: 10000; 1 to 1000000
 
 follow: false                   # true: reload automatically when this file, an included file, a workflow or
-                                # a zone file changes (docs/reference/changes.md); default: false
-reload_guard:                   # stops changes that are likely to hurt (docs/reference/changes.md)
+                                # a zone file changes; default: false
+reload_guard:                   # stops harmful changes (docs/how-to/change-the-configuration.md)
   enforce: true                 # true: refuse them; default: false, which warns and alerts
   strict: true                  # true: all kinds of hazards count, such as lost triggers or checks;
                                 # default: false, which only warns of those
@@ -576,7 +576,7 @@ clusters:
       maximum_lag_time_on_failover: 10s # as with postgres
       sentinels:                # one group per region, which moves stop and start; default: none
         master: wishes          # required; the master's name in the Sentinels
-        user: pointsman         # the login at the Sentinels; permissions: docs/how-to/redis-sentinel.md
+        user: pointsman         # the login at the Sentinels; permissions: docs/how-to/fail-over-redis.md
         password: {credential: sentinel}     # a secret; default: no login. `tls` applies to Sentinels too
         down_after: 30s         # Sentinel's down-after-milliseconds; default: 30s
         failover_timeout: 3m    # Sentinel's failover-timeout; default: 3m

@@ -9,8 +9,9 @@ use super::{Program, Scratch, ports, until};
 
 /// The line of the manual that begins with these words, with the password `points`.
 pub fn manual_line(start: &str) -> String {
-    let manual = include_str!("../../docs/how-to/redis-sentinel.md");
-    manual.lines().find(|line| line.starts_with(start)).unwrap().replace("PASSWORD", "points")
+    let manual = include_str!("../../docs/how-to/fail-over-redis.md");
+    let (_, section) = manual.split_once("## With Sentinel").unwrap();
+    section.lines().find(|line| line.starts_with(start)).unwrap().replace("PASSWORD", "points")
 }
 
 pub struct Sentinel {
