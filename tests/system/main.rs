@@ -44,6 +44,7 @@ mod geo;
 mod global_services;
 mod guard;
 mod guard_rollback;
+mod guides;
 mod harness;
 mod helm;
 mod included;
