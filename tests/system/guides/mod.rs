@@ -172,7 +172,7 @@ fn sign_a_zone() {
     until("the DS record", PATIENCE, || site.daemon.cli(&["keys", "ds", "gtm.example.com"]).succeeded());
     let record = site.daemon.run(&["keys", "ds", "gtm.example.com"]).out;
     let tag = record.split_whitespace().nth(4).unwrap();
-    let mut reader = Reader::open("how-to/sign-a-zone.md", site.daemon.directory(), &[("TAG", tag)]);
+    let mut reader = Reader::open("how-to/sign-a-zone.md", site.daemon.directory(), &[("12345", tag)]);
     reader.run_through("ds-seen");
     until("an active key", PATIENCE, || {
         site.daemon.cli(&["keys", "status", "gtm.example.com"]).out.contains(" active ")
