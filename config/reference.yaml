@@ -30,7 +30,7 @@ sites: [fra1]                   # all sites that share this file, including this
 # sites:
 #   fra1: {region: eu-west, listen: {http: "192.0.2.1:8053"}}
 #   nyc1:
-#
+
 # `evidence` sets how many sites must see a region as lost before a workflow starts.
 #
 # evidence:

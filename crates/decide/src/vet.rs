@@ -19,7 +19,11 @@ impl Situation<'_> {
     pub(super) fn vet(&self, order: &Order, now: Now) -> Result<String, Refused> {
         let view = *self;
         let pass = || {
-            view.pass(&order.with_implied_flags(), view.against_order(&order.what, now), &order.reason, now)
+            // A refusal prints the order, which should not have a flag that it does not need.
+            let what = view
+                .against_bypass(&order.what)
+                .map_or_else(|| order.what.clone(), |_| order.with_implied_flags());
+            view.pass(&what, view.against_order(&order.what, now), &order.reason, now)
         };
         match &order.what {
             OrderKind::Override { region, kind, expires, .. } => {

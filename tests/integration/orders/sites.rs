@@ -92,7 +92,10 @@ fn start_empty(setup: &Arc<Setup>, seed: u64) -> Daemon {
 }
 
 fn aged(report: &str) -> String {
-    report.replace("reads_strict_orders", "unknown").replace("reports_keys", "unknown")
+    report
+        .replace("reads_strict_orders", "unknown")
+        .replace("reports_keys", "unknown")
+        .replace("access_digest", "unknown")
 }
 
 pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {

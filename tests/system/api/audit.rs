@@ -31,7 +31,7 @@ fn no_text_of_a_user_begins_a_line() {
     const TEXT: &str = "x\nFORGED\rFORGED\u{2028}FORGED";
     let site = Site::start("audit-lines", &[("alice", "{allow: [read]}")], "");
     let stages = json!({
-        "hook": {"agent": "exec", "on_failure": "continue", "retry": {"attempts": 1},
+        "hook": {"agent": "exec", "on_failure": "continue", "retry": {"max_attempts": 1},
                  "spec": {"command": ["/bin/sh", "-c", "printf 'x\\nFORGED' >&2; exit 1"], "idempotent": true}},
         "ask": {"agent": "approval", "spec": {"question": "Move ${it}?"}},
     });

@@ -18,7 +18,7 @@ const CHIEF: &str = "{allow: [read, dial, run, approve, steer, resolve, override
 const WORKFLOW: &str = "\
 version: 1
 parameters: {note: ''}
-defaults: {retry: {attempts: 1}, on_failure: pause}
+defaults: {retry: {max_attempts: 1}, on_failure: pause}
 stages:
   confirm: {agent: approval, timeout: 10m, spec: {question: 'Leave ${deactivate}? ${note}', persons: 2}}
   scale: {agent: exec, needs: [confirm], spec: {command: [/bin/ls, HOME/scale], idempotent: true}}
