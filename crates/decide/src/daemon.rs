@@ -86,6 +86,7 @@ use crate::forecast::Forecast;
 use crate::parked::{dials_in_force, forget_deleted, park};
 use crate::parked::{is_unknown_to, local_dials};
 use crate::planner::Planner;
+use crate::retention::Retention;
 use crate::sites::SiteReporter;
 use crate::sites::stored_revocations;
 use crate::situation::Situation;
@@ -183,6 +184,7 @@ pub struct Daemon {
     /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
     /// back, they resume from it.
     parked: BTreeMap<String, Value>,
+    retention: Retention,
     /// What was last handed to the store about each region.
     kept: Named<RegionId, Option<Known>>,
     /// Like `kept`, for each service that has its own layers in a region.
@@ -265,6 +267,7 @@ impl Daemon {
         let writers = Writers::new(&setup, &state);
         let homes = Homes::restored(&state);
         let revocations = Arc::new(stored_revocations(&state));
+        let retention = Retention::restored(&state);
         let dials = local_dials(&state);
         let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
         let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some(), &mut events);
@@ -302,6 +305,7 @@ impl Daemon {
             storage: Storage { outbox: Outbox::default(), sites, storeless, epoch, head, revocations },
             off,
             parked,
+            retention,
             publisher,
             recorder: Recorder::default(),
             updates,

@@ -50,6 +50,7 @@ mod publisher;
 mod ready;
 pub mod recording;
 mod reply;
+mod retention;
 mod remark;
 mod schedule;
 mod seen;

@@ -30,14 +30,22 @@ pub struct StoredDial {
 #[derive(Debug, Default)]
 pub struct DialBook {
     dials: BTreeMap<String, StoredDial>,
-    /// For each DNS name, the services whose entry has had it.
+    /// For each DNS name, the services whose entry has it.
     by_name: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl DialBook {
     /// Replaces or removes the entry of a service.
     pub fn set(&mut self, service: &str, stored: Option<StoredDial>) {
-        let Some(stored) = stored else { return drop(self.dials.remove(service)) };
+        for name in self.dials.remove(service).into_iter().flat_map(|before| before.names) {
+            if let Some(services) = self.by_name.get_mut(&name)
+                && services.remove(service)
+                && services.is_empty()
+            {
+                self.by_name.remove(&name);
+            }
+        }
+        let Some(stored) = stored else { return };
         for name in &stored.names {
             self.by_name.entry(name.clone()).or_default().insert(service.to_owned());
         }
@@ -47,6 +55,17 @@ impl DialBook {
     /// The entry that was stored under this service name.
     pub fn get(&self, service: &str) -> Option<&StoredDial> {
         self.dials.get(service)
+    }
+
+    /// Whether a service's entry can be removed: it moves no clients, and hides no older entry for its names that would.
+    pub fn has_ended(&self, service: &str, now: Timestamp) -> bool {
+        let names = self.get(service).into_iter().flat_map(|stored| &stored.names);
+        let related =
+            names.filter_map(|name| self.by_name.get(name)).flatten().map(String::as_str).chain([service]);
+        let mut dials = related.filter_map(|service| self.get(service)?.dial.as_ref());
+        dials.all(|dial| {
+            dial.shares.is_empty() || dial.expires.as_ref().is_some_and(|expiry| expiry.at <= now)
+        })
     }
 
     /// The entry that applies to a service: its own, or a newer one that was stored for its DNS names under another

@@ -7,3 +7,4 @@ mod once;
 mod previews;
 mod questions;
 pub(crate) mod sites;
+mod year;

@@ -52,14 +52,18 @@ pub struct Sites {
 
 /// `www` follows health and returns to a region only by an order; `shop` follows the workflow.
 fn setup(site: &str, top: &str, more_services: usize, workflow: &str) -> Arc<Setup> {
+    setup_with(site, top, (0..more_services).collect(), workflow)
+}
+
+/// `numbers`: those of further services, which are called `s0`, `s1` and so on.
+fn setup_with(site: &str, top: &str, numbers: Vec<usize>, workflow: &str) -> Arc<Setup> {
     let service = |name: &str, options: &str| {
         format!(
             "  {name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu, us]}}, {options}, \
              answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n"
         )
     };
-    let more: String =
-        (0..more_services).map(|nth| service(&format!("s{nth}"), "failback: manual")).collect();
+    let more: String = numbers.iter().map(|nth| service(&format!("s{nth}"), "failback: manual")).collect();
     let text = format!(
         "version: 1\nmode: act\nsite: {{name: {site}}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{top}\
          console_url: https://gtm.example.net/console\n\
@@ -165,6 +169,14 @@ impl Sites {
         let setup = setup(NAMES[site], &format!("sites: {list}\n{STORE}"), 0, WORKFLOW);
         self.daemons[site].reconfigure(setup, String::new());
         self.pass(1);
+    }
+
+    /// Reloads a site of a pair with other numbered services.
+    pub fn replace_services(&mut self, site: usize, numbers: &[usize]) {
+        self.setups[site] =
+            setup_with(NAMES[site], &format!("sites: [a, b]\n{STORE}"), numbers.into(), WORKFLOW);
+        self.daemons[site].reconfigure(Arc::clone(&self.setups[site]), String::new());
+        self.take_turns(4);
     }
 
     pub fn of(setups: Vec<Arc<Setup>>) -> Self {

@@ -79,6 +79,7 @@ impl Daemon {
         self.drains.measure_drains(&DrainInputs { setup, senses, traffic, engine }, readings, storage, now);
         self.report_store_health();
         self.aliases.keep(&mut self.storage.outbox);
+        self.retention.sweep(&self.setup.config, &mut self.parked, &mut self.storage, now);
         self.share_state(now);
         let replies =
             self.replies.take_replies(&self.setup, &self.updates, &self.answers, &mut self.storage, now);

@@ -57,6 +57,7 @@ mod updates;
 use std::collections::{BTreeMap, VecDeque};
 
 use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
+use pointsman_config::Config;
 use pointsman_order::AccessRecord;
 use pointsman_region::RegionState;
 use pointsman_routing::DialBook;
@@ -331,6 +332,31 @@ impl Sites {
         }
         self.share(StateKey::Keys(zone), Some(keys));
         Ok(())
+    }
+
+    /// The keys in the store that only record ended dials of removed services, or ended drains within a region.
+    pub(super) fn unused_keys(&self, config: &Config, now: Timestamp) -> Vec<String> {
+        let is_unused = |key: StateKey<'_>| match key {
+            StateKey::Dial(service) => {
+                config.services.id(service).is_none() && self.dials.has_ended(service, now)
+            }
+            StateKey::Drain(_) => self.current().text(key).is_none(),
+            _ => false,
+        };
+        let keys = self.current().states().map(|(key, _)| key);
+        keys.filter(|key| is_unused(if let StateKey::Ordered(of) = key { StateKey::parse(of) } else { *key }))
+            .map(StateKey::shared)
+            .collect()
+    }
+
+    /// At the leader, removes such a key. A site that is away may have an older order that must be compared with it.
+    pub(super) fn forget(&mut self, key: StateKey<'_>) {
+        if self.leads() && self.peers.away.is_empty() {
+            self.share(key, None::<&()>);
+            if let StateKey::Dial(service) = key {
+                self.dials.set(service, None);
+            }
+        }
     }
 
     /// Keeps the outcome of a call until it is in the journal.
