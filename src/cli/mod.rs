@@ -27,6 +27,7 @@ mod paste;
 mod plan;
 mod probe;
 mod probe_load;
+mod progress;
 mod promotion;
 mod query;
 mod ready;
@@ -66,6 +67,7 @@ pub fn run() -> ExitCode {
     if let Some(site) = &common.site {
         sys::name_site(site.clone());
     }
+    progress::start(&command);
     let done = match command {
         Command::Serve { log, accept } => serve::run(&common, log, &accept),
         Command::Check(arguments) => check::run(&common, &arguments),
@@ -117,5 +119,7 @@ pub fn run() -> ExitCode {
             demo::Failed::Wrong(message) => Exit::No(message),
         }),
     };
-    done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS)
+    let code = done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS);
+    progress::end();
+    code
 }

@@ -9,6 +9,7 @@ use pointsman_wire::{Name, to_unicode};
 use serde::Serialize;
 
 use super::args::Output;
+use super::progress;
 
 /// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`) causes no
 /// panic.
@@ -18,7 +19,9 @@ pub(super) fn print(text: &str) {
 
 /// Prints a text whose control characters are our own.
 fn print_raw(text: &str) {
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    progress::interrupt(text.is_empty() || text.ends_with('\n'), || {
+        drop(std::io::stdout().write_all(text.as_bytes()))
+    });
 }
 
 /// Prints a value as JSON.
@@ -55,7 +58,8 @@ pub(super) fn harmless(text: &str, colours: bool) -> String {
 /// Prints to standard error.
 pub(super) fn complain(message: &str) {
     if !message.is_empty() {
-        let _ = writeln!(std::io::stderr(), "{}", harmless(message.trim_end(), colour(true)));
+        let text = harmless(message.trim_end(), colour(true));
+        progress::interrupt(true, || drop(writeln!(std::io::stderr(), "{text}")));
     }
 }
 

@@ -193,6 +193,17 @@ fn says_that_its_data_is_stale_while_the_daemon_hangs_or_is_gone() {
 }
 
 #[test]
+fn a_slow_command_shows_its_progress_and_erases_it() {
+    let daemon = incident();
+    let Some(window) = Window::open(&daemon) else { return };
+    daemon.pause();
+    window.run(&format!("{:?} --config {:?} api revoked", tested(), daemon.config()));
+    window.wait_for(&["working ("]);
+    daemon.resume();
+    assert!(!window.wait_for(&["nothing is revoked"]).contains("working ("));
+}
+
+#[test]
 fn restores_the_terminal() {
     let daemon = absent();
     let Some(window) = Window::open(&daemon) else { return };
