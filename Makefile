@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions combinations failovers test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions combinations failovers soak test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -30,7 +30,7 @@ test-long:
 	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1}; \
 	export POINTSMAN_TEST_PROFILE=release CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
 	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) || failed=1; \
-	$(LONG) --run-ignored=only -E '(binary(clusters) | binary(system) | binary(promotions)) - test(schedule::)' || failed=1; \
+	$(LONG) --run-ignored=only -E '(binary(clusters) | binary(system) | binary(promotions)) - test(schedule::) - test(soak::)' || failed=1; \
 	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --run-ignored=only database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
 	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: || failed=1; \
@@ -68,6 +68,10 @@ ROUNDS ?= 500
 PARALLEL ?= 10
 failovers:
 	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(PARALLEL) cargo test --locked --test promotions -- no_commit --nocapture
+
+# Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
+soak:
+	POINTSMAN_TEST_PROFILE=release $(LONG) --run-ignored=only --no-capture soak::
 
 lint:
 	cargo fmt --all -- --check

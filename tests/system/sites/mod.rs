@@ -15,6 +15,7 @@ mod parted;
 mod repeats;
 mod rollover;
 mod single;
+mod soak;
 mod stalls;
 mod store;
 mod trio;
