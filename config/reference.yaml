@@ -79,8 +79,8 @@ listen:                         # required; addresses to listen on
 #     storefront:
 #       allow: [read, dial, run]               # required; any of: read, drain, force, release, dial, run,
 #                               # drill, approve, steer, resolve, test_readiness, override_guards, automation,
-#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade, drain_site,
-#                               # revoke
+#                               # reset_updates, adopt, export_zones, read_config, reload, upgrade,
+#                               # drain_site, revoke
 #       services: [storefront]  # the services that its orders may affect; default: all
 #       regions: [eu-west, us-east]            # the regions that its orders may affect; default: all
 #       workflows: [failover]   # the workflows that it may run and steer; default: all

@@ -12,8 +12,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use pointsman_base::legible;
 use pointsman_control::Handle;
+use pointsman_decide::OrderKind;
 use pointsman_log::{info, warn};
 use pointsman_workflow::Identity;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::access::{Caller, Connection};
@@ -49,7 +51,9 @@ impl Change {
     }
 
     pub(crate) fn of_order(order: &Value) -> Self {
-        let what = &order["what"];
+        // Unknown fields are dropped, because they could push the real ones out of the shortened text.
+        let what = &OrderKind::deserialize(&order["what"])
+            .map_or_else(|_| order["what"].clone(), |what| json!(what));
         let tag = what.as_object().and_then(|kinds| kinds.keys().next()).map(String::as_str);
         let action = [&what["steer"]["word"], &what["override"]["kind"], what]
             .into_iter()

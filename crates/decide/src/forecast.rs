@@ -282,6 +282,9 @@ impl Situation<'_> {
             OrderVerb::Retry => Some(format!("stage `{stage}` is tried or checked again")),
             OrderVerb::Resume => None,
         });
+        if view.decisions.iter().any(|decision| view.subject(decision.stage.as_deref()) != *of) {
+            notes.push("the execution also waits for another decision".to_owned());
+        }
         let is_settled = |it: &&StageView| {
             if it.name == stage {
                 matches!(verb, OrderVerb::Skip | OrderVerb::Applied)

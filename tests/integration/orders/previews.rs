@@ -67,7 +67,9 @@ fn random_orders_do_what_their_previews_say() {
 #[test]
 fn an_approval_shows_where_the_workflow_leads() {
     let mut sites = Sites::single("", 0);
+    assert_eq!(preview(&sites, BOB, &run()).answers[0].names, ["shop.gtm.example.com."]);
     sites.give(0, BOB, None, &run()).unwrap();
+    assert!(assert_foreseen(&mut sites, BOB, &run()).refusal.is_some());
     let approve = sites.answering("approve", Some(&sites.question(0)));
     assert_eq!(preview(&sites, ALICE, &approve).notes[0], "nothing changes yet: 1 more must approve");
     sites.give(0, ALICE, None, &approve).unwrap();
@@ -75,7 +77,7 @@ fn an_approval_shows_where_the_workflow_leads() {
     let stale = sites.answering("approve", Some("0"));
     assert!(assert_foreseen(&mut sites, BOB, &stale).refusal.is_some());
     assert_eq!(assert_foreseen(&mut sites, BOB, &approve).answers[0].names, ["shop.gtm.example.com."]);
-    assert!(sites.daemons[0].forecast_order(&request(BOB, None, &run()), sites.now).is_none());
+    assert!(sites.daemons[0].forecast_order(&request(BOB, None, &json!("adopt")), sites.now).is_none());
 }
 
 #[test]

@@ -215,9 +215,11 @@ fn every_order_is_tried_with_every_role() {
             })
             .collect()
     };
+    let as_logged =
+        |what: &Value| json!(serde_json::from_value::<OrderKind>(what.clone()).unwrap()).to_string();
     let name = site.daemon.status().site;
     let given = orders.iter().flat_map(|(what, _)| {
-        roles.iter().map(|(role, _)| json!([what.to_string(), role, role, "127.0.0.1", name]).to_string())
+        roles.iter().map(|(role, _)| json!([as_logged(what), role, role, "127.0.0.1", name]).to_string())
     });
     let given: BTreeSet<_> = given.collect();
     for events in [&["audit.request"][..], &["audit.accepted", "audit.refused"]] {

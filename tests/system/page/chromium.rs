@@ -163,21 +163,41 @@ impl Browser {
     /// Waits for an enabled element with this text that nothing covers, and clicks it with the mouse.
     #[track_caller]
     pub fn tap(&mut self, selector: &str, text: &str) {
+        for _ in 0..10 {
+            if self.try_to_tap(selector, text) {
+                return;
+            }
+        }
+        panic!("{selector} keeps moving");
+    }
+
+    /// Returns false, and clicks nothing, if a refresh has moved the element away from the pointer.
+    #[track_caller]
+    fn try_to_tap(&mut self, selector: &str, text: &str) -> bool {
         let (selector, text) = (json!(selector), json!(text));
         self.wait_until(&format!(
             "[...document.querySelectorAll({selector})].some((element) => {{
                 if (element.disabled || !element.textContent.includes({text})) return false;
                 element.scrollIntoView({{block: 'nearest'}});
                 const box = element.getBoundingClientRect();
+                window.aimed = element;
                 window.tapped = [box.x + box.width / 2, box.y + box.height / 2];
                 return element.contains(document.elementFromPoint(...tapped));
             }})"
         ));
-        let at = self.evaluate("tapped");
+        let at = self.evaluate(
+            "window.missed = false;
+            addEventListener('click', (event) => {
+                missed = !aimed.contains(event.target);
+                if (missed) { event.preventDefault(); event.stopImmediatePropagation(); }
+            }, {capture: true, once: true});
+            tapped",
+        );
         for kind in ["mousePressed", "mouseReleased"] {
             let event = json!({"type": kind, "x": at[0], "y": at[1], "button": "left", "clickCount": 1});
             self.call("Input.dispatchMouseEvent", event);
         }
+        self.evaluate("window.missed") != true
     }
 
     /// Waits for a field, and replaces its text.

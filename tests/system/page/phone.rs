@@ -110,10 +110,10 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     alice.shoot_all("incident-stuck");
     site.daemon.write("scale", "");
     give(&mut alice, "Retry", "stage scale");
-    bob.wait_for(".graph", "unresolved");
+    bob.wait_for(".graph", "backing off");
     give(&mut bob, "Skip", "stage warm");
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
-    bob.wait_for(".graph", "skipped");
+    bob.wait_for(".graph", "unresolved");
     give(&mut bob, "Resolve as done", "stage switch");
     alice.wait_for("h1", "succeeded");
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);

@@ -142,13 +142,12 @@ pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
     let for_stages = trying.flat_map(|stage| {
         [Retry, Skip, Applied, NotApplied].map(|verb| (view.subject(Some(&stage.name)), verb))
     });
-    let for_all = [Pause, Cancel]
-        .into_iter()
-        .filter(|_| view.decisions.is_empty())
-        .map(|verb| (view.subject(None), verb));
+    let for_all = [Pause, Cancel].map(|verb| (view.subject(None), verb));
     let possible = for_stages.chain(for_all).filter(|(of, verb)| {
         let order = workflow::Order { of: of.clone(), what: *verb, by: By::daemon("") };
-        reaches_engine(daemon) && daemon.engine().check_order(None, order).is_ok()
+        view.decisions.is_empty()
+            && reaches_engine(daemon)
+            && daemon.engine().check_order(None, order).is_ok()
     });
     let orders =
         possible.map(|(of, verb)| OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() });

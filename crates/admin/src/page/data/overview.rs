@@ -29,12 +29,13 @@ fn select(snapshot: &Snapshot, viewer: &Viewer) -> Value {
         snapshot.items.iter().partition(|problem| problem.needs_operator);
     let open = snapshot.executions.iter().filter(|row| !row.state.is_over());
     let actionable = |problem| viewer.actionable(problem, &snapshot.offers);
+    let cause = snapshot.items.iter().find(|problem| !problem.affects_clients && !problem.blocks_recovery);
     json!({
         "conditions": conditions,
         "blind": snapshot.status.blind.is_some(),
         "serving": snapshot.status.serving,
         "affecting_clients": snapshot.items.iter().find(|problem| problem.affects_clients),
-        "worst": snapshot.items.iter().find(|problem| !problem.affects_clients).or(snapshot.items.first()),
+        "worst": cause.or(snapshot.items.first()),
         "waiting": Page::first(WAITING_ROWS, waiting).map(actionable),
         "problems": Page::first(ROWS, others).map(actionable),
         "regions": Page::first(REGION_ROWS, &snapshot.regions),

@@ -83,7 +83,7 @@ export function stageGraph(stages, execution, now) {
   const remarks = (/** @type {Stage} */ { agent, why, attempts, approved_by, runs_last, state }) => [
     agent,
     runs_last && "after the main stages",
-    attempts > 1 && `${attempts} attempts`,
+    agent !== "approval" && attempts > 1 && `${attempts} attempts`,
     why,
     state !== "asking" && approved_by && `approved by ${approved_by.join(" and ")}`,
   ];

@@ -64,7 +64,7 @@ export function stripPanel({ data, failure }, now) {
     [data.from, (data.from + data.until) / 2, data.until].map((at) => quiet(moment(at))),
   );
   return panel(
-    ["History ", quiet(`of the last ${span(data.until - data.from)}`)],
+    `The last ${span(data.until - data.from)}`,
     html("button", { type: "button", id: "reread" }, "Refresh"),
     html("div", { class: "strip" }, data.lanes.map(lane), axis),
   );
