@@ -25,7 +25,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(35);
 const UPGRADE_WAIT: Duration = Duration::from_secs(180);
 
 /// Path of the daemon's control socket, from `--control` or from the configuration.
-fn socket(common: &Common) -> Result<PathBuf, Exit> {
+pub(super) fn socket(common: &Common) -> Result<PathBuf, Exit> {
     if let Some(path) = &common.control {
         return Ok(path.clone());
     }

@@ -11,6 +11,7 @@ mod check_sites;
 mod diff;
 mod client;
 mod convert;
+mod doctor;
 mod drain_wait;
 mod exit;
 mod explain;
@@ -18,6 +19,7 @@ mod explain_at;
 mod geo;
 mod guard;
 mod history;
+mod init;
 mod keys;
 mod latency;
 mod manual;
@@ -33,6 +35,7 @@ mod ready;
 mod region;
 mod remote;
 mod report;
+mod runtime;
 mod schema;
 mod serve;
 mod site;
@@ -61,12 +64,14 @@ use pointsman_sys as sys;
 
 /// Runs the program.
 pub fn run() -> ExitCode {
-    let read = Arguments::from_arg_matches(&args::command().get_matches());
+    let read = Arguments::from_arg_matches(&args::parser().get_matches());
     let Arguments { common, command } = read.unwrap_or_else(|why| why.exit());
     if let Some(site) = &common.site {
         sys::name_site(site.clone());
     }
     let done = match command {
+        Command::Init(arguments) => init::run(&common, *arguments),
+        Command::Doctor(arguments) => doctor::run(&common, &arguments),
         Command::Serve { log, accept } => serve::run(&common, log, &accept),
         Command::Check(arguments) => check::run(&common, &arguments),
         Command::Convert(command) => convert::run(&common, &command),

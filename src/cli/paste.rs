@@ -8,6 +8,11 @@ use super::args::{CONFIG, Common};
 
 /// The text, with the options that led this command to the daemon added to the commands in it.
 pub(super) fn pasted(common: &Common, text: &str) -> String {
+    with_options(text, &options(common))
+}
+
+/// Those options, each followed by a space.
+pub(super) fn options(common: &Common) -> String {
     let mut options = String::new();
     if common.config != Path::new(CONFIG) {
         options.push_str(&format!("-c {} ", quoted(&common.config.to_string_lossy())));
@@ -18,5 +23,5 @@ pub(super) fn pasted(common: &Common, text: &str) -> String {
     for word in common.remote.words() {
         options.push_str(&format!("{} ", quoted(&word)));
     }
-    with_options(text, &options)
+    options
 }

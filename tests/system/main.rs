@@ -39,6 +39,7 @@ mod edns;
 mod failover;
 mod failover_mysql;
 mod failovers;
+mod first_steps;
 mod follow;
 mod geo;
 mod global_services;

@@ -4,6 +4,10 @@
 use clap::Command;
 
 const EXAMPLES: &[&str] = &[
+    "pointsman init",
+    "pointsman init website --name www.gtm.example.com --region eu-west=192.0.2.10 --region us-east=198.51.100.10 --name-server fra1=203.0.113.53",
+    "pointsman doctor",
+    "pointsman doctor --skip delegation --fail-on warning -o json",
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman schema workflow",

@@ -3,12 +3,16 @@
 mod agent;
 mod api;
 mod change;
+mod doctor;
 mod drain;
 mod examples;
+mod groups;
 mod guard;
 mod history;
+mod init;
 mod keys;
 mod latency;
+mod offline;
 mod order;
 mod predict;
 #[cfg(test)]
@@ -21,9 +25,11 @@ mod workflow;
 pub use agent::AgentCommand;
 pub use api::{ApiCommand, TokenArguments};
 pub use change::{CheckArguments, CheckFailOn, DiffArguments, FailOn, ReloadArguments};
+pub use doctor::DoctorArguments;
 pub use drain::DrainWait;
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
+pub use init::{InitArguments, Template};
 pub use keys::{KeyFilesCommand, KeyRole, KeysCommand};
 pub use latency::{BuildArguments, LatencyCommand};
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
@@ -55,7 +61,12 @@ pub struct Arguments {
 
 /// The definition of the command line, with an example for each command.
 pub fn command() -> clap::Command {
-    examples::add_to(Arguments::command())
+    groups::sort(offline::hide_remote_options(examples::add_to(Arguments::command())))
+}
+
+/// The definition that reads the arguments. Its help lists the commands by task.
+pub fn parser() -> clap::Command {
+    groups::list_in_help(command())
 }
 
 /// The version, and what `build.rs` knows about the build.
@@ -122,6 +133,12 @@ pub enum Output {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
+    /// Writes the files of a first installation, and prints the next steps. Asks for what the options leave open. Changes
+    /// nothing on your servers, and never overwrites a file.
+    Init(Box<InitArguments>),
+    /// Checks an installation from end to end, and prints a fix for each finding. Changes nothing.
+    #[command(after_help = doctor::EXIT_CODES)]
+    Doctor(DoctorArguments),
     /// Runs the daemon.
     Serve {
         /// The log format.

@@ -22,7 +22,7 @@ are the same as without it. Usage errors, `completions`, `demo`, `top` and the l
 |---|---|
 | an order, a reload or an upgrade was accepted | `message`; also `execution` for `workflow run` and `workflow drill` |
 | the command has failed | `error`; also `diagnostics` if files have errors, and `tests` for `agent test` |
-| `status`, `probe` or `workflow ready` finds a problem | their usual output |
+| `status`, `doctor`, `probe` or `workflow ready` finds a problem | their usual output |
 
 Each of the `diagnostics` has `severity` (`error` or `warning`), `file`, `line`, `column`, `message` and `help`. The
 wording of messages can change in any release.

@@ -15,7 +15,7 @@ const NAME: &str = "POINTSMAN_SERVER_NAME";
 const TOKEN_FILE: &str = "POINTSMAN_TOKEN_FILE";
 const CERTIFICATE: &str = "POINTSMAN_CLIENT_CERTIFICATE";
 const KEY: &str = "POINTSMAN_CLIENT_KEY";
-const HEADING: &str = "Remote options";
+pub(super) const HEADING: &str = "Remote options";
 
 #[derive(Args, Debug, Clone, Default)]
 pub struct Remote {

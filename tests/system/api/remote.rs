@@ -15,6 +15,21 @@ use crate::common::{cache, find, ports, until};
 const OPERATOR: &str = "{allow: [read, dial, drain, run, approve, reload, upgrade]}";
 
 #[test]
+fn doctor_examines_the_configuration_of_the_remote_site() {
+    let site = Site::start("api-doctor", &[("alice", "{allow: [read, read_config, test_readiness]}")], "");
+    let arguments = ["doctor", "--skip", "delegation,servers,consistency,dnssec", "-o", "json"];
+    let output = site.remote(&site.api, "alice", &arguments);
+    let report: serde_json::Value = serde_json::from_str(&output.out).unwrap();
+    let result = |area: &str| {
+        &report["areas"].as_array().unwrap().iter().find(|it| it["area"] == area).unwrap()["result"]
+    };
+    assert!(
+        result("files") == "skipped" && result("workflows") == "ok" && report["unchecked"] == 0,
+        "{output}"
+    );
+}
+
+#[test]
 fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     let site = Site::start("api-remote", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
     site.edit("person: phone", "person: alice");

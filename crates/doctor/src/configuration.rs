@@ -1,0 +1,41 @@
+//! Whether the files are valid and in use.
+
+use pointsman_base::Diagnostics;
+use pointsman_config::SerialPolicy;
+use pointsman_decide::Setup;
+use pointsman_decide::view::Status;
+
+use crate::Severity::{Error, Warning};
+use crate::dns::{file_serial, served_serial};
+use crate::{Finding, Kind};
+
+/// The errors and warnings of `check`.
+pub fn diagnosed(diagnostics: &Diagnostics) -> Vec<Finding> {
+    let each = diagnostics.iter().map(|it| {
+        let fix = it.help.as_deref().unwrap_or("correct the file; `pointsman check` shows the line");
+        Finding::new(
+            if it.is_error() { Error } else { Warning },
+            Kind::Diagnostic,
+            format!("{}: {}", it.place, it.message),
+            fix,
+        )
+    });
+    each.collect()
+}
+
+/// The changes on disk that the daemon does not serve.
+pub fn unapplied(on_disk: &Setup, served: &Setup, status: &Status) -> Vec<Finding> {
+    let kept =
+        on_disk.config.zones.iter().filter(|it| it.serial == SerialPolicy::Keep && it.updates.is_empty());
+    let zones = kept.filter_map(|zone| {
+        let (new, old) = (file_serial(on_disk, &zone.name)?, served_serial(status, &zone.name)?);
+        (new != old).then(|| format!("{} has serial {new}, but the daemon serves {old}", zone.file.display()))
+    });
+    let main = (on_disk.fingerprint() != served.fingerprint())
+        .then(|| "the configuration on disk is not the one that the daemon runs".to_owned());
+    let fix = "review the change with `pointsman diff`, and apply it with `pointsman reload`";
+    main.into_iter()
+        .chain(zones)
+        .map(|message| Finding::new(Warning, Kind::NotReloaded, message, fix))
+        .collect()
+}

@@ -1,0 +1,98 @@
+//! What the daemon itself reports.
+
+use pointsman_config::Config;
+use pointsman_decide::view::Status;
+use pointsman_report::problems::{self, Problem, ProblemKind, Regions, Routing};
+use pointsman_workflow::{ExecutionView, ObligationView, script};
+
+use crate::Severity::{Error, Note, Warning};
+use crate::{Finding, Kind};
+
+/// The finding for a daemon that does not respond.
+pub fn unreachable(why: &str) -> Finding {
+    let fix = "start it with `systemctl start pointsman`; `journalctl -u pointsman` shows why it has stopped";
+    Finding::new(Error, Kind::DaemonUnreachable, why.lines().next().unwrap_or(why), fix)
+}
+
+/// The problems that `status` shows, except for readiness.
+pub fn problems(
+    config: &Config,
+    status: &Status,
+    executions: &[ExecutionView],
+    obligations: &[ObligationView],
+) -> Vec<Finding> {
+    let regions = Regions::new(&status.regions);
+    let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
+    let all = problems::problems(status, &services, executions, obligations).into_iter();
+    let shown =
+        all.filter(|it| it.kind != ProblemKind::NotReady && !is_normal_for_witness(it, config, status));
+    let findings = shown.filter_map(|problem| {
+        let severity = match problem.severity {
+            problems::Severity::Critical => Error,
+            problems::Severity::Warning => Warning,
+            problems::Severity::Notice => return None,
+        };
+        Some(Finding::new(severity, Kind::Problem(problem.kind), problem.to_string(), fix(&problem)))
+    });
+    findings.collect()
+}
+
+/// A witness is configured to serve no DNS and to run no workflow.
+fn is_normal_for_witness(problem: &Problem, config: &Config, status: &Status) -> bool {
+    let mut witnesses = status.sites.iter().filter(|site| config.observers.contains(&site.name));
+    match problem.kind {
+        ProblemKind::Automation | ProblemKind::Trigger => witnesses.any(|site| site.here),
+        ProblemKind::Site => witnesses.any(|site| {
+            problem.about.name() == Some(&site.name)
+                && site.connected
+                && site.blind.is_none()
+                && site.differs.is_empty()
+        }),
+        _ => false,
+    }
+}
+
+fn fix(problem: &Problem) -> String {
+    if !problem.commands.is_empty() {
+        return problem.commands.join("\nor: ");
+    }
+    match (problem.kind, problem.about.name()) {
+        (ProblemKind::RegionHealth | ProblemKind::Cluster, Some(name)) => format!("repair the server or its check; `pointsman probe {name}` shows which step fails"),
+        (ProblemKind::Site, Some(name)) => format!("make sure that {name} runs, reaches etcd and has the same files; run `pointsman doctor` there"),
+        (ProblemKind::Dnssec, Some(name)) => format!("`pointsman keys status {name}` shows the next step"),
+        (ProblemKind::Unprotected, _) => "make a standby in another region follow the writer, and fix what `pointsman workflow ready` lists".to_owned(),
+        (ProblemKind::Automation, _) => "workflows need `mode: act`, a working store, and `pointsman automation on`".to_owned(),
+        (ProblemKind::NotLoaded, _) => "correct the file, then run `pointsman reload`".to_owned(),
+        (ProblemKind::Checks | ProblemKind::Services, _) => "repair the failing checks, which `pointsman status --problems` lists".to_owned(),
+        _ => "remove that cause; `pointsman status --problems` has the details".to_owned(),
+    }
+}
+
+/// The results of the readiness tests.
+pub fn readiness(status: &Status) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for name in status.workflows.iter().map(|workflow| &workflow.name) {
+        let again = format!("run `pointsman workflow ready {name}`");
+        let Some(ready) = status.readiness.iter().find(|it| it.workflow == *name) else {
+            found.push(Finding::unchecked(format!("{name} has not been tested yet"), again));
+            continue;
+        };
+        found.extend(ready.postponed.iter().map(|why| {
+            Finding::unchecked(format!("{name} cannot be tested now: {why}"), format!("wait, then {again}"))
+        }));
+        found.extend(ready.findings.iter().map(|it| {
+            let fix = if it.cure.is_empty() {
+                format!("correct that, then {again}")
+            } else {
+                script([it]).trim_end().to_owned()
+            };
+            Finding::new(
+                if it.stops { Error } else { Note },
+                Kind::NotReady,
+                format!("{name}, stage {}: {}", it.stage, it.what),
+                fix,
+            )
+        }));
+    }
+    found
+}

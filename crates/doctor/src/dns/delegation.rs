@@ -1,0 +1,116 @@
+//! Compares the NS records and the glue at the parent with the zone.
+
+use std::net::IpAddr;
+
+use pointsman_wire::{Name, Rcode};
+
+use super::{Expected, Response, Survey};
+use crate::Severity::{Error, Note, Warning};
+use crate::{Finding, Kind};
+
+/// Whether the parent leads resolvers to the zone's servers.
+pub fn delegation(survey: &Survey) -> Vec<Finding> {
+    let zone = &survey.expected.zone;
+    let mut found =
+        survey.at_each_parent(|parent| &parent.referral, |response| referral(&survey.expected, response));
+    let failure = match &survey.resolved {
+        Some(Ok(response)) if response.rcode() != Rcode::NOERROR => Some(response.rcode().to_string()),
+        Some(Err(why)) => Some(why.to_string()),
+        Some(Ok(_)) | None => None,
+    };
+    let fix = "fix the other findings, then wait for the resolver's cache to expire, or flush it";
+    found.extend(failure.map(|why| {
+        Finding::new(Warning, Kind::Unresolvable, format!("the resolver cannot resolve {zone}: {why}"), fix)
+    }));
+    found
+}
+
+fn referral(expected: &Expected, response: &Response) -> Option<Vec<Finding>> {
+    let zone = &expected.zone;
+    let (listed, own) = (response.name_servers(zone), &expected.name_servers);
+    match (listed.is_empty(), response.is_authoritative()) {
+        (true, false) => return None,
+        (true, true) => {
+            let fix = add(own.keys().flat_map(|host| records(expected, host)));
+            return Some(vec![Finding::new(
+                Error,
+                Kind::NotDelegated,
+                format!("the parent does not delegate {zone}"),
+                fix,
+            )]);
+        }
+        (false, true) => {
+            let message =
+                format!("the parent's server also serves {zone}, so it does not show the delegation");
+            return Some(vec![Finding::new(
+                Note,
+                Kind::NotChecked,
+                message,
+                "compare the NS records in both zone files",
+            )]);
+        }
+        (false, false) => {}
+    }
+    let mut found = Vec::new();
+    for host in listed.iter().filter(|host| !own.contains_key(host)) {
+        let message = format!("the parent delegates {zone} to {host}, which the zone does not list");
+        found.push(Finding::new(
+            Error,
+            Kind::NsDiffers,
+            message,
+            "remove that NS record from the parent zone, or add it to the zone file",
+        ));
+    }
+    for host in own.keys() {
+        if listed.contains(host) {
+            found.extend(glue(expected, host, response));
+        } else {
+            let message = format!("the parent does not list {host} as a name server of {zone}");
+            found.push(Finding::new(Warning, Kind::NsDiffers, message, add(records(expected, host))));
+        }
+    }
+    Some(found)
+}
+
+fn glue(expected: &Expected, host: &Name, response: &Response) -> Vec<Finding> {
+    let Some(Some(own)) = expected.name_servers.get(host) else { return Vec::new() };
+    let glue = response.addresses(host);
+    let stale = glue.difference(own).map(|address| {
+        let message = format!("the parent has the address {address} for {host}, but the zone does not");
+        Finding::new(
+            Error,
+            Kind::GlueDiffers,
+            message,
+            format!(
+                "correct the zone file, or remove from the parent zone:\n{}",
+                address_record(host, address)
+            ),
+        )
+    });
+    let missing = own.difference(&glue).filter(|_| host.is_at_or_under(&expected.zone)).map(|address| {
+        let message = format!("the parent lacks the glue {address} for {host}");
+        Finding::new(
+            if glue.is_empty() { Error } else { Warning },
+            Kind::GlueMissing,
+            message,
+            add([address_record(host, address)]),
+        )
+    });
+    stale.chain(missing).collect()
+}
+
+/// The records that delegate the zone to one server.
+fn records(expected: &Expected, host: &Name) -> Vec<String> {
+    let glue = expected.name_servers[host].iter().flatten().filter(|_| host.is_at_or_under(&expected.zone));
+    std::iter::once(format!("{} NS {host}", expected.zone))
+        .chain(glue.map(|address| address_record(host, address)))
+        .collect()
+}
+
+fn address_record(host: &Name, address: &IpAddr) -> String {
+    format!("{host} {} {address}", if address.is_ipv4() { "A" } else { "AAAA" })
+}
+
+fn add(records: impl IntoIterator<Item = String>) -> String {
+    format!("add to the parent zone:\n{}", Vec::from_iter(records).join("\n"))
+}

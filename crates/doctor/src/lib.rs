@@ -1,0 +1,18 @@
+//! Turns what `pointsman doctor` observes into findings, each with its fix.
+//!
+//! The crate does no I/O. What could not be observed is reported as unchecked, and never passes. Rules that exist
+//! elsewhere are not repeated: the configuration's diagnostics, the daemon's problems, readiness and predictions are
+//! only translated.
+
+pub mod clocks;
+pub mod configuration;
+pub mod daemon;
+pub mod dns;
+pub mod etcd;
+pub mod files;
+mod finding;
+mod report;
+pub mod survival;
+
+pub use finding::{Area, Finding, Kind, Severity};
+pub use report::Report;

@@ -1,0 +1,48 @@
+//! The findings of all areas.
+
+use std::collections::BTreeMap;
+
+use crate::{Area, Finding, Severity};
+
+/// The findings of the areas that were examined.
+#[derive(Debug)]
+pub struct Report {
+    skipped: Vec<Area>,
+    examined: BTreeMap<Area, Vec<Finding>>,
+}
+
+impl Report {
+    /// An empty report that ignores these areas.
+    pub fn skipping(skipped: Vec<Area>) -> Self {
+        Self { skipped, examined: BTreeMap::new() }
+    }
+
+    /// Whether an area is to be examined.
+    pub fn wants(&self, area: Area) -> bool {
+        !self.skipped.contains(&area)
+    }
+
+    /// Adds what `examine` finds, without repetitions. For a skipped area it is not called.
+    pub fn examine(&mut self, area: Area, examine: impl FnOnce() -> Vec<Finding>) {
+        if !self.wants(area) {
+            return;
+        }
+        let known = self.examined.entry(area).or_default();
+        for finding in examine() {
+            if !known.contains(&finding) {
+                known.push(finding);
+            }
+        }
+        known.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    }
+
+    /// The findings of an area, the most serious first. `None`: it was skipped, or does not apply.
+    pub fn findings(&self, area: Area) -> Option<&[Finding]> {
+        self.examined.get(&area).map(Vec::as_slice)
+    }
+
+    /// The number of findings with this severity.
+    pub fn count(&self, severity: Severity) -> usize {
+        self.examined.values().flatten().filter(|finding| finding.severity == severity).count()
+    }
+}

@@ -1,0 +1,219 @@
+//! Writes `pointsman.yaml`.
+
+use std::net::{IpAddr, SocketAddr};
+
+use pointsman_config::HostPort;
+
+use crate::answers::Etcd;
+use crate::blueprint::{Application, Blueprint, Listen};
+use crate::database::{Database, System};
+use crate::files::{PASSWORD, WORKFLOW};
+use crate::values::{Host, NameServer};
+use crate::yaml::{list, scalar};
+
+/// The name of the database in the configuration.
+pub(crate) const CLUSTER: &str = "db";
+/// The Kubernetes Secret that has a kubeconfig for each region.
+pub(crate) const KUBECONFIGS: &str = "pointsman-clusters";
+
+const HEAD: &str = "\
+# Written by `pointsman init`. After a change, run `pointsman diff` and then `pointsman reload`.
+version: 1
+mode: act                       # observe: only report · answer: also serve DNS · act: also run workflows
+reload_guard: {enforce: true, strict: true}   # refuses changes that are likely to hurt
+";
+
+const CHANNELS: &str = "\
+# Add a channel, so that somebody is notified when a workflow needs an operator:
+# channels: {on-call: {slack: {url: {file: slack.url}}}}
+";
+
+pub(crate) fn write(plan: &Blueprint) -> String {
+    let application = match &plan.application {
+        Application::Website => String::new(),
+        Application::Database(database) => cluster(plan, database),
+        Application::Kubernetes { namespace } => format!(
+            "global_services:                # teams can declare more names with GlobalService objects\n  \
+             claims: [{{namespaces: [{}], names: [\"*.apps.{}\"]}}]\n",
+            namespace.as_ref().map_or("default".to_owned(), scalar),
+            plan.zone
+        ),
+    };
+    let sections = [
+        HEAD,
+        &sites(plan),
+        &dns(plan),
+        &regions(plan),
+        &application,
+        &service(plan),
+        &workflows(plan),
+        CHANNELS,
+    ];
+    sections.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+fn binds_public_address(plan: &Blueprint) -> bool {
+    plan.listen == Listen::PublicAddress && !plan.is_in_pods()
+}
+
+fn public_address(server: &NameServer) -> String {
+    scalar(SocketAddr::new(server.address, 53))
+}
+
+fn sites(plan: &Blueprint) -> String {
+    if let [only] = &plan.answers.name_servers[..] {
+        return format!("site: {{name: {}}}\n", scalar(&only.site));
+    }
+    let mut out =
+        "# All sites use this file. A site has no vote on the loss of the region that it runs in.\nsites:\n"
+            .to_owned();
+    for server in &plan.answers.name_servers {
+        let region = server.region.iter().map(|region| format!("region: {}", scalar(region)));
+        let listen =
+            binds_public_address(plan).then(|| format!("listen: {{dns: [{}]}}", public_address(server)));
+        out += &format!(
+            "  {}: {{{}}}\n",
+            scalar(&server.site),
+            region.chain(listen).collect::<Vec<_>>().join(", ")
+        );
+    }
+    if let Some(witness) = &plan.answers.witness {
+        out += &format!(
+            "  {}: {{mode: observe, listen: {{dns: []}}}}   # the witness: it checks the regions and votes\n",
+            scalar(witness)
+        );
+    }
+    out + &store(&plan.answers.etcd)
+}
+
+fn store(etcd: &Etcd) -> String {
+    let mut out = format!(
+        "store:\n  etcd:                         # one member at each site, with --auto-compaction-retention=1h\n    endpoints: {}\n",
+        list(etcd.endpoints.iter().map(|url| url.0.as_str().trim_end_matches('/')))
+    );
+    let identity = etcd.identity.iter().flat_map(|(cert, key)| [("cert", cert), ("key", key)]);
+    let files = etcd.ca.iter().map(|ca| ("ca", ca)).chain(identity);
+    let files: Vec<_> = files.map(|(key, path)| format!("{key}: {}", scalar(path.display()))).collect();
+    if !files.is_empty() {
+        out += &format!("    tls: {{{}}}\n", files.join(", "));
+    }
+    out
+}
+
+fn dns(plan: &Blueprint) -> String {
+    let (port, http) = if plan.is_in_pods() { (5353, "0.0.0.0:8053") } else { (53, "127.0.0.1:8053") };
+    let addresses = match &plan.answers.name_servers[..] {
+        [only] if binds_public_address(plan) => format!("[{}]", public_address(only)),
+        _ if binds_public_address(plan) => "[]                       # set for each site above".to_owned(),
+        servers => {
+            let ipv6 = servers.iter().any(|it| it.address.is_ipv6()).then_some("[::]");
+            let all = list(["0.0.0.0"].into_iter().chain(ipv6).map(|host| format!("{host}:{port}")));
+            if plan.is_in_pods() {
+                all
+            } else {
+                format!("{all:<24} # if a local resolver uses port 53, list this machine's addresses")
+            }
+        }
+    };
+    let mut out = format!(
+        "listen:\n  dns: {addresses}\n  http: {:<23} # status page and metrics, without a login\n",
+        scalar(http)
+    );
+    let mut options = Vec::from_iter(plan.answers.resolver.map(|it| format!("resolvers: [{}]", scalar(it))));
+    if plan.is_in_pods() {
+        options.push("shutdown_delay: 10s".to_owned());
+        out += "follow: true                    # applies a changed ConfigMap\n";
+    }
+    if !options.is_empty() {
+        out += &format!("dns: {{{}}}\n", options.join(", "));
+    }
+    out + &format!("zones: [{{name: {}, file: {}}}]\n", scalar(&plan.zone), scalar(plan.zone_file()))
+}
+
+fn regions(plan: &Blueprint) -> String {
+    let check = plan.answers.check.as_ref().map(|url| &url.0);
+    let url = scalar(check.map_or_else(|| format!("https://{}/", plan.answers.name), ToString::to_string));
+    let port = check.and_then(url::Url::port_or_known_default).unwrap_or(443);
+    let mut out =
+        "regions:                        # a region is healthy while all of its layers pass\n".to_owned();
+    for region in &plan.answers.regions {
+        out += &format!("  {}:\n", scalar(&region.name));
+        if plan.is_in_pods() {
+            out += &format!(
+                "    kubernetes: {{kubeconfig: {{file: /etc/pointsman-secrets/{KUBECONFIGS}/{}.kubeconfig}}}}\n",
+                region.name
+            );
+        }
+        let connect = scalar(HostPort { host: region.host.to_string(), port });
+        out += &format!("    layers:\n      service: [{{http: {{url: {url}, connect: {connect}}}}}]\n");
+        if plan.database().is_some() {
+            out += &format!("      quorum: [{CLUSTER}]\n");
+        }
+    }
+    out
+}
+
+fn cluster(plan: &Blueprint, database: &Database) -> String {
+    let is_postgres = database.system == System::Postgres;
+    let key = match database.system {
+        System::Postgres => "postgres",
+        System::Mysql | System::Mariadb => "mysql",
+        System::Redis => "redis",
+    };
+    let sslmode = match (&database.ca, database.has_tls) {
+        (Some(_), _) => "verify-full",
+        (None, true) => "require",
+        (None, false) => "prefer",
+    };
+    let member = |address: &HostPort| match is_postgres {
+        true => format!("host={} port={} user=pointsman sslmode={sslmode}", address.host, address.port),
+        false => address.to_string(),
+    };
+    let mut out = format!("clusters:\n  {CLUSTER}:\n    {key}:\n      across:\n");
+    for region in &plan.answers.regions {
+        let servers = database.servers.iter().filter(|it| it.region == region.name);
+        out +=
+            &format!("        {}: {}\n", scalar(&region.name), list(servers.map(|it| member(&it.address))));
+    }
+    if !is_postgres {
+        out += "      user: pointsman\n";
+    }
+    out += &format!("      password: {{file: {PASSWORD}}}\n");
+    if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
+        out += &if is_postgres { format!("      ca: {ca}\n") } else { format!("      tls: {{ca: {ca}}}\n") };
+    }
+    out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
+}
+
+fn service(plan: &Blueprint) -> String {
+    let (service, [first, second]) = (plan.service_in_yaml(), plan.regions_in_yaml());
+    let name = scalar(&plan.answers.name);
+    let mut out = format!(
+        "services:\n  {service}:\n    names: [{name}]\n    policy: {{failover: [{first}, {second}]}}\n"
+    );
+    if plan.database().is_some() {
+        out += "    switched_by: workflow       # clients move only after the writer has moved\n";
+    }
+    out += "    answers:\n";
+    for region in &plan.answers.regions {
+        let records = match &region.host {
+            Host::Address(IpAddr::V4(address)) => format!("a: [{address}]"),
+            Host::Address(IpAddr::V6(address)) => format!("aaaa: [\"{address}\"]"),
+            Host::Name(name) => format!("alias: {}", scalar(name)),
+        };
+        out += &format!("      {}: {{{records}}}\n", scalar(&region.name));
+    }
+    out
+}
+
+fn workflows(plan: &Blueprint) -> String {
+    if plan.database().is_none() {
+        return format!(
+            "workflows:\n  - file: {WORKFLOW}         # for drills and planned moves; answers follow health without it\n"
+        );
+    }
+    let triggers = plan
+        .regions_in_yaml()
+        .map(|region| format!("      - {{region: {region}, turns: [no_quorum, unreachable], for: 10s}}\n"));
+    format!("workflows:\n  - file: {WORKFLOW}\n    when:\n{}", triggers.concat())
+}

@@ -1,0 +1,183 @@
+//! Concludes from what each server reports which system they are, and which is the writer.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use pointsman_base::listed;
+use pointsman_config::HostPort;
+
+use crate::answers::Conflict;
+use crate::values::{DatabaseServer, Label};
+
+/// A system whose writer a workflow can move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum System {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL.
+    Mysql,
+    /// MariaDB.
+    Mariadb,
+    /// Redis or Valkey.
+    Redis,
+}
+
+impl FromStr for System {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "postgres" | "postgresql" => Ok(Self::Postgres),
+            "mysql" => Ok(Self::Mysql),
+            "mariadb" => Ok(Self::Mariadb),
+            "redis" | "valkey" => Ok(Self::Redis),
+            _ => Err("write postgres, mysql, mariadb or redis"),
+        }
+    }
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Postgres => "PostgreSQL",
+            Self::Mysql => "MySQL",
+            Self::Mariadb => "MariaDB",
+            Self::Redis => "Redis or Valkey",
+        })
+    }
+}
+
+/// Software that chooses the writer itself, and would undo a promotion.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "names of products")]
+pub enum Manager {
+    Patroni,
+    CloudNativePg,
+    Sentinel,
+    Galera,
+    GroupReplication,
+    RedisCluster,
+}
+
+impl Manager {
+    fn advice(self) -> String {
+        let add = |name, key| {
+            format!(
+                "{name}. Run init with --offline and --system, and add `{key}` to the cluster before you start the daemon"
+            )
+        };
+        let watch = |name, key| {
+            format!(
+                "{name}, which needs no promotion. Run `init website`, and add a `{key}` cluster to each region's `quorum` layer"
+            )
+        };
+        match self {
+            Self::Patroni => add("Patroni", "patroni"),
+            Self::CloudNativePg => add("CloudNativePG", "cloudnative_pg"),
+            Self::Sentinel => add("Sentinel", "sentinels"),
+            Self::Galera => watch("Galera", "galera"),
+            Self::GroupReplication => watch("Group Replication", "mysql_gr"),
+            Self::RedisCluster => watch("Redis Cluster", "redis_cluster"),
+        }
+    }
+}
+
+/// What a server reports about itself.
+#[derive(Clone, Debug)]
+pub struct Detected {
+    /// What it is.
+    pub system: System,
+    /// Whether it accepts writes and follows no other server.
+    pub is_writer: bool,
+    /// An ID that all copies of a database share, if the system has one.
+    pub lineage: Option<String>,
+    /// Whether the session was encrypted.
+    pub has_tls: bool,
+    /// What manages its role.
+    pub manager: Option<Manager>,
+}
+
+/// Why servers are not one writer with its standbys.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Unsupported {
+    #[error("--database: {0} is managed by {advice}", advice = .1.advice())]
+    Managed(HostPort, Manager),
+    #[error("--database: none of the servers is a writer; add the writer")]
+    NoWriter,
+    #[error("--database: there are several writers ({}); make all but one a standby", listed(.0))]
+    SeveralWriters(Vec<String>),
+    #[error("--database: {0} is not a copy of the writer {1}; name a standby of that writer")]
+    Unrelated(HostPort, HostPort),
+}
+
+/// A writer and its standbys.
+#[derive(Debug)]
+pub struct Database {
+    pub(crate) system: System,
+    pub(crate) servers: Vec<DatabaseServer>,
+    pub(crate) writer: DatabaseServer,
+    pub(crate) has_tls: bool,
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl Database {
+    /// The database that the servers report.
+    ///
+    /// # Errors
+    /// They are not one writer with its standbys.
+    pub fn detected(found: &[(DatabaseServer, Detected)], ca: Option<PathBuf>) -> Result<Self, Unsupported> {
+        if let Some((server, manager)) = found.iter().find_map(|(server, it)| Some((server, it.manager?))) {
+            return Err(Unsupported::Managed(server.address.clone(), manager));
+        }
+        let writers: Vec<_> = found.iter().filter(|(_, it)| it.is_writer).collect();
+        let (writer, facts) = match writers[..] {
+            [] => return Err(Unsupported::NoWriter),
+            [only] => only,
+            _ => {
+                return Err(Unsupported::SeveralWriters(
+                    writers.iter().map(|(it, _)| it.address.to_string()).collect(),
+                ));
+            }
+        };
+        if let Some((other, _)) =
+            found.iter().find(|(_, it)| it.system != facts.system || it.lineage != facts.lineage)
+        {
+            return Err(Unsupported::Unrelated(other.address.clone(), writer.address.clone()));
+        }
+        Ok(Self {
+            system: facts.system,
+            servers: found.iter().map(|(server, _)| server.clone()).collect(),
+            writer: writer.clone(),
+            has_tls: found.iter().all(|(_, it)| it.has_tls),
+            ca,
+        })
+    }
+
+    /// A database that was not contacted. Its writer is the first server in `region`.
+    ///
+    /// # Errors
+    /// That region has no server.
+    pub fn assumed(
+        system: System,
+        servers: Vec<DatabaseServer>,
+        region: &Label,
+        ca: Option<PathBuf>,
+    ) -> Result<Self, Conflict> {
+        let writer = servers.iter().find(|it| it.region == *region).cloned();
+        let writer = writer.ok_or_else(|| Conflict::NoServerIn(region.clone()))?;
+        Ok(Self { system, servers, writer, has_tls: false, ca })
+    }
+
+    /// What the servers are.
+    pub fn system(&self) -> System {
+        self.system
+    }
+
+    /// The writer's address.
+    pub fn writer(&self) -> &HostPort {
+        &self.writer.address
+    }
+}

@@ -1,0 +1,84 @@
+//! Writes the statements that create Pointsman's database user.
+
+use pointsman_config::HostPort;
+use pointsman_workflow::quoted;
+
+use crate::database::{Database, System};
+use crate::files::PASSWORD;
+
+const POSTGRES: &str = "\
+GRANT pg_monitor, pg_signal_backend TO pointsman;
+GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman;
+GRANT CREATE ON DATABASE postgres TO pointsman;
+-- From PostgreSQL 16 on, a fence needs the ADMIN option on each application role.
+DO $$ DECLARE app name; BEGIN
+  FOR app IN SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication
+    AND rolname <> 'pointsman' AND current_setting('server_version_num')::int >= 160000
+  LOOP EXECUTE format('GRANT %I TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE', app); END LOOP;
+END $$;
+";
+
+const MYSQL: &str = "\
+GRANT SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN, REPLICATION_SLAVE_ADMIN, REPLICATION CLIENT, RELOAD, PROCESS
+  ON *.* TO pointsman@'%';
+GRANT SELECT ON performance_schema.* TO pointsman@'%';
+";
+
+const MARIADB: &str = "\
+GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITOR, RELOAD, PROCESS
+  ON *.* TO pointsman@'%';
+";
+
+const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get +config|set +config|rewrite \
+    +client|id +client|setname +client|list +client|kill +pubsub|numsub +acl|dryrun";
+
+pub(crate) fn file_name(system: System) -> &'static str {
+    if system == System::Redis { "create-user.redis" } else { "create-user.sql" }
+}
+
+/// `password` must need no escapes. Without it the statements are for display, and are invalid so that pasting them
+/// creates no user with a known password.
+pub(crate) fn statements(system: System, password: Option<&str>) -> String {
+    let password = match password {
+        None => format!("[from {PASSWORD}]"),
+        Some(text) if system == System::Redis => format!(">{text}"),
+        Some(text) => format!("'{text}'"),
+    };
+    let mysql = format!(
+        "CREATE USER pointsman@'%' IDENTIFIED BY {password};\nGRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n"
+    );
+    match system {
+        System::Postgres => {
+            format!("CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD {password};\n{POSTGRES}")
+        }
+        System::Mysql => mysql + MYSQL,
+        System::Mariadb => mysql + MARIADB,
+        System::Redis => format!("ACL SETUSER pointsman on {password} {REDIS}\nCONFIG REWRITE\n"),
+    }
+}
+
+/// The shell command that runs the statements.
+pub(crate) fn command(database: &Database) -> String {
+    let file = file_name(database.system);
+    let HostPort { host, port } = database.writer();
+    match database.system {
+        System::Postgres => {
+            format!("psql -h {host} -p {port} -U postgres -d postgres -v ON_ERROR_STOP=1 -1 -f {file}")
+        }
+        System::Mysql => format!("mysql -h {host} -P {port} -u root -p < {file}"),
+        System::Mariadb => format!("mariadb -h {host} -P {port} -u root -p < {file}"),
+        // Redis does not replicate its users.
+        System::Redis => {
+            let tls = database
+                .ca
+                .as_ref()
+                .map(|ca| format!(" --tls --cacert {}", quoted(&ca.to_string_lossy())))
+                .unwrap_or_default();
+            let each = database
+                .servers
+                .iter()
+                .map(|it| format!("redis-cli -h {} -p {}{tls} < {file}", it.address.host, it.address.port));
+            each.collect::<Vec<_>>().join(" && ")
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Turns the answers to `pointsman init` into the files of a first installation, and the steps that follow.
+//!
+//! The crate does no I/O. A [`Blueprint`] exists only for answers that fit together. Text from users is either parsed
+//! into a type with a harmless alphabet, or quoted where it is written.
+
+mod answers;
+mod blueprint;
+mod configuration;
+mod database;
+mod files;
+mod grants;
+mod steps;
+mod values;
+mod workflow;
+mod yaml;
+mod zone;
+
+pub use answers::{Answers, Conflict, Etcd};
+pub use blueprint::{Application, Blueprint, Listen};
+pub use database::{Database, Detected, Manager, System, Unsupported};
+pub use files::{CONFIGURATION, File};
+pub use steps::{Step, Supervisor};
+pub use values::{DatabaseServer, Domain, HttpUrl, Label, NameServer, Region};

@@ -1,0 +1,167 @@
+//! The steps from the files to a verified failover.
+
+use crate::blueprint::Blueprint;
+use crate::configuration::KUBECONFIGS;
+use crate::database::{Database, System};
+use crate::files::{CONFIGURATION, DELEGATION, PASSWORD, WORKFLOW};
+use crate::values::{Label, NameServer};
+use crate::{grants, zone};
+
+/// What runs the daemon outside Kubernetes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Supervisor {
+    /// The shipped unit, which reads /etc/pointsman.
+    Systemd,
+    /// The user's shell.
+    Shell,
+}
+
+/// Something that the user does next.
+#[derive(Debug, serde::Serialize)]
+pub struct Step {
+    /// What to do.
+    pub text: String,
+    /// The site at which to do it; `None`: anywhere.
+    pub site: Option<Label>,
+    /// A shell command, to be run in the directory of the files.
+    pub command: Option<String>,
+    /// The statements or records that the step applies, without secrets.
+    pub content: Option<String>,
+}
+
+impl Step {
+    fn manual(text: impl Into<String>) -> Self {
+        Self { text: text.into(), site: None, command: None, content: None }
+    }
+
+    fn run(text: impl Into<String>, command: String) -> Self {
+        Self { command: Some(command), ..Self::manual(text) }
+    }
+
+    fn at(site: &Label, text: &str, command: String) -> Self {
+        Self { site: Some(site.clone()), ..Self::run(format!("At {site}, {text}"), command) }
+    }
+}
+
+impl Blueprint {
+    /// The steps, in order.
+    pub fn steps(&self, supervisor: Supervisor) -> Vec<Step> {
+        let mut steps = Vec::from_iter(self.database().map(create_user));
+        if self.is_in_pods() {
+            steps.push(self.prepare_clusters());
+            steps.extend(self.answers.name_servers.iter().map(|server| self.install_chart(server)));
+        } else {
+            if self.answers.has_several_sites() {
+                steps.push(Step::manual("Copy this directory to the other sites. Run an etcd member at each, with --auto-compaction-retention=1h."));
+            }
+            steps.extend(self.answers.sites().map(|site| self.start(site, supervisor)));
+        }
+        let delegate = format!("Add the records in {DELEGATION} to the parent zone of {}.", self.zone);
+        steps.push(Step { content: Some(zone::name_servers(self)), ..Step::manual(delegate) });
+
+        let site = &self.answers.name_servers[0].site;
+        let program = match supervisor {
+            _ if self.is_in_pods() => "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned(),
+            Supervisor::Systemd => "pointsman".to_owned(),
+            Supervisor::Shell => format!("pointsman -c {CONFIGURATION}"),
+        };
+        steps.push(Step::at(site, "check the installation.", format!("{program} doctor")));
+        let [from, to] = self.answers.regions.each_ref().map(|it| &it.name);
+        let (text, action) = match self.database() {
+            Some(_) => (
+                format!(
+                    "fail over. This really moves the writer to {to}; the old writer must rejoin before you can move back."
+                ),
+                "run failover",
+            ),
+            None => {
+                (format!("send all clients to {to} for five minutes."), "drill failover --whole --expires 5m")
+            }
+        };
+        steps.push(Step::at(
+            site,
+            &text,
+            format!("{program} workflow {action} --from {from} --reason 'first test'"),
+        ));
+        steps
+    }
+
+    fn start(&self, site: &Label, supervisor: Supervisor) -> Step {
+        let needs_name = self.answers.has_several_sites();
+        if supervisor == Supervisor::Shell {
+            let name = if needs_name { format!(" --site {site}") } else { String::new() };
+            return Step::at(
+                site,
+                "start the daemon as root, and leave it running.",
+                format!("pointsman -c {CONFIGURATION}{name} serve"),
+            );
+        }
+        let mut commands = Vec::new();
+        if self.database().is_some() {
+            commands.push(format!("chgrp pointsman {PASSWORD} && chmod 640 {PASSWORD}"));
+        }
+        if needs_name {
+            let directory = "/etc/systemd/system/pointsman.service.d";
+            commands.push(format!("mkdir -p {directory}"));
+            commands.push(format!(
+                "printf '[Service]\\nEnvironment=POINTSMAN_SITE={site}\\n' >> {directory}/site.conf"
+            ));
+            commands.push("systemctl daemon-reload".to_owned());
+        }
+        commands.push("systemctl enable pointsman && systemctl restart pointsman".to_owned());
+        Step::at(site, "start the service as root.", commands.join(" &&\n  "))
+    }
+
+    fn prepare_clusters(&self) -> Step {
+        let [first, second] = self.answers.regions.each_ref().map(|it| &it.name);
+        Step::run(
+            format!(
+                "Set DEPLOY to the directory `deploy` of Pointsman's source, and IMAGE to the repository of your image. \
+                 Run this in the cluster of each region. Then save kubeconfigs for the new service accounts as \
+                 {first}.kubeconfig and {second}.kubeconfig."
+            ),
+            "kubectl create namespace pointsman && kubectl create serviceaccount -n pointsman pointsman &&\n  \
+             kubectl apply -f \"$DEPLOY/helm/pointsman/crds\" -f \"$DEPLOY/kubernetes-watch-rbac.yaml\"".to_owned(),
+        )
+    }
+
+    fn install_chart(&self, NameServer { site, address, .. }: &NameServer) -> Step {
+        let kubeconfigs =
+            self.answers.regions.each_ref().map(|it| format!(" --from-file {}.kubeconfig", it.name)).concat();
+        let mut options = vec![
+            format!("--set image.repository=\"$IMAGE\" --set 'secrets={{{KUBECONFIGS}}}'"),
+            format!("--set 'service.sites[0].loadBalancerIP={address}'"),
+            format!("--set-file config={CONFIGURATION}"),
+        ];
+        options.extend(
+            [&self.zone_file(), WORKFLOW]
+                .map(|file| format!("--set-file 'files.{}={file}'", file.replace('.', "\\."))),
+        );
+        options.extend(address.is_ipv6().then(|| "--set 'service.ipFamilies={IPv6}'".to_owned()));
+        options.extend(self.answers.has_several_sites().then(|| format!("--set-string siteName={site}")));
+        let command = format!(
+            "kubectl create namespace dns\nkubectl create secret generic -n dns {KUBECONFIGS}{kubeconfigs}\n\
+             helm install pointsman \"$DEPLOY/helm/pointsman\" -n dns \\\n  {}",
+            options.join(" \\\n  ")
+        );
+        Step::at(site, "install the chart.", command)
+    }
+}
+
+fn create_user(database: &Database) -> Step {
+    let text = match database.system {
+        System::Postgres => {
+            "Create the database user. On every server, pg_hba.conf must admit it from all sites."
+        }
+        System::Mysql | System::Mariadb => {
+            "Create the database user. Every server needs `read_only = ON` in its option file."
+        }
+        System::Redis => {
+            "Create the database user on every server. Set REDISCLI_AUTH if they need a password, and run ACL SAVE afterwards if they have an ACL file."
+        }
+    };
+    Step {
+        content: Some(grants::statements(database.system, None)),
+        ..Step::run(text, grants::command(database))
+    }
+}

@@ -1,0 +1,187 @@
+//! The values that a user types.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use pointsman_config::{HostPort, parse_host_port, parse_url};
+use pointsman_wire::Name;
+use url::Url;
+
+/// A name that is valid in the configuration, in DNS, in Kubernetes and in a shell.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+pub struct Label(String);
+
+impl FromStr for Label {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_valid = (1..=63).contains(&text.len())
+            && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+            && text.trim_matches('-') == text;
+        is_valid.then(|| Self(text.to_owned())).ok_or_else(|| {
+            format!("{text:?} is not a valid name: use up to 63 lower-case letters, digits and inner hyphens")
+        })
+    }
+}
+
+impl fmt::Display for Label {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// A host name in ASCII and lower case, without a final dot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Domain(String);
+
+impl Domain {
+    pub(crate) fn parent(&self) -> Option<Self> {
+        self.0.split_once('.').map(|(_, rest)| Self(rest.to_owned()))
+    }
+
+    pub(crate) fn first_label(&self) -> &str {
+        self.0.split('.').next().unwrap_or_default()
+    }
+
+    pub(crate) fn is_in(&self, zone: &Self) -> bool {
+        self == zone || self.0.ends_with(&format!(".{zone}"))
+    }
+}
+
+impl FromStr for Domain {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let name = Name::parse(text).map(|name| name.to_string()).unwrap_or_default();
+        let name = name.trim_end_matches('.');
+        // A number at the end is a mistyped IP address.
+        let is_valid = name.split('.').all(|label| label.parse::<Label>().is_ok())
+            && name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err());
+        is_valid
+            .then(|| Self(name.to_owned()))
+            .ok_or_else(|| format!("{text:?} is not a host name: write it like www.gtm.example.com"))
+    }
+}
+
+impl fmt::Display for Domain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// An HTTP or HTTPS URL without credentials.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HttpUrl(pub(crate) Url);
+
+impl FromStr for HttpUrl {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        parse_url(text).map(Self).map_err(|invalid| invalid.message)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Host {
+    Address(IpAddr),
+    Name(Domain),
+}
+
+impl Host {
+    fn parse(text: &str) -> Result<Self, String> {
+        let host = text.parse().map(Self::Address).or_else(|_| text.parse().map(Self::Name));
+        host.map_err(|_| format!("{text:?} is neither an IP address nor a host name: write it like 192.0.2.10 or eu.example.com"))
+    }
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name) => name.fmt(f),
+        }
+    }
+}
+
+/// A region, and where its clients are sent.
+#[derive(Clone, Debug)]
+pub struct Region {
+    pub(crate) name: Label,
+    pub(crate) host: Host,
+}
+
+impl Region {
+    /// Its name.
+    pub fn name(&self) -> &Label {
+        &self.name
+    }
+}
+
+impl FromStr for Region {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, host) = text.split_once('=').ok_or("write it like eu-west=192.0.2.10")?;
+        Ok(Self { name: name.parse()?, host: Host::parse(host)? })
+    }
+}
+
+/// A site that serves DNS.
+#[derive(Clone, Debug)]
+pub struct NameServer {
+    pub(crate) site: Label,
+    pub(crate) address: IpAddr,
+    pub(crate) region: Option<Label>,
+}
+
+impl NameServer {
+    /// Where resolvers reach it.
+    pub fn address(&self) -> IpAddr {
+        self.address
+    }
+}
+
+impl FromStr for NameServer {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (site, rest) =
+            text.split_once('=').ok_or("write it like fra1=192.0.2.53 or fra1=192.0.2.53@eu-west")?;
+        let (address, region) =
+            rest.split_once('@').map_or((rest, None), |(address, region)| (address, Some(region)));
+        let parsed = address.parse().ok().filter(|it: &IpAddr| !it.is_unspecified() && !it.is_multicast());
+        let address = parsed.ok_or_else(|| {
+            format!("resolvers cannot use {address:?}: give the site's IP address, without a port")
+        })?;
+        Ok(Self { site: site.parse()?, address, region: region.map(str::parse).transpose()? })
+    }
+}
+
+/// A database server in a region.
+#[derive(Clone, Debug)]
+pub struct DatabaseServer {
+    pub(crate) region: Label,
+    pub(crate) address: HostPort,
+}
+
+impl DatabaseServer {
+    /// Where it listens.
+    pub fn address(&self) -> &HostPort {
+        &self.address
+    }
+}
+
+impl FromStr for DatabaseServer {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (region, address) = text.split_once('=').ok_or("write it like eu-west=db1.example.com:5432")?;
+        let HostPort { host, port } =
+            parse_host_port(address).map_err(|_| "write the server like db1.example.com:5432")?;
+        Ok(Self {
+            region: region.parse()?,
+            address: HostPort { host: Host::parse(&host)?.to_string(), port },
+        })
+    }
+}

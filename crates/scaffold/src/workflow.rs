@@ -1,0 +1,41 @@
+//! Writes the workflow, and the scenarios that state what a loss must lead to.
+
+use crate::blueprint::Blueprint;
+use crate::configuration::CLUSTER;
+use crate::files::{CONFIGURATION, SCENARIOS};
+
+pub(crate) fn failover(plan: &Blueprint) -> String {
+    let (purpose, promote) = match plan.database() {
+        Some(_) => (
+            "Fences the old writer, promotes a standby, and then moves the clients",
+            format!("  promote: {{agent: database, spec: {{cluster: {CLUSTER}, role: writer}}}}\n"),
+        ),
+        None => ("Moves the clients to the other region", String::new()),
+    };
+    format!(
+        "# {purpose}. It works in both directions.\nversion: 1\nstages:\n{promote}  dial: {{agent: dial, spec: {{service: {}}}}}\n",
+        plan.service_in_yaml()
+    )
+}
+
+pub(crate) fn scenarios(plan: &Blueprint) -> String {
+    let (service, [first, second]) = (plan.service_in_yaml(), plan.regions_in_yaml());
+    let stays = format!("      - {{service: {service}, answers: [{first}], until: 3m}}\n");
+    let fails_over = match plan.database() {
+        Some(_) => format!(
+            "      # The old writer cannot be fenced, so the clients stay until an operator approves.\n      \
+             - {{workflow: failover, is: waiting_for_approval, within: 2m}}\n{stays}"
+        ),
+        None => format!("      - {{service: {service}, answers: [{second}], within: 20s}}\n"),
+    };
+    let mut out = format!(
+        "# What must happen after a loss. To simulate it: pointsman test -c {CONFIGURATION} {SCENARIOS}\nversion: 1\nscenarios:\n"
+    );
+    for (region, expected) in plan.answers.regions.iter().zip([fails_over, stays]) {
+        out += &format!(
+            "  - name: {0} is lost\n    lose: [\"region:{0}\"]\n    expect:\n{expected}",
+            region.name
+        );
+    }
+    out
+}

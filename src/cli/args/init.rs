@@ -1,0 +1,90 @@
+//! `init`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use pointsman_scaffold::{DatabaseServer, Domain, HttpUrl, Label, NameServer, Region, System};
+
+const SITES: &str = "Three sites";
+const DATABASE: &str = "Database";
+
+/// What `init` sets up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Template {
+    /// A website in two regions; answers follow health.
+    Website,
+    /// An application with a database; a workflow moves the writer, then the clients.
+    Database,
+    /// Two Kubernetes clusters, with Pointsman in pods; teams can declare more names.
+    Kubernetes,
+}
+
+#[derive(Args, Debug, Default)]
+pub struct InitArguments {
+    /// What to set up.
+    pub template: Option<Template>,
+    /// The directory to write to. For /etc/pointsman, the next steps use systemd.
+    #[arg(long, value_name = "DIRECTORY", default_value = ".")]
+    pub to: PathBuf,
+    /// The DNS name that fails over, such as www.gtm.example.com.
+    #[arg(long)]
+    pub name: Option<Domain>,
+    /// The zone that you delegate to Pointsman; by default `--name` without its first label.
+    #[arg(long)]
+    pub zone: Option<Domain>,
+    /// A region, and the IP address or host name that its clients get. Give two, the preferred one first.
+    #[arg(long = "region", value_name = "NAME=ADDRESS")]
+    pub regions: Vec<Region>,
+    /// The health check, which is sent to each region's address; by default `https://NAME/`.
+    #[arg(long, value_name = "URL")]
+    pub check: Option<HttpUrl>,
+    /// A site that serves DNS, its public IP address, and the region that it runs in, if any. Give one or three, or two
+    /// and `--witness`.
+    #[arg(long = "name-server", value_name = "SITE=IP[@REGION]")]
+    pub name_servers: Vec<NameServer>,
+    /// The resolver for the daemon and `doctor`; by default those of the system.
+    #[arg(long, value_name = "IP:PORT")]
+    pub resolver: Option<SocketAddr>,
+    /// Contacts no server. A database then needs `--system`, and its writer must be in the first region.
+    #[arg(long)]
+    pub offline: bool,
+    /// A third site outside both regions, which votes and serves no DNS.
+    #[arg(long, value_name = "SITE", help_heading = SITES)]
+    pub witness: Option<Label>,
+    /// The members of the etcd cluster that the sites share.
+    #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SITES)]
+    pub etcd: Vec<HttpUrl>,
+    /// The CA certificates that verify etcd; by default those of the system.
+    #[arg(long, value_name = "FILE", value_parser = absolute, requires = "etcd", help_heading = SITES)]
+    pub etcd_ca: Option<PathBuf>,
+    /// The client certificate for etcd.
+    #[arg(long, value_name = "FILE", value_parser = absolute, requires_all = ["etcd", "etcd_key"], help_heading = SITES)]
+    pub etcd_cert: Option<PathBuf>,
+    /// The key of that certificate.
+    #[arg(long, value_name = "FILE", value_parser = absolute, requires = "etcd_cert", help_heading = SITES)]
+    pub etcd_key: Option<PathBuf>,
+    /// A database server. Give at least one for each region.
+    #[arg(long = "database", value_name = "REGION=HOST:PORT", help_heading = DATABASE)]
+    pub databases: Vec<DatabaseServer>,
+    /// `postgres`, `mysql`, `mariadb` or `redis`; by default it is detected.
+    #[arg(long, help_heading = DATABASE)]
+    pub system: Option<System>,
+    /// An existing user, used once to find the writer; by default `postgres`, `root` or Redis's default user.
+    #[arg(long, value_name = "USER", conflicts_with = "offline", help_heading = DATABASE)]
+    pub login: Option<String>,
+    /// The file with that user's password, which is not copied.
+    #[arg(long, value_name = "FILE", conflicts_with = "offline", help_heading = DATABASE)]
+    pub password_file: Option<PathBuf>,
+    /// Requires TLS, and verifies the database servers with these CA certificates.
+    #[arg(long, value_name = "FILE", value_parser = absolute, help_heading = DATABASE)]
+    pub database_ca: Option<PathBuf>,
+    /// The namespace that may declare names below `apps.ZONE`; by default `default`.
+    #[arg(long, help_heading = "Kubernetes")]
+    pub namespace: Option<Label>,
+}
+
+/// In the configuration, a relative path would start at another directory.
+fn absolute(text: &str) -> std::io::Result<PathBuf> {
+    std::path::absolute(text)
+}

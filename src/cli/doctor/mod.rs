@@ -1,0 +1,174 @@
+//! `doctor`: observes an installation. The crate `doctor` draws the conclusions.
+
+mod account;
+mod dates;
+mod files;
+mod installation;
+mod queries;
+mod show;
+mod survey;
+
+use futures_util::future::join_all;
+use pointsman_config::EtcdStore;
+use pointsman_doctor::{Area, Finding, Report, Severity, clocks, daemon, dns, etcd, survival};
+use pointsman_io::Clock;
+use tokio::runtime::Runtime;
+
+use self::account::Account;
+use self::installation::Installation;
+use super::args::{Common, DoctorArguments, Output};
+use super::exit::{Done, Exit};
+use super::text::{print, print_json};
+use super::{client, runtime};
+
+pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
+    let runtime = runtime::new()?;
+    let mut report = Report::skipping(arguments.skip.clone());
+    let installation = Installation::load(common, &mut report)?;
+    if !common.remote.is_used() {
+        let account = match &arguments.user {
+            Some(name) => Some(
+                Account::named(name)
+                    .ok_or_else(|| Exit::Missing(format!("--user: /etc/passwd has no user `{name}`")))?,
+            ),
+            None => runtime.block_on(Account::of_service(&client::socket(common)?)),
+        };
+        report.examine(Area::Files, || match &account {
+            Some(account) => files::examine(&common.config, &installation.setup, account),
+            None => vec![Finding::unchecked("the service's user is unknown", "name it with `--user`")],
+        });
+    }
+    examine_dns(&installation, &runtime, &mut report);
+    examine_sites(common, &installation, &runtime, &mut report);
+    examine_failover(common, &installation, &mut report);
+
+    let config = &installation.setup.config;
+    let common =
+        &Common { site: (config.sites.len() > 1).then(|| config.site.name.clone()), ..common.clone() };
+    match common.output {
+        Output::Json => print_json(&show::json(common, &report)),
+        Output::Text => print(&show::text(common, &report)),
+    }
+    if report.count(Severity::Error) > 0 || report.count(arguments.fail_on) > 0 {
+        return Err(Exit::No(String::new()));
+    }
+    if report.count(Severity::Unchecked) > 0 { Err(Exit::Missing(String::new())) } else { Ok(()) }
+}
+
+fn examine_dns(Installation { setup, status, .. }: &Installation, runtime: &Runtime, report: &mut Report) {
+    type Rule = fn(&dns::Survey) -> Vec<Finding>;
+    const RULES: [(Area, Rule); 4] = [
+        (Area::Delegation, dns::delegation),
+        (Area::Servers, dns::servers),
+        (Area::Consistency, dns::consistency),
+        (Area::Dnssec, dns::ds_records),
+    ];
+    let scope = survey::Scope {
+        parent: report.wants(Area::Delegation) || report.wants(Area::Dnssec),
+        servers: [Area::Servers, Area::Consistency, Area::Dnssec].into_iter().any(|area| report.wants(area)),
+    };
+    let mut zones = Vec::new();
+    for file in &setup.config.zones {
+        match dns::Expected::of(setup, file, status.as_ref()) {
+            Some(expected) => zones.push(expected),
+            None => {
+                let finding = Finding::unchecked(
+                    format!("the records of {} are not loaded", file.name),
+                    "run `pointsman check` at the site",
+                );
+                RULES.iter().for_each(|(area, _)| report.examine(*area, || vec![finding.clone()]));
+            }
+        }
+    }
+    for survey in runtime.block_on(survey::all(&setup.config, zones, scope)) {
+        RULES.iter().for_each(|(area, rule)| report.examine(*area, || rule(&survey)));
+    }
+}
+
+fn examine_sites(common: &Common, installation: &Installation, runtime: &Runtime, report: &mut Report) {
+    let config = &installation.setup.config;
+    // The status is fetched again each time, because the queries may have taken long.
+    let status = || client::get(common, "/v1/status", &[]);
+    if installation.status.is_some() {
+        report.examine(Area::Daemon, || {
+            installation.ask(|| {
+                let executions: Vec<_> = client::get(common, "/v1/executions", &[])?;
+                let obligations: Vec<_> = client::get(common, "/v1/obligations", &[])?;
+                Ok(daemon::problems(config, &status()?, &executions, &obligations))
+            })
+        });
+    }
+    report.examine(Area::Clocks, || {
+        installation.ask(|| {
+            let status = status()?;
+            Ok(match config.store.etcd.is_some() && config.sites.len() > 1 {
+                true => clocks::of_sites(&status),
+                false => clocks::of_single_site(
+                    &status.site,
+                    &runtime.block_on(dates::of_web_servers(config, status.at)),
+                ),
+            })
+        })
+    });
+    let Some(store) = &config.store.etcd else { return };
+    report.examine(Area::Etcd, || Vec::from_iter(etcd::too_few_members(store)));
+    report.examine(Area::Etcd, || runtime.block_on(failed_members(store)));
+    report.examine(Area::Etcd, || installation.ask(|| Ok(etcd::compaction(store, &status()?))));
+}
+
+async fn failed_members(store: &EtcdStore) -> Vec<Finding> {
+    let password = store.user.as_ref().and_then(|user| pointsman_io::read_secret_now(&user.password).err());
+    let mut files = store.access.ca.iter().chain(store.access.identity.iter().map(|(_, key)| key));
+    let file = files
+        .find_map(|path| std::fs::File::open(path).err().map(|why| format!("{}: {why}", path.display())));
+    if let Some(why) = password.map(|it| it.description).or(file) {
+        let fix = "run `pointsman doctor` at a site, as root and with the service's environment variables";
+        return vec![Finding::unchecked(format!("the members of etcd cannot be asked: {why}"), fix)];
+    }
+    let each = store.endpoints.iter().map(async |url| {
+        let member = EtcdStore { endpoints: vec![url.clone()], ..store.clone() };
+        // The first attempt may meet an election.
+        pointsman_io::etcd::Client::connect(&member).await.err()?;
+        pointsman_io::etcd::Client::connect(&member).await.err()
+    });
+    join_all(each).await.iter().flatten().map(|why| etcd::failed_member(why)).collect()
+}
+
+fn examine_failover(common: &Common, installation: &Installation, report: &mut Report) {
+    let Installation { setup, status, is_served } = installation;
+    // A witness runs no workflow, and the simulation would give its mode to all sites.
+    if setup.config.observers.contains(&setup.config.site.name) {
+        return;
+    }
+    if !setup.workflows.is_empty() {
+        report.examine(Area::Workflows, || {
+            installation.ask(|| {
+                let why_stale = match client::test_readiness(common, None) {
+                    Ok(true) => None,
+                    Ok(false) => Some("it has not ended in time".to_owned()),
+                    Err(exit) => Some(exit.message().to_owned()),
+                };
+                let mut found = daemon::readiness(&client::get(common, "/v1/status", &[])?);
+                found.extend(why_stale.map(|why| {
+                    Finding::unchecked(
+                        format!("there is no new readiness test: {why}"),
+                        "run `pointsman workflow ready` at the site",
+                    )
+                }));
+                Ok(found)
+            })
+        });
+    }
+    if setup.config.services.ids().next().is_some() {
+        report.examine(Area::Survival, || match status.is_some() && *is_served {
+            true => installation.ask(|| {
+                Ok(survival::of_each_region(
+                    setup,
+                    Some(&client::get(common, "/v1/present", &[])?),
+                    Clock.now().wall,
+                ))
+            }),
+            false => survival::of_each_region(setup, None, Clock.now().wall),
+        });
+    }
+}

@@ -1,0 +1,127 @@
+//! `init`: writes the files of a first installation.
+
+mod detect;
+mod interview;
+mod new_files;
+mod summary;
+
+use std::io::{IsTerminal as _, stderr, stdin};
+use std::net::UdpSocket;
+use std::path::Path;
+
+use pointsman_scaffold::{
+    Answers, Application, Blueprint, CONFIGURATION, Database, Etcd, Listen, Supervisor,
+};
+use pointsman_sys::ConfigFile;
+
+use self::interview::Interview;
+use self::new_files::NewFiles;
+use self::summary::Summary;
+use super::args::{CONFIG, Common, InitArguments, Output, Template};
+use super::exit::{Done, Exit};
+use super::text::{colour, complain, print, print_json};
+use super::{check_sites, runtime};
+
+pub(super) fn run(common: &Common, mut arguments: InitArguments) -> Done {
+    new_files::ensure_absent(&arguments.to.join(CONFIGURATION))?;
+    if stdin().is_terminal() && !interview::missing(&arguments).is_empty() {
+        Interview::new(stdin().lock(), stderr()).complete(&mut arguments)?;
+    }
+    let (template, answers) = answers(&arguments)?;
+    answers.validate(&arguments.databases).map_err(refused)?;
+    let runtime = runtime::new()?;
+    let application = match template {
+        Template::Website => Application::Website,
+        Template::Kubernetes => Application::Kubernetes { namespace: arguments.namespace.clone() },
+        Template::Database => Application::Database(runtime.block_on(database(&arguments, &answers))?),
+    };
+    let database = match &application {
+        Application::Database(it) if !arguments.offline => Some((it.system(), it.writer().clone())),
+        _ => None,
+    };
+    let has_address = !arguments.offline
+        && answers.name_servers.iter().any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
+    let listen = if has_address { Listen::PublicAddress } else { Listen::AllAddresses };
+    let blueprint = Blueprint::new(answers, application, listen).map_err(refused)?;
+
+    let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+    let files = blueprint
+        .files(random.map_err(|_| Exit::Missing("the system has no random numbers".to_owned()))?.expose());
+    let written = NewFiles::create(&arguments.to, &files)?;
+    let config = ConfigFile::read(&arguments.to.join(CONFIGURATION))?;
+    let (setups, warnings) = check_sites::load(&config, None).map_err(|errors| {
+        refused("these options lead to invalid files, so none was written").caused_by(&errors)
+    })?;
+    written.keep();
+    complain(&warnings.render(colour(true)));
+
+    let failing_checks = if arguments.offline {
+        Vec::new()
+    } else {
+        runtime.block_on(detect::failing_checks(&setups[0].config))
+    };
+    let directory = std::path::absolute(&arguments.to).unwrap_or(arguments.to);
+    let is_of_unit = directory.join(CONFIGURATION) == Path::new(CONFIG);
+    let steps = blueprint.steps(if is_of_unit { Supervisor::Systemd } else { Supervisor::Shell });
+    let summary = Summary { directory, database, failing_checks, files, steps };
+    match common.output {
+        Output::Json => print_json(&summary.json()),
+        Output::Text => print(&summary.to_string()),
+    }
+    Ok(())
+}
+
+fn refused(why: impl ToString) -> Exit {
+    Exit::No(why.to_string())
+}
+
+fn answers(given: &InitArguments) -> Result<(Template, Answers), Exit> {
+    let missing = interview::missing(given);
+    let (Some(template), Some(name), []) = (given.template, given.name.clone(), &missing[..]) else {
+        return Err(refused(format!(
+            "init asks questions only in a terminal. Add:\n  {}",
+            missing.join("\n  ")
+        )));
+    };
+    let of_database = [
+        ("--database", !given.databases.is_empty()),
+        ("--system", given.system.is_some()),
+        ("--login", given.login.is_some()),
+        ("--password-file", given.password_file.is_some()),
+        ("--database-ca", given.database_ca.is_some()),
+    ];
+    if let Some((option, _)) =
+        of_database.iter().find(|(_, is_given)| *is_given && template != Template::Database)
+    {
+        return Err(refused(format!("{option} needs `pointsman init database`")));
+    }
+    if given.namespace.is_some() && template != Template::Kubernetes {
+        return Err(refused("--namespace needs `pointsman init kubernetes`"));
+    }
+    let regions = given.regions.clone().try_into();
+    let answers = Answers {
+        name,
+        zone: given.zone.clone(),
+        regions: regions
+            .map_err(|_| refused("--region: give two regions, and add more to the files afterwards"))?,
+        check: given.check.clone(),
+        name_servers: given.name_servers.clone(),
+        witness: given.witness.clone(),
+        etcd: Etcd {
+            endpoints: given.etcd.clone(),
+            ca: given.etcd_ca.clone(),
+            identity: given.etcd_cert.clone().zip(given.etcd_key.clone()),
+        },
+        resolver: given.resolver,
+    };
+    Ok((template, answers))
+}
+
+async fn database(given: &InitArguments, answers: &Answers) -> Result<Database, Exit> {
+    let ca = given.database_ca.clone();
+    if let Some(system) = given.system.filter(|_| given.offline) {
+        return Database::assumed(system, given.databases.clone(), answers.regions[0].name(), ca)
+            .map_err(refused);
+    }
+    Database::detected(&detect::servers(given).await?, ca).map_err(refused)
+}

@@ -1,0 +1,60 @@
+//! What `init` prints.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use pointsman_config::HostPort;
+use pointsman_scaffold::{File, Step, System};
+use serde_json::{Value, json};
+
+pub(super) struct Summary {
+    pub directory: PathBuf,
+    /// The detected system and its writer.
+    pub database: Option<(System, HostPort)>,
+    pub failing_checks: Vec<String>,
+    pub files: Vec<File>,
+    pub steps: Vec<Step>,
+}
+
+impl Summary {
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "directory": self.directory.to_string_lossy(),
+            "database": self.database.as_ref().map(|(system, writer)| json!({"system": system, "writer": writer.to_string()})),
+            "failing_checks": self.failing_checks,
+            "files": self.files.iter().map(|file| &file.name).collect::<Vec<_>>(),
+            "steps": self.steps,
+        })
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((system, writer)) = &self.database {
+            writeln!(
+                f,
+                "Found {system}, with the writer at {writer}. Nothing was changed on the servers.\n"
+            )?;
+        }
+        writeln!(f, "Wrote to {}:", self.directory.display())?;
+        let width = self.files.iter().map(|file| file.name.len()).max().unwrap_or(0);
+        self.files.iter().try_for_each(|file| writeln!(f, "  {:<width$}  {}", file.name, file.purpose))?;
+        if !self.failing_checks.is_empty() {
+            writeln!(
+                f,
+                "\nThese checks do not pass from here. Repair the server, or correct `url` in the configuration:"
+            )?;
+            self.failing_checks.iter().try_for_each(|check| writeln!(f, "  {check}"))?;
+        }
+        writeln!(f, "\nNext steps, in that directory:")?;
+        for (number, step) in (1..).zip(&self.steps) {
+            writeln!(f, "\n{number}. {}", step.text.replace(". ", ".\n   "))?;
+            step.command.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(f, "     {line}"))?;
+            if step.command.is_some() && step.content.is_some() {
+                writeln!(f, "   That runs:")?;
+            }
+            step.content.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(f, "     {line}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! The files that `init` writes without contacting a server.
+
+use std::fs;
+use std::path::Path;
+
+use pointsman_test_support::repository;
+
+use super::{json, run, succeed};
+use crate::common::{Scratch, find_conda};
+
+const COMMON: &str =
+    "--offline --name shop.gtm.example.com --region eu-west=192.0.2.10 --region us-east=198.51.100.10";
+const DATABASE: &str =
+    "database --database eu-west=db1.example.com:5432 --database us-east=db2.example.com:5432 --system";
+const ONE: &str = "--name-server lon1=203.0.113.53";
+const TWO: &str = "--name-server fra1=192.0.2.53@eu-west --name-server nyc1=198.51.100.53@us-east \
+    --etcd https://etcd-fra1.example.com:2379,https://etcd-nyc1.example.com:2379,https://etcd-lon1.example.com:2379";
+
+fn assert_valid(directory: &Path) {
+    succeed(directory, "pointsman -c pointsman.yaml check --fail-on warning");
+    let tested = succeed(directory, "pointsman test -c pointsman.yaml scenarios.yaml");
+    assert_eq!(tested.out.matches("ok: ").count(), 2, "{tested}");
+}
+
+fn assert_valid_with_any_sites(template: &str) {
+    let witness = (template != "kubernetes").then(|| format!("{TWO} --witness lon1"));
+    for sites in [ONE.to_owned(), format!("{TWO} {ONE}")].into_iter().chain(witness) {
+        let scratch = Scratch::new("init");
+        succeed(scratch.path(), &format!("pointsman init {template} {COMMON} {sites}"));
+        assert_valid(scratch.path());
+    }
+}
+
+#[test]
+fn every_template_is_valid_and_passes_its_scenarios() {
+    ["website", "kubernetes", &format!("{DATABASE} postgres")]
+        .into_iter()
+        .for_each(assert_valid_with_any_sites);
+}
+
+#[test]
+#[ignore = "long"]
+fn every_other_database_is_valid_and_passes_its_scenarios() {
+    for system in ["mysql", "mariadb", "redis"] {
+        assert_valid_with_any_sites(&format!("{DATABASE} {system}"));
+    }
+}
+
+#[test]
+fn the_shipped_example_is_what_init_writes() {
+    let (scratch, shipped) = (Scratch::new("init"), repository().join("config/two-data-centres"));
+    succeed(
+        scratch.path(),
+        &format!(
+            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm db.password create-user.sql"
+        ),
+    );
+    let shipped = pointsman_workflow::quoted(shipped.to_str().unwrap());
+    if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
+        succeed(scratch.path(), &format!("cp -r . {shipped}"));
+    }
+    succeed(scratch.path(), &format!("diff -r . {shipped} # POINTSMAN_BLESS=1 updates the example"));
+}
+
+#[test]
+fn text_stays_text() {
+    let scratch = Scratch::new("init");
+    let line = r#"pointsman init database --offline --system redis --name NULL.gtm.Bücher.example. \
+        --region no=2001:db8::1 --region 1e3=lb.example.net --database 'no=[::1]:1' --database 1e3=true:2 \
+        --name-server 007=2001:db8::53 --check 'https://a.example/x?a={b},c:d' --database-ca '/a "b": #c\'"#;
+    succeed(scratch.path(), line);
+    assert_valid(scratch.path());
+    let (config, _) = pointsman_sys::load_config(&scratch.path().join("pointsman.yaml")).unwrap();
+    assert_eq!(config.site.name, "007");
+    assert!(config.regions.id("1e3").is_some() && config.services.id("null").is_some());
+    assert!(format!("{config:?}").contains(r#""/a \"b\": #c\\""#));
+    assert!(config.reload_guard.enforce && config.reload_guard.strict);
+}
+
+#[test]
+fn bad_options_are_named_and_leave_no_file() {
+    let scratch = Scratch::new("init");
+    let website = format!("website {COMMON} {ONE}");
+    for (arguments, named) in [
+        (String::new(), "--region"),
+        (format!("website {COMMON} {TWO}"), "--witness"),
+        (format!("kubernetes {COMMON} {TWO} --witness a"), "--witness"),
+        (format!("{website} {TWO}").replace("@us-east", "@eu-west"), "eu-west"),
+        (format!("{website} --name-server a=192.0.2.1 --witness b"), "--etcd"),
+        (format!("{website}@mars"), "mars"),
+        (format!("{website} --zone tm.example.com"), "--zone"),
+        (format!("{website} --system redis"), "--system"),
+        (website.replace("shop.gtm", "shop"), "--zone"),
+        (website.replace("lon1", "shop"), "--name"),
+        (website.replace("192.0.2.10", "192.0.2.300"), "192.0.2.300"),
+        (website.replace("us-east", "'a;b'"), "a;b"),
+        (website.replace("shop.gtm", "shop.a/b"), "--name"),
+        (format!("{DATABASE} redis {COMMON} {ONE}").replace("us-east=db", "eu-west=db"), "us-east"),
+    ] {
+        let output = run(scratch.path(), &format!("pointsman init {arguments}"));
+        assert!(matches!(output.code, Some(1 | 2)) && output.err.contains(named), "{arguments}: {output}");
+        assert_eq!(succeed(scratch.path(), "ls").out, "", "{arguments}");
+    }
+}
+
+#[test]
+fn no_file_is_overwritten_and_the_password_is_private() {
+    let scratch = Scratch::new("init");
+    let (at, init) = (scratch.path(), format!("umask 0; pointsman init {DATABASE} postgres {COMMON} {ONE}"));
+    succeed(at, "echo mine > db.password");
+    assert_eq!(run(at, &init).code, Some(1));
+    assert_eq!(succeed(at, "ls; cat *; rm *; ln -s elsewhere failover.yaml").out, "db.password\nmine\n");
+    assert_eq!(run(at, &init).code, Some(1));
+    assert_eq!(succeed(at, "ls").out, "failover.yaml\n");
+
+    let passwords = ["text", "json"].map(|format| {
+        let printed = succeed(at, &format!("{init} --to {format} -o {format}")).to_string();
+        let password = fs::read_to_string(at.join(format).join("db.password")).unwrap();
+        assert!(printed.contains("CREATE ROLE") && !printed.contains(password.trim()));
+        assert_eq!(succeed(&at.join(format), "stat -c %a $(grep -l -f db.password *)").out, "600\n600\n");
+        password
+    });
+    assert_ne!(passwords[0], passwords[1]);
+}
+
+#[test]
+fn the_chart_accepts_the_printed_command() {
+    let Some(helm) = find_conda("helm") else { return };
+    for (sites, address) in
+        [(ONE.to_owned(), "203.0.113.53"), (format!("--name-server 1=2001:db8::53 {TWO}"), "2001:db8::53")]
+    {
+        let scratch = Scratch::new("init");
+        let printed =
+            json(&succeed(scratch.path(), &format!("pointsman init kubernetes -o json {COMMON} {sites}")));
+        let (_, arguments) =
+            printed["steps"][1]["command"].as_str().unwrap().split_once("helm install").unwrap();
+        let line = format!(
+            "DEPLOY='{}/deploy' IMAGE=image; '{}' template {arguments}",
+            repository().display(),
+            helm.display()
+        );
+        let objects = succeed(scratch.path(), &line).out;
+        for part in [address, "IN SOA", "agent: dial", "mountPath: /etc/pointsman-secrets/pointsman-clusters"]
+        {
+            assert!(objects.contains(part), "{part}: {objects}");
+        }
+    }
+}
