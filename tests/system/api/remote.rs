@@ -15,24 +15,18 @@ use crate::common::{cache, find, ports, until};
 const OPERATOR: &str = "{allow: [read, dial, drain, run, approve, reload, upgrade]}";
 
 #[test]
-fn the_certificate_from_the_manual_works() {
-    let mut site = Site::prepare("api-manual", &[("alice", "{allow: [read]}")], "");
-    let manual = include_str!("../../../docs/how-to/operate-remotely.md");
-    let script = manual
-        .split("\n\n")
-        .find(|block| block.trim().starts_with("openssl"))
-        .unwrap()
-        .replace("192.0.2.1", "127.0.0.1");
-    let made = std::process::Command::new("sh")
-        .args(["-ec", &script])
-        .current_dir(site.daemon.directory())
-        .output()
-        .unwrap();
-    assert!(made.status.success(), "{made:?}");
-    site.edit("key: api.pem", "key: api.key");
-    site.daemon.start();
-    let output = site.remote(&site.api, "alice", &["api", "whoami"]);
-    assert!(output.succeeded(), "{output}");
+fn doctor_examines_the_configuration_of_the_remote_site() {
+    let site = Site::start("api-doctor", &[("alice", "{allow: [read, read_config, test_readiness]}")], "");
+    let arguments = ["doctor", "--skip", "delegation,servers,consistency,dnssec", "-o", "json"];
+    let output = site.remote(&site.api, "alice", &arguments);
+    let report: serde_json::Value = serde_json::from_str(&output.out).unwrap();
+    let result = |area: &str| {
+        &report["areas"].as_array().unwrap().iter().find(|it| it["area"] == area).unwrap()["result"]
+    };
+    assert!(
+        result("files") == "skipped" && result("workflows") == "ok" && report["unchecked"] == 0,
+        "{output}"
+    );
 }
 
 #[test]
@@ -158,4 +152,25 @@ fn a_generated_client_gives_orders() {
     run(Command::new(generator).args(options.split(' ')).arg("--fail-on-warning"));
     run(Command::new(programs.join("python")).args(["-c", include_str!("client.py"), &site.api]));
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);
+}
+
+#[test]
+fn the_certificate_from_the_manual_works() {
+    let mut site = Site::prepare("api-manual", &[("alice", "{allow: [read]}")], "");
+    let manual = include_str!("../../../docs/how-to/operate-remotely.md");
+    let script = manual
+        .split("\n\n")
+        .find(|block| block.trim().starts_with("openssl"))
+        .unwrap()
+        .replace("192.0.2.1", "127.0.0.1");
+    let made = std::process::Command::new("sh")
+        .args(["-ec", &script])
+        .current_dir(site.daemon.directory())
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
+    site.edit("key: api.pem", "key: api.key");
+    site.daemon.start();
+    let output = site.remote(&site.api, "alice", &["api", "whoami"]);
+    assert!(output.succeeded(), "{output}");
 }
