@@ -5,8 +5,11 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use pointsman_base::legible_in_full;
+use pointsman_decide::{OrderKind, Revocations, command};
 use pointsman_io::Clock;
 use pointsman_store::Reader;
+use pointsman_stored::StateKey;
 use pointsman_sys::backup::Restoration;
 
 use super::args::Common;
@@ -60,16 +63,38 @@ pub(super) fn restore(common: &Common, file: &Path) -> Done {
     ensure_local(common)?;
     let (config, _) = pointsman_sys::load_config(&common.config)?;
     let refused = |why: String| Exit::No(format!("nothing was restored: {why}"));
+    let current = Reader::open(config.state_directory()).and_then(|store| store.state()).unwrap_or_default();
     let restoration = Restoration::prepare(&config, file).map_err(refused)?;
     let verified = Reader::open(restoration.directory()).and_then(|store| store.verify().and(store.state()));
-    verified.map_err(|why| refused(format!("the store in {} is damaged: {why}", file.display())))?;
+    let restored =
+        verified.map_err(|why| refused(format!("the store in {} is damaged: {why}", file.display())))?;
     let interrupted =
         |why| Exit::Missing(format!("{why}; fix that, and restore again before you start the daemon"));
     let mut lines = vec![format!("restored {} from {}", config.state_directory().display(), file.display())];
     lines.extend(restoration.apply(Clock.now().wall).map_err(interrupted)?);
+    lines.extend(lost_revocations(&current, &restored));
     lines.push("start the daemon, and check `pointsman status`".to_owned());
     print_message(common.output, &lines.join("\n"));
     Ok(())
+}
+
+/// A warning for each revocation in the current state that the restored one lacks.
+fn lost_revocations(current: &[(String, String)], restored: &[(String, String)]) -> Vec<String> {
+    let [current, restored] = [current, restored].map(|state| {
+        Revocations::of(state.iter().filter_map(|(key, text)| match StateKey::parse(key) {
+            StateKey::Access(id) => Some((id, serde_json::from_str(text).ok()?)),
+            _ => None,
+        }))
+    });
+    let lost = current.in_force().filter(|(id, _)| !restored.has(id)).map(|(_, it)| {
+        let again = command(&OrderKind::Revoke(it.target.clone()), &it.reason, it.at);
+        format!(
+            "warning: {} was revoked after the backup; once the daemon runs, repeat:\n  {}",
+            it.target,
+            legible_in_full(&again)
+        )
+    });
+    lost.collect()
 }
 
 fn ensure_local(common: &Common) -> Done {

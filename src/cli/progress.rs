@@ -33,6 +33,7 @@ fn activity(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Serve { .. }
         | Command::Top
+        | Command::Init(_)
         | Command::Demo { .. }
         | Command::Guard(_)
         | Command::Agent(_) => return None,
@@ -43,6 +44,7 @@ fn activity(command: &Command) -> Option<&'static str> {
         | Command::Latency(_) => "reading the files",
         Command::Diff(_) => "comparing the configurations",
         Command::WhatIf(_) | Command::Test(_) => "simulating",
+        Command::Doctor(_) => "checking the installation",
         Command::Probe { .. } => "probing",
         Command::Reload(_) => "the daemon is reloading",
         Command::Upgrade { .. } => "the daemon is upgrading",

@@ -49,7 +49,11 @@ fn lines(kind: ProblemKind, problems: &[Problem]) -> String {
                     .iter()
                     .filter(|_| problem.needs_operator || kind == ProblemKind::PartDrain);
                 let commands: String = commands.map(|command| format!("  {command}\n")).collect();
-                line(&problem.to_string(), problem.severity) + &commands
+                let rest = match problem.members.len().saturating_sub(problem.commands.len()) {
+                    more if more > 0 && !commands.is_empty() => format!("  … and likewise for {more} more\n"),
+                    _ => String::new(),
+                };
+                line(&problem.to_string(), problem.severity) + &commands + &rest
             };
             problems.iter().map(with_commands).collect()
         }

@@ -67,6 +67,7 @@ fn sites(status: &Status) -> Table {
                 (false, _) if site.here => ("alone", Paint::Bad),
                 (false, _) if site.away_since.is_none() => ("unknown", Paint::Warn),
                 (false, _) => ("away", Paint::Bad),
+                (true, false) if site.is_witness => ("witness", Paint::Good),
                 (true, false) => ("not serving", Paint::Warn),
                 (true, true) if site.anycast == Some(Cause::NoSharedState) => ("no state", Paint::Bad),
                 (true, true) if site.leads => ("leads", Paint::Good),

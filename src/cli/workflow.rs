@@ -404,7 +404,7 @@ fn steer_if(
         // The API refuses the order; this shows what to send instead.
         let view: ExecutionView = client::get(common, &format!("/v1/executions/{id}"), &[])?;
         if !view.decisions.is_empty() {
-            let rule = "nothing was done, because an answer over the API names its question:";
+            let rule = "nothing was done, because an answer over the API must name its question:";
             return Err(Exit::No(format!("{rule}\n{}", decisions(&view))));
         }
     }

@@ -146,6 +146,9 @@ pub struct SiteView {
     pub away_since: Option<Timestamp>,
     /// It serves DNS, as it last said.
     pub serving: bool,
+    /// `sites` gives it the mode `observe`, so it is not meant to serve DNS or to run workflows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_witness: bool,
     /// The cause of its advice to a BGP speaker; `None` if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<Cause>,

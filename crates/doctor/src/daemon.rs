@@ -37,17 +37,11 @@ pub fn problems(
     findings.collect()
 }
 
-/// A witness is configured to serve no DNS and to run no workflow.
+/// A witness is configured to run no workflow.
 fn is_normal_for_witness(problem: &Problem, config: &Config, status: &Status) -> bool {
     let mut witnesses = status.sites.iter().filter(|site| config.observers.contains(&site.name));
     match problem.kind {
         ProblemKind::Automation | ProblemKind::Trigger => witnesses.any(|site| site.here),
-        ProblemKind::Site => witnesses.any(|site| {
-            problem.about.name() == Some(&site.name)
-                && site.connected
-                && site.blind.is_none()
-                && site.differs.is_empty()
-        }),
         _ => false,
     }
 }

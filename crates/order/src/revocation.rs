@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use pointsman_base::{Timestamp, legible, mix, shortened, stable_hash};
-use pointsman_config::{Api, ApiCredential, ApiProof};
+use pointsman_config::{Api, ApiCredential, ApiProof, Oidc};
 use pointsman_workflow::Identity;
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,15 @@ impl AccessKey {
     }
 }
 
+/// The keys of each credential and each linked subject, as in [`AccessKey::of_credential`].
+fn holders(api: &Api) -> Vec<[AccessKey; 3]> {
+    let linked = api.oidc.iter().flat_map(|oidc| &oidc.persons).map(|(subject, person)| {
+        let credential = AccessKey::Credential(Identity::sso_credential(subject));
+        [credential.clone(), AccessKey::person(person), credential]
+    });
+    api.credentials.iter().map(|(name, it)| AccessKey::of_credential(name, it)).chain(linked).collect()
+}
+
 /// A revocation or a reinstatement, as it is stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AccessRecord {
@@ -130,11 +139,6 @@ impl AccessRecord {
     pub fn revokes(&self) -> bool {
         !self.bars.is_empty()
     }
-
-    /// Whether it revokes a name that the configuration of its site did not have.
-    pub fn has_unknown_target(&self) -> bool {
-        self.bars.len() == 1 && !self.target.name().starts_with("sso:")
-    }
 }
 
 impl fmt::Display for AccessRecord {
@@ -152,6 +156,40 @@ pub struct Revocations {
 }
 
 impl Revocations {
+    /// These records, by ID.
+    pub fn of<'a>(records: impl Iterator<Item = (&'a str, AccessRecord)>) -> Self {
+        let mut all = Self::default();
+        records.for_each(|(id, record)| all.insert(id, record));
+        all
+    }
+
+    /// Why a revocation that is in force may end less access than its operator expects.
+    pub fn caveats(&self, api: &Api, target: &Revocable) -> Vec<String> {
+        let key = target.key();
+        let holders = holders(api);
+        let mut caveats = Vec::new();
+        match (holders.iter().find(|keys| keys.contains(&key)), &key) {
+            (None, AccessKey::Credential(name)) if name.starts_with("sso:") => caveats.push(
+                "no person is linked to that subject: compare it with the event `audit.sign_in`".to_owned(),
+            ),
+            (None, _) => caveats
+                .push("this site's configuration does not have that name: check its spelling".to_owned()),
+            (Some([_, person @ AccessKey::Person(name), _]), _)
+                if holders.iter().any(|keys| keys.contains(person) && self.barring(keys).is_none()) =>
+            {
+                caveats.push(format!(
+                    "{name} keeps other credentials or single sign-on: `--person {name}` revokes all"
+                ))
+            }
+            _ => {}
+        }
+        let is_unlinked = |oidc: &Oidc| !oidc.persons.values().any(|person| AccessKey::person(person) == key);
+        if matches!(key, AccessKey::Person(_)) && api.oidc.as_ref().is_some_and(is_unlinked) {
+            caveats.push("the person is not linked, and may still use single sign-on: also revoke `--credential sso:SUBJECT`".to_owned());
+        }
+        caveats
+    }
+
     /// Adds a record, unless its ID is known.
     pub fn insert(&mut self, id: &str, record: AccessRecord) {
         if !self.has(id) {
@@ -215,15 +253,8 @@ impl Revocations {
             .into());
         }
         let key = target.key();
-        let configured = api.credentials.iter().map(|(name, it)| AccessKey::of_credential(name, it));
         let mut bars: BTreeSet<_> =
-            configured.filter(|keys| keys.contains(&key)).map(|[.., proof]| proof).collect();
-        let linked = api
-            .oidc
-            .iter()
-            .flat_map(|oidc| &oidc.persons)
-            .filter(|(_, person)| AccessKey::person(person) == key);
-        bars.extend(linked.map(|(subject, _)| AccessKey::Credential(Identity::sso_credential(subject))));
+            holders(api).into_iter().filter(|keys| keys.contains(&key)).map(|[.., proof]| proof).collect();
         bars.insert(key);
         Ok(AccessRecord { bars, ..AccessRecord::new(target, owner, reason, at) })
     }

@@ -129,6 +129,7 @@ async fn serve(state: Arc<Mutex<State>>, request: Request<Body>) -> Result<Respo
             {"kty": "future"},
             {"kty": "RSA", "n": BASE64.encode(&public.n), "e": BASE64.encode(&public.e)},
         ]}),
+        _ if state.claims["error"].is_string() => state.claims.clone(),
         _ if form.contains_key("refresh_token") || form.get("code_verifier").is_some_and(is_verified) => {
             json!({"access_token": "a", "token_type": "Bearer", "refresh_token": "r", "id_token": state.id_token()})
         }

@@ -45,6 +45,19 @@ fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
     assert_eq!(site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"], json!({"person": "Alice"}));
 }
 
+#[test]
+fn a_restore_names_the_revocations_that_it_loses() {
+    let mut site = Site::start("revoke-restore", &ROLES, "");
+    site.daemon.order(&["api", "revoke", "--person", "chief"]);
+    site.daemon.run(&["backup", &site.path("backup")]);
+    site.daemon.order(&["api", "revoke", "--person", "alice"]);
+    site.daemon.stop();
+    let output = site.daemon.run(&["restore", &site.path("backup")]).out;
+    assert!(output.contains("api revoke --person alice") && !output.contains("chief"), "{output}");
+    site.daemon.start();
+    assert_eq!(site.access(&site.bearer("chief")), 401);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store() {
     let Some(mut etcd) = Etcd::start(1) else { return };

@@ -117,7 +117,18 @@ async fn the_subject_identifies_a_person() {
     site.daemon.until_execution(State::Succeeded);
 
     let sessions = [user("1", "alice"), user("idp|2", "alice")];
-    site.daemon.order(&["api", "revoke", "--person", "alice"]);
+    for (kind, name, warns) in [
+        ("--credential", "alice", true),
+        ("--credential", "sso:alice", true),
+        ("--person", "bob", true),
+        ("--person", "alice", false),
+    ] {
+        assert_eq!(
+            site.daemon.order(&["api", "revoke", kind, name]).out.contains("warning:"),
+            warns,
+            "{kind} {name}"
+        );
+    }
     assert_eq!(sessions.each_ref().map(|it| site.access(it)), [401, 200]);
     site.daemon.order(&["api", "revoke", "--credential", "sso:idp|2"]);
     assert_eq!(site.access(&sessions[1]), 401);
@@ -130,9 +141,11 @@ async fn the_subject_identifies_a_person() {
 async fn a_removed_group_ends_a_session_and_a_silent_provider_does_not() {
     let mut site = Site::start("sign-in-provider", &ROLES, "");
     let Some(provider) = Provider::start(&site).await else { return };
-    let [removed, kept] = [(); 2].map(|()| provider.sign_in(&site, json!({})).cookie());
+    let [removed, blocked, kept] = [(); 3].map(|()| provider.sign_in(&site, json!({})).cookie());
     provider.state.lock().unwrap().claims = json!({"groups": []});
     until("the group to be gone", PATIENCE, || dial(&site, &removed) == 403);
+    provider.state.lock().unwrap().claims = json!({"error": "access_denied"});
+    until("the user to be blocked", PATIENCE, || dial(&site, &blocked) == 401);
     provider.state.lock().unwrap().hangs = true;
     until("a refresh to fail", PATIENCE * 2, || {
         assert_eq!(dial(&site, &kept), 200);

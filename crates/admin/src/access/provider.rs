@@ -36,7 +36,7 @@ pub(super) struct User {
     /// `None`: the ID token lacks the claim.
     pub(super) groups: Option<BTreeSet<String>>,
     /// `None`: the provider has issued no refresh token.
-    grant: Option<Bearer>,
+    refresh_token: Option<String>,
 }
 
 pub(super) enum Failure {
@@ -112,22 +112,48 @@ pub(super) async fn redeem(net: &Net, oidc: &Oidc, attempt: &Attempt, code: &str
 
 /// Asks whether a user is still signed in, and in which groups.
 pub(super) async fn refresh(net: &Net, oidc: &Oidc, user: User) -> Result<User, Failure> {
-    let Some(grant) = user.grant.clone() else { return Ok(user) };
+    let Some(token) = user.refresh_token.clone() else { return Ok(user) };
     let deadline = Clock.deadline(WAIT);
     let client = token_client(net, oidc, None, deadline).await?;
-    let grant = deadline
-        .bound(client.refresh_token(Box::new(grant), None))
+    let mut grant = deadline
+        .bound(request_refresh(&client, &token))
         .await
         .map_err(|_| unavailable("no answer in time"))??;
+    grant.refresh_token.get_or_insert(token);
     // OpenID Connect Core §12.2: the response need not have an ID token.
     if grant.id_token.is_none() {
-        return Ok(User { grant: Some(grant), ..user });
+        return Ok(User { refresh_token: grant.refresh_token, ..user });
     }
     let current = verify(&client, oidc, grant, None)?;
     if current.subject != user.subject {
         return Err(refused("its subject has changed"));
     }
     Ok(current)
+}
+
+/// The library's own request loses the errors that RFC 6749 does not list, and providers use those for a blocked user.
+async fn request_refresh(client: &Client, token: &str) -> Result<Bearer, Failure> {
+    let request = client
+        .http_client
+        .post(client.config().token_endpoint.clone())
+        .basic_auth(&client.client_id, client.client_secret.as_ref())
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(format!("grant_type=refresh_token&refresh_token={}", percent_encoded(token, b"")));
+    let response = request.send().await.map_err(unavailable)?;
+    let status = response.status();
+    let answer: Value = response.json().await.unwrap_or_default();
+    match answer["error"].as_str() {
+        Some(
+            error @ ("invalid_grant"
+            | "access_denied"
+            | "unauthorized"
+            | "interaction_required"
+            | "login_required"),
+        ) => Err(Failure::Refused(format!("the provider has refused to continue it ({error})"))),
+        Some(error) => Err(unavailable(format!("status {status}: {error}"))),
+        None => serde_json::from_value(answer)
+            .map_err(|_| unavailable(format!("status {status} without a token"))),
+    }
 }
 
 async fn discover(
@@ -230,7 +256,7 @@ fn verify(client: &Client, oidc: &Oidc, mut grant: Bearer, nonce: Option<&str>) 
             .map(|char| if char.is_ascii_alphanumeric() || "-.@".contains(char) { char } else { '_' })
             .collect(),
         groups: groups(claims, &oidc.groups_claim),
-        grant: Some(grant).filter(|grant| grant.refresh_token.is_some()),
+        refresh_token: grant.refresh_token,
     })
 }
 

@@ -263,19 +263,13 @@ impl Daemon {
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
-            OrderKind::Revoke(target) => {
-                let record = self.storage.revocations.revoke(
-                    &self.setup.config.api,
-                    &target,
-                    &order.owner,
-                    &reason,
-                    now.wall,
-                )?;
-                Ok(self.storage.change_access(&mut self.events, self.rng.u64(..), record, ticket, now))
-            }
-            OrderKind::Reinstate(target) => {
-                let record = self.storage.revocations.reinstate(&target, &order.owner, &reason, now.wall)?;
-                Ok(self.storage.change_access(&mut self.events, self.rng.u64(..), record, ticket, now))
+            OrderKind::Revoke(target) | OrderKind::Reinstate(target) => {
+                let (api, known) = (&self.setup.config.api, &self.storage.revocations);
+                let record = match order.what {
+                    OrderKind::Revoke(_) => known.revoke(api, &target, &order.owner, &reason, now.wall)?,
+                    _ => known.reinstate(&target, &order.owner, &reason, now.wall)?,
+                };
+                Ok(self.storage.change_access(api, &mut self.events, self.rng.u64(..), record, ticket, now))
             }
             OrderKind::StartEmpty => {
                 self.storage.start_empty(&mut self.arming, &mut self.events, order, now).map(done)

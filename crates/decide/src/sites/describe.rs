@@ -163,6 +163,7 @@ impl Sites {
                 connected: report.is_some() && (!here || self.alone().is_none()),
                 away_since: self.peers.away.get(name).copied().filter(|_| !here),
                 serving: report.is_some_and(|report| report.serving),
+                is_witness: config.observers.contains(name),
                 anycast: report.and_then(|report| report.anycast),
                 version: report.map(|report| report.version.clone()),
                 config: report.map(|report| report.config.clone()),

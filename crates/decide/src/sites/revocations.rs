@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
-use pointsman_config::Config;
+use pointsman_config::{Api, Config};
 use pointsman_order::{Accepted, AcceptedKind, AccessRecord, Revocations};
 use pointsman_stored::StateKey;
 use serde::Deserialize as _;
@@ -23,15 +23,10 @@ const OTHERS_WAIT: Duration = Duration::from_secs(1);
 const REPORTED_MAX: usize = 100;
 
 pub(crate) fn stored_revocations(state: &BTreeMap<String, Value>) -> Revocations {
-    let mut revocations = Revocations::default();
-    for (key, value) in state {
-        if let StateKey::Access(id) = StateKey::parse(key)
-            && let Ok(record) = AccessRecord::deserialize(value)
-        {
-            revocations.insert(id, record);
-        }
-    }
-    revocations
+    Revocations::of(state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
+        StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
+        _ => None,
+    }))
 }
 
 impl Storage {
@@ -43,6 +38,7 @@ impl Storage {
     /// Applies the record of an order that was given at this site.
     pub(crate) fn change_access(
         &mut self,
+        api: &Api,
         events: &mut Vec<Event>,
         id: u64,
         record: AccessRecord,
@@ -50,13 +46,15 @@ impl Storage {
         now: Now,
     ) -> Pending {
         let mut message = record.to_string();
-        if record.has_unknown_target() {
-            message.push_str(
-                "\nwarning: this site's configuration does not have that name, so check its spelling",
-            );
-            message.push_str("; an unlinked user of single sign-on is `--credential sso:SUBJECT`");
+        self.apply_access(events, &format!("{id:016x}"), record.clone(), now);
+        if record.revokes() {
+            message.extend(self.revocations.caveats(api, &record.target).iter().map(|it| {
+                format!(
+                    "
+warning: {it}"
+                )
+            }));
         }
-        self.apply_access(events, &format!("{id:016x}"), record, now);
         Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT)
     }
 
@@ -77,7 +75,10 @@ impl Storage {
     /// Applies the records of the store and of the other sites, and offers them those that they lack.
     pub(crate) fn merge_revocations(&mut self, events: &mut Vec<Event>, now: Now) {
         let Some(sites) = &self.sites else { return };
-        for (id, record) in sites.records_beyond(&self.revocations) {
+        let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
+        // The order matters only to readers of the log.
+        found.sort_by_key(|(_, record)| record.at);
+        for (id, record) in found {
             self.apply_access(events, &id, record, now);
         }
         let Some(sites) = &mut self.sites else { return };

@@ -87,8 +87,9 @@ impl Entries {
             }
             Remark::Access { record } => {
                 let topic = if record.revokes() { Topic::Revocation } else { Topic::Reinstatement };
-                self.ready
-                    .push(Entry::new(at, topic, record.to_string()).by(Some(record.owner), record.reason));
+                self.ready.push(
+                    Entry::new(record.at, topic, record.to_string()).by(Some(record.owner), record.reason),
+                );
             }
             Remark::Waiver { what, owner, reason } => {
                 self.ready.push(Entry::new(at, Topic::Waiver, what).by(Some(owner), reason))

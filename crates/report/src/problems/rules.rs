@@ -279,8 +279,9 @@ pub(crate) fn describe_site(site: &SiteView) -> &'static str {
         (false, _) => "has not reported",
         (true, _) if site.blind.is_some() => "is blind",
         (true, true) if site.anycast == Some(Cause::NoSharedState) => Cause::NoSharedState.describe(),
-        (true, false) => "does not serve DNS",
-        (true, true) if !site.differs.is_empty() => "differs from this site",
+        (true, false) if !site.is_witness => "does not serve DNS",
+        (true, _) if !site.differs.is_empty() => "differs from this site",
+        (true, false) => "only votes",
         (true, true) => "serves",
     }
 }
