@@ -208,7 +208,7 @@ fn control_characters_are_written_out_and_wide_ones_keep_the_columns() {
     let regions = [region("東京", "unreachable", why), region("us", "healthy", "fine")];
     let screen = text(&mut showing(&status(&regions, 0..0), &work(1, why)));
     assert_eq!(screen.matches(r"a\x1b[2J").count(), 3, "{screen}");
-    assert_shows(&screen, &[r"\x1b[32m\r\x07\x9b\u{202e} b", "1 needs you · 1 critical"]);
+    assert_shows(&screen, &[r"\x1b[32m\r\x07\x9b\u{202e} b", "1 critical, 1 warning; 1 needs an operator"]);
     let column = |part| screen.lines().rev().find_map(|line| Some(line.split_once(part)?.0.chars().count()));
     assert_eq!(column("unreachable"), column("healthy"), "{screen}");
     assert_eq!([fit::cut("東京都", 5), fit::pad("東京都", 4)], ["東京…", "東… "]);

@@ -147,7 +147,8 @@ fn pass_on(mut stream: &TcpStream, mut client: Client) -> Option<()> {
         while !head.ends_with("\r\n\r\n") {
             requests.read_line(&mut head).ok().filter(|length| *length > 0)?;
         }
-        client.0.get_mut().write_all(head.as_bytes()).ok()?;
+        // The client reads only text.
+        client.0.get_mut().write_all(head.replace("gzip", "identity").as_bytes()).ok()?;
         let answer = client.answer()?;
         stream.write_all((answer.head + &answer.body).as_bytes()).ok()?;
     }

@@ -7,8 +7,13 @@ mod data;
 mod files;
 pub mod report;
 
+use std::io::Write as _;
+use std::sync::{Arc, LazyLock};
+
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use pointsman_base::base64;
 use pointsman_report::Report;
 use ring::digest::{SHA256, digest};
@@ -27,10 +32,29 @@ const HTML: &str = "text/html; charset=utf-8";
 pub(super) fn routes() -> impl Iterator<Item = Route> {
     let files = files::FILES.iter().map(|&(path, text)| {
         let kind = if path.ends_with(".css") { "text/css" } else { "text/javascript" };
-        let file = move || async move { answer(&format!("{kind}; charset=utf-8"), POLICY, text) };
+        let packed = Arc::new(LazyLock::new(move || gzip(text)));
+        let file = move |headers: HeaderMap| async move {
+            let kind = format!("{kind}; charset=utf-8");
+            let vary = [(header::VARY, "accept-encoding")];
+            match accepts_gzip(&headers) {
+                true => answer(&kind, POLICY, (vary, [(header::CONTENT_ENCODING, "gzip")], packed.to_vec())),
+                false => answer(&kind, POLICY, (vary, text)),
+            }
+        };
         get(path, Permission::Public, file, "A file of the status page").returns(Content::Text(kind))
     });
     files.chain(data::routes())
+}
+
+/// A phone loads all files for each link that it opens.
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()).expect("a vector takes every write")
+}
+
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    accepted.split(',').any(|coding| coding.trim() == "gzip")
 }
 
 /// Whether the client is a browser, which asks for HTML before anything else.
