@@ -1,6 +1,7 @@
 //! Three sites under continuous flips, reloads, orders and updates must level off.
 #![allow(clippy::print_stdout, reason = "the figures are the result")]
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::trio::{NAMES, Trio, ZONE};
@@ -27,14 +28,15 @@ fn measure(site: &Daemon) -> [u64; 3] {
 }
 
 /// Returns whether everything was accepted.
-fn play(trio: &Trio, round: usize) -> bool {
+fn play(trio: &Trio, dns: [SocketAddr; 3], round: usize) -> bool {
     let site = &trio.sites[round % 3];
     trio.eu.set_healthy(round % 10 < 6);
     let shares = format!("us={}", 1 + round % 100);
     let is_dialled =
         site.cli(&["dial", "www", "eu=50", &shares, "--reason", &"r".repeat(REASON_BYTES)]).succeeded();
     let update = format!("update add n{}.{ZONE} 60 A 192.0.2.9\nupdate delete n{round}.{ZONE}", round + 10);
-    let is_updated = nsupdate(site.dns(), ZONE, true, &update).is_some_and(|output| output.trim().is_empty());
+    let is_updated =
+        nsupdate(dns[round % 3], ZONE, true, &update).is_some_and(|output| output.trim().is_empty());
     trio.edit(round % 3, &format!("spare-{}.", round / 3), &format!("spare-{}.", round / 3 + 1));
     if round.is_multiple_of(50) {
         trio.etcd.ctl(0, &["compact", &trio.etcd.revision(0).to_string()]);
@@ -49,12 +51,14 @@ async fn memory_descriptors_and_stores_level_off() {
     trio.edit_all("lease: 2s", "lease: 10s");
     trio.edit_all("names: [www.", &format!("names: [spare-0.{ZONE}, www."));
     trio.start_all();
+    // This reads the logs, which become large.
+    let dns = trio.sites.each_ref().map(Daemon::dns);
     let began = now();
     let mut rounds: Vec<bool> = Vec::new();
     println!("memory (MB), descriptors and store (MB) of {NAMES:?}; keys in etcd");
     let samples = Vec::from_iter((1..=PARTS).map(|part| {
         while now() - began < Duration::from_secs(3600) / PARTS * part {
-            rounds.push(play(&trio, rounds.len()));
+            rounds.push(play(&trio, dns, rounds.len()));
             std::thread::sleep(Duration::from_millis(400));
         }
         let keys = trio.etcdctl(&["get", "", "--prefix", "--keys-only"]).split_whitespace().count();
