@@ -17,6 +17,7 @@ use pointsman_log::{info, warn};
 use pointsman_workflow::Identity;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use crate::access::{Caller, Connection};
 use crate::inbound::body;
@@ -39,6 +40,18 @@ pub(crate) struct Change {
     action: String,
     what: String,
     reason: String,
+}
+
+/// The client of an audited request. Its handler outlives the connection, so a handler that a disconnect must cancel
+/// has to wait for that itself.
+#[derive(Clone)]
+pub(crate) struct Client(watch::Receiver<()>);
+
+impl Client {
+    pub(crate) async fn disconnected(mut self) {
+        // Nothing is ever sent, so this ends when the sender is dropped.
+        let _ = self.0.changed().await;
+    }
 }
 
 impl Change {
@@ -158,7 +171,10 @@ pub(crate) async fn record(
     request: Request,
     next: Next,
 ) -> axum::response::Result<Response> {
-    let (head, content) = request.into_parts();
+    let (mut head, content) = request.into_parts();
+    // The server drops this future, and with it the sender, when the client disconnects.
+    let (_connected, client) = watch::channel(());
+    head.extensions.insert(Client(client));
     let content = body(Request::new(content), BODY_BYTES_MAX).await?;
     let (change, fields) = match head.uri.path().trim_start_matches("/v1/") {
         "orders" => {

@@ -13,6 +13,7 @@ use pointsman_decide::{self as decide, Reach};
 use serde::Deserialize;
 
 use super::access::Caller;
+use super::audit::Client;
 use super::history::until_journaled;
 use super::order::OrderAnswer;
 use super::problem::{Problem, problem, within};
@@ -84,8 +85,18 @@ pub(super) async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<imp
     within(handle.upgrade_obstacle()).await.map(Json)
 }
 
-pub(super) async fn upgrade(State(reloader): State<Arc<Reloader>>, Query(asked): Query<Upgrade>) -> Response {
-    match reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)).await {
+pub(super) async fn upgrade(
+    State(reloader): State<Arc<Reloader>>,
+    Extension(client): Extension<Client>,
+    Query(asked): Query<Upgrade>,
+) -> Response {
+    let outcome = tokio::select! {
+        outcome = reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)) => outcome,
+        () = client.disconnected() => {
+            Ok(Err("the client has disconnected, which cancels an upgrade that is still waiting".to_owned()))
+        }
+    };
+    match outcome {
         Ok(Ok(message)) => Json(OrderAnswer { message, kind: None, repeated: false }).into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
