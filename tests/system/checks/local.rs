@@ -179,7 +179,7 @@ async fn exit_codes_are_verdicts() {
     unknown(see(plain("exit 75")).await, "exited with 75");
     unknown(see(plain("kill -KILL $$")).await, "killed by signal 9");
     let forging = r"printf '\033[31mred\007\nlevel=info fine\n'; kill -KILL $$";
-    unknown(see(plain(forging)).await, r"stdout: \x1b[31mred\x07\nlevel=info fine");
+    unknown(see(plain(forging)).await, r"stdout: \x1b[31mred\x07\n  | level=info fine");
 
     let nagios = |script: &str| exec(script, ExitCodes::Nagios);
     passes(see(nagios("echo 'LOAD OK | load=1;5;10'")).await, ": LOAD OK");
