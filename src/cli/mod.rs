@@ -126,5 +126,6 @@ pub fn run() -> ExitCode {
     };
     let code = done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS);
     progress::end();
+    sys::flush_log();
     code
 }

@@ -56,6 +56,7 @@ mod keys;
 mod kubernetes;
 mod latency;
 mod load;
+mod logging;
 mod octodns;
 mod operations;
 mod orders;

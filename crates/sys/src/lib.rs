@@ -60,7 +60,7 @@ pub use load::{
     load_zone, make_keys,
 };
 pub use locate::{config_at_start, control_socket};
-pub use log::{Format, start as start_logging};
+pub use log::{Format, flush as flush_log, start as start_logging};
 pub use open_files::OpenFiles;
 pub use passed::PassedSockets;
 pub use reload::{Review, load_to_reload, load_to_roll_back, reload_world};

@@ -3,11 +3,26 @@
 //! Every line is an event with fields. Under systemd journald stores the fields, a terminal gets text, and
 //! anything else gets one JSON object per line.
 
+mod journald;
+mod outlet;
+mod stderr;
+
 use std::io::IsTerminal;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt};
+
+use self::journald::{Journal, Socket};
+use self::outlet::Outlet;
+use self::stderr::{Lines, Stderr};
+
+/// How long a process that ends waits for a reader of its log that is behind.
+const FLUSH_WAIT: Duration = Duration::from_secs(2);
+
+static OUTLET: OnceLock<Arc<Outlet>> = OnceLock::new();
 
 /// Filter used unless `POINTSMAN_LOG` is set. Of libraries only errors are logged: they warn about what
 /// clients send, once per connection, so a client that keeps resetting HTTP/2 streams could fill the disk. What
@@ -42,24 +57,34 @@ pub fn start(format: Format) -> Result<(), String> {
         Format::Auto => Format::Json,
         chosen => chosen,
     };
+    let outlet = match format {
+        Format::Journald => Outlet::new(
+            Socket::open().map_err(|why| format!("cannot reach journald: {why}; try --log json"))?,
+        ),
+        _ => Outlet::new(Stderr::new()),
+    };
+    let outlet = OUTLET.get_or_init(|| outlet);
+    let lines = || Lines(Arc::clone(outlet));
     let layer = match format {
-        Format::Journald => {
-            let journald = tracing_journald::layer()
-                .map_err(|why| format!("cannot reach journald: {why}; try --log json"))?
-                .with_field_prefix(Some("POINTSMAN".to_owned()));
-            journald.with_filter(filter()).boxed()
-        }
+        Format::Journald => Journal::new(Arc::clone(outlet)).with_filter(filter()).boxed(),
         Format::Text => {
             let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-            let text = fmt::layer().with_writer(std::io::stderr).with_ansi(colour).with_target(false);
+            let text = fmt::layer().with_writer(lines).with_ansi(colour).with_target(false);
             text.with_filter(filter()).boxed()
         }
         _ => {
-            let json = fmt::layer().json().flatten_event(true).with_writer(std::io::stderr);
+            let json = fmt::layer().json().flatten_event(true).with_writer(lines);
             json.with_filter(filter()).boxed()
         }
     };
     tracing_subscriber::registry().with(layer).try_init().map_err(|why| format!("logging: {why}"))
+}
+
+/// Gives a reader of the log that is behind a moment to catch up. Call it before the process ends.
+pub fn flush() {
+    if let Some(outlet) = OUTLET.get() {
+        outlet.flush(FLUSH_WAIT);
+    }
 }
 
 #[cfg(test)]
