@@ -1,4 +1,4 @@
-//! Signs zones outside the control loop, on all processors, and again before their signatures expire.
+//! Signs zones outside the control loop, and again before their signatures expire.
 //!
 //! ```text
 //! start, reload:  sign ─► table                             (nothing is served before)
@@ -20,8 +20,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::telemetry;
 
-/// Niceness (nice(1)) of the signing threads, so that answering queries has precedence.
-const NICE: i32 = 10;
 /// Time until the next attempt after signing has panicked.
 const RETRY: Duration = Duration::from_secs(60);
 /// A clock set back by no more than this is being adjusted by NTP. Signatures are valid from well before they
@@ -55,6 +53,22 @@ pub(super) fn sign_image(
     keys: &[Arc<ZoneKeys>],
     earlier: Option<&Signed>,
 ) -> Option<Arc<Signed>> {
+    sign_with_threads(processors(), setup, image, keys, earlier)
+}
+
+fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The threads have the normal priority. With a lower one they starve on a busy machine, and reloads, rollovers and new
+/// Kubernetes objects wait for them.
+fn sign_with_threads(
+    threads: usize,
+    setup: &Setup,
+    image: &Image,
+    keys: &[Arc<ZoneKeys>],
+    earlier: Option<&Signed>,
+) -> Option<Arc<Signed>> {
     let began = Clock.mono();
     let mut signing = Signing::new(image, &setup.config.services, keys, Clock.now().wall)?;
     if let Some(earlier) = earlier {
@@ -66,15 +80,10 @@ pub(super) fn sign_image(
     let file = setup.config.store.kept_signatures();
     let kept = Arc::new(SignatureCache::read(&std::fs::read(&file).unwrap_or_default()));
     let signing = signing.with_cache(Arc::clone(&kept));
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let parts = std::thread::scope(|scope| {
         let work = |nth| {
             let signing = &signing;
-            scope.spawn(move || {
-                // On Linux each thread has its own niceness. If this fails, signing only takes more from answering.
-                let _ = rustix::process::nice(NICE);
-                signing.part(nth, threads)
-            })
+            scope.spawn(move || signing.part(nth, threads))
         };
         let threads: Vec<_> = (0..threads).map(work).collect();
         let parts = threads.into_iter().map(|thread| thread.join());
@@ -175,8 +184,11 @@ impl Signatures {
     fn begin(&mut self, setup: Arc<Setup>, image: Arc<Image>) {
         let keys = self.keys.clone();
         self.outdated = false;
-        self.work =
-            Some(spawn_blocking(move || (Arc::clone(&setup.image), sign_image(&setup, &image, &keys, None))));
+        // The other processors are left to queries.
+        let threads = processors().div_ceil(2);
+        self.work = Some(spawn_blocking(move || {
+            (Arc::clone(&setup.image), sign_with_threads(threads, &setup, &image, &keys, None))
+        }));
     }
 
     /// Waits for new signatures that belong to this setup; forever if none are being made. Cancel-safe.
