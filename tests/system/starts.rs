@@ -117,6 +117,8 @@ fn another_program_starts_a_workflow_with_its_token() {
         assert!(found == status && output.contains(why), "{body}: {found} {output}");
     }
     assert!(site.daemon.executions().is_empty(), "nothing has started");
+    assert_eq!(site.daemon.events("api.denied").len(), 2);
+    assert_eq!(site.daemon.events("audit.refused").len(), 5);
 
     let (status, output) = ask(&site, "move", "hunter2", body);
     assert!(status == "200" && output.contains("move-"), "{status} {output}");

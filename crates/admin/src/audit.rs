@@ -55,7 +55,7 @@ impl Client {
 }
 
 impl Change {
-    fn new(action: &str, what: &Value, reason: &str) -> Self {
+    pub(crate) fn new(action: &str, what: &Value, reason: &str) -> Self {
         Self {
             action: legible(action).into(),
             what: legible(&what.to_string()).into(),

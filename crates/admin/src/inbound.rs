@@ -31,7 +31,7 @@ const SECRET_WAIT: Duration = Duration::from_secs(2);
 
 /// Why a request from another program is refused.
 pub(super) struct Refused {
-    status: StatusCode,
+    pub status: StatusCode,
     /// The reason as a metric label.
     pub label: &'static str,
     pub message: String,

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use metrics::counter;
 use pointsman_control::DaemonStopped;
 use pointsman_decide::{EvenIf, Order, OrderKind};
 use serde::Deserialize;
+use serde_json::json;
 
-use super::access::Connection;
+use super::access::{Connection, Denied};
 use super::audit::{Actor, Change};
 use super::inbound::{Refused, authorize, body};
 use super::order::carry_out;
@@ -19,6 +20,8 @@ use super::shared::Shared;
 
 /// Largest request, in bytes.
 const BYTES_MAX: usize = 16 * 1024;
+/// Who the journal and the log name.
+const OWNER: &str = "webhook";
 
 /// What to start, and why.
 #[derive(Deserialize)]
@@ -37,18 +40,21 @@ pub(super) async fn run(
     request: Request<Body>,
 ) -> Response {
     let client = request.extensions().get::<Connection>().map(|connection| connection.address);
-    match read(&shared, &workflow, request).await {
+    let actor = Actor::new(&shared.handle, OWNER, client);
+    let refused = match read(&shared, &workflow, request).await {
         Ok(order) => {
-            let change = Change::of_order(&serde_json::json!(order));
-            Actor::new(&shared.handle, &order.owner, client)
-                .record(change, async move { carry_out(&shared.handle, order).await })
-                .await
+            let change = Change::of_order(&json!(order));
+            return actor.record(change, async move { carry_out(&shared.handle, order).await }).await;
         }
-        Err(refused) => {
-            counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.label).increment(1);
-            refused.into_response()
-        }
+        Err(refused) => refused,
+    };
+    counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.label).increment(1);
+    if refused.status == StatusCode::UNAUTHORIZED {
+        // Anybody can send this, so the gate logs it, at a limited rate.
+        return (Extension(Denied::wrong_token(&refused.message)), refused).into_response();
     }
+    let change = Change::new("run", &json!({"run": {"workflow": workflow}}), "");
+    actor.record(change, async move { refused.into_response() }).await
 }
 
 async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Order, Refused> {
@@ -72,5 +78,5 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
     setup.admit(name, &parameters).map_err(|why| Refused::new(StatusCode::CONFLICT, "rubbish", why))?;
     let (workflow, even_if) = (name.to_owned(), EvenIf::default());
     let what = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
-    Ok(Order { owner: "webhook".to_owned(), reason, what })
+    Ok(Order { owner: OWNER.to_owned(), reason, what })
 }

@@ -226,6 +226,17 @@ impl Revocations {
             .find(|record| keys.iter().any(|key| record.bars.contains(key)))
     }
 
+    /// A revocation in force for the owner of an order or an approval. The control socket is never affected.
+    pub fn barring_owner(&self, owner: &str) -> Option<&AccessRecord> {
+        match Identity::parse(owner) {
+            Identity::Person { name, credential } | Identity::Program { name, credential } => {
+                self.barring(&[AccessKey::person(&name), AccessKey::Credential(credential)])
+            }
+            Identity::Unlinked { credential, .. } => self.barring(&[AccessKey::Credential(credential)]),
+            Identity::Local { .. } | Identity::Named(_) => None,
+        }
+    }
+
     /// How often such a caller has been revoked. A reinstatement does not lower it.
     pub fn times_barred(&self, keys: &[AccessKey]) -> usize {
         self.records.values().filter(|record| keys.iter().any(|key| record.bars.contains(key))).count()

@@ -1,13 +1,15 @@
 //! Revoking credentials and persons.
 
+use pointsman_workflow::State;
 use serde_json::{Value, json};
 
-use super::site::{PATIENCE, Site, issue};
+use super::site::{PATIENCE, SHOP, Site, issue};
 use crate::common::etcd::Etcd;
 use crate::common::until;
 use crate::sites::link::{Link, LinkState};
 
-const ROLES: [(&str, &str); 2] = [("alice", "{allow: [read]}"), ("chief", "{allow: [read, revoke]}")];
+const ROLES: [(&str, &str); 3] =
+    [("alice", "{allow: [read, approve]}"), ("bob", "{allow: [dial]}"), ("chief", "{allow: [read, revoke]}")];
 
 #[test]
 fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
@@ -43,6 +45,24 @@ fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
     }
     site.daemon.order(&["dial", "shop", "us=1", "--owner", "alice"]);
     assert_eq!(site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"], json!({"person": "Alice"}));
+}
+
+#[test]
+fn the_reply_names_an_open_approval_of_the_revoked_person() {
+    let site = Site::start("revoke-approver", &ROLES, "");
+    site.daemon.order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
+    let mut execution = site.daemon.until_execution(State::Paused);
+    let (id, question) = (execution.id.0, execution.decisions.remove(0).question.unwrap().0);
+    assert!(
+        site.remote(
+            &site.api,
+            "alice",
+            &["workflow", "approve", "--question", &question, "--reason", "test"]
+        )
+        .succeeded()
+    );
+    assert!(!site.daemon.order(&["api", "revoke", "--person", "chief"]).out.contains(&id));
+    assert!(site.daemon.order(&["api", "revoke", "--person", "alice"]).out.contains(&id));
 }
 
 #[test]
@@ -96,6 +116,13 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     }
 
     links[1].set(LinkState::Cut);
+    until("s0 to lead alone", PATIENCE, || {
+        sites[0].daemon.status().sites.iter().any(|it| it.name == "s0" && it.leads)
+            && sites[1].daemon.request("GET", "/v1/alone", "").is_some_and(|(status, _)| status == 200)
+    });
+    let dial = json!({"dial": {"service": "shop", "shares": {"us": 1}}});
+    sites[0].daemon.order(&["api", "revoke", "--person", "bob"]);
+    assert_eq!(sites[1].order("bob", &dial).json()["kind"], "local");
     let reply = order(&sites[1], "revoke");
     assert!(
         reply["kind"] == "local" && reply["said"].as_str().unwrap().contains("not applied at s0"),
@@ -107,14 +134,17 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     links[1].set(LinkState::Open);
     // The reinstatement is later, but its operator did not know the isolated site's revocation.
     until_both(false);
+    until("the dial of the revoked person to be dropped", PATIENCE, || {
+        sites.iter().all(|site| site.daemon.addresses(SHOP) == ["192.0.2.1"])
+    });
 
     let stored =
         |etcd: &Etcd| etcd.ctl(0, &["get", "", "--prefix", "--keys-only"]).1.matches("state/access/").count();
-    until("the store to have all records", PATIENCE, || stored(&etcd) == 7);
+    until("the store to have all records", PATIENCE, || stored(&etcd) == 8);
     etcd.replace_data(Some(&snapshot));
     until("the records to return", PATIENCE * 2, || {
         assert!(!sites.iter().any(is_admitted));
-        stored(&etcd) == 7
+        stored(&etcd) == 8
     });
 
     sites.iter_mut().for_each(|site| site.daemon.stop());

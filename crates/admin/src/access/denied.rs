@@ -22,6 +22,11 @@ impl Denied {
         Self { holder: Some(holder.into()), ..self }
     }
 
+    /// For a route that checks a token of its own.
+    pub(crate) fn wrong_token(detail: &str) -> Self {
+        Reason::WrongCredential.because(detail)
+    }
+
     /// Puts an explanation before the message.
     pub(crate) fn after(self, explanation: &str) -> Self {
         Self { detail: format!("{explanation}: {}", self.detail), ..self }

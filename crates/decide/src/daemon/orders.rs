@@ -109,6 +109,10 @@ impl Daemon {
 
     /// Carries out an order at this site, wherever it was given.
     fn carry_out_here(&mut self, order: Order, now: Now) -> Result<Pending, Refused> {
+        // The site that has admitted the owner may not have known the revocation.
+        if let Some(revocation) = self.storage.revocations.barring_owner(&order.owner) {
+            return Err(revocation.to_string().into());
+        }
         let reason = self.situation().vet(&order, now)?;
         let ticket = self.storage.ticket(&order.what);
         let done = |message: String| Pending::Write(Accepted::stored(message), ticket);
@@ -269,7 +273,12 @@ impl Daemon {
                     OrderKind::Revoke(_) => known.revoke(api, &target, &order.owner, &reason, now.wall)?,
                     _ => known.reinstate(&target, &order.owner, &reason, now.wall)?,
                 };
-                Ok(self.storage.change_access(api, &mut self.events, self.rng.u64(..), record, ticket, now))
+                let id = self.rng.u64(..);
+                let mut pending = self.storage.change_access(api, &mut self.events, id, record, ticket, now);
+                if let Pending::Sites(accepted, ..) = &mut pending {
+                    accepted.message += &self.situation().warn_of_revoked_approvals(now);
+                }
+                Ok(pending)
             }
             OrderKind::StartEmpty => {
                 self.storage.start_empty(&mut self.arming, &mut self.events, order, now).map(done)

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::content::read;
 use super::{Sites, Ticket};
 use crate::reply::Pending;
-use crate::{Event, Remark, SitesEvent, Storage};
+use crate::{Event, Remark, SitesEvent, Situation, Storage};
 
 /// How long the reply waits for connected sites.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
@@ -48,12 +48,8 @@ impl Storage {
         let mut message = record.to_string();
         self.apply_access(events, &format!("{id:016x}"), record.clone(), now);
         if record.revokes() {
-            message.extend(self.revocations.caveats(api, &record.target).iter().map(|it| {
-                format!(
-                    "
-warning: {it}"
-                )
-            }));
+            let caveats = self.revocations.caveats(api, &record.target);
+            message.extend(caveats.iter().map(|it| format!("\nwarning: {it}")));
         }
         Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT)
     }
@@ -134,6 +130,24 @@ warning: {it}"
             kind,
             ..Accepted::stored(format!("{accepted}\nin force at {}{missing}", applied.join(", ")))
         })
+    }
+}
+
+impl Situation<'_> {
+    /// One line for each approval by a revoked person that a second person could still complete.
+    pub(crate) fn warn_of_revoked_approvals(&self, now: Now) -> String {
+        let mut warnings = String::new();
+        for execution in self.engine.executions(now) {
+            let waiting = execution.stages.iter().filter(|stage| stage.ended.is_none());
+            let approvers = waiting.flat_map(|stage| &stage.approved_by);
+            for approver in approvers.filter(|it| self.storage.revocations.barring_owner(it).is_some()) {
+                let id = &execution.id;
+                warnings += &format!(
+                    "\nwarning: the approval of {id} by {approver} still counts; `pointsman workflow decline {id}` discards it"
+                );
+            }
+        }
+        warnings
     }
 }
 
