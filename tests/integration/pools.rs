@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use pointsman_base::{Index as _, Mono, Now, RegionId, ServiceId, SourceText, Timestamp};
 use pointsman_config::Environment;
-use pointsman_decide::{Daemon, Restored, Setup};
+use pointsman_decide::{Daemon, Order, RefusedKind, Restored, Setup};
 use pointsman_health::{Finding, Sample};
-use pointsman_region::PoolAddresses;
+use pointsman_region::{DrainTarget, PoolAddresses};
 use pointsman_sign::{Algorithm, Flags, SignatureTimes, SigningKey, ZoneKeys};
 use pointsman_table::{Image, Signing};
 use pointsman_wire::{Name, RecordType};
 use ring::rand::SystemRandom;
+use serde_json::{Value, json};
 
 use crate::zoo;
 
@@ -73,6 +74,16 @@ fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> Stri
     }
     daemon.conclude(NOW);
     format!("{:?}", answered(daemon, ServiceId(0)))
+}
+
+fn order(daemon: &mut Daemon, what: Value) -> Result<(), RefusedKind> {
+    let order: Order =
+        serde_json::from_value(json!({"owner": "ada", "reason": "test", "what": what})).unwrap();
+    daemon.order(order, NOW).map(drop).map_err(|refused| refused.kind)
+}
+
+fn drain(target: DrainTarget) -> Value {
+    json!({"drain_part": {"target": target, "expires": NOW.after(Duration::from_secs(60)).wall}})
 }
 
 #[test]
@@ -147,6 +158,38 @@ fn a_reload_answers_no_failed_or_untested_address() {
         assert_eq!(find(&mut daemon, "eu/", Finding::Pass), "{10.0.0.3}");
     }
     assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Pass), "{10.0.0.1, 10.0.0.3}");
+}
+
+#[test]
+fn an_address_that_has_never_passed_does_not_keep_clients_in_its_region() {
+    let config = text(&format!("addresses: [10.0.0.1], {CHECK}"), 1);
+    let mut daemon = start(&config);
+    daemon.reconfigure(setup(&config.replace("[10.0.0.1", "[10.0.0.1, 10.0.0.2")), String::new());
+    assert_eq!(find(&mut daemon, "10.0.0.2", Finding::Unknown), "{10.0.0.1}");
+    assert_eq!(
+        order(&mut daemon, drain(DrainTarget::of_address([10, 0, 0, 1].into()))),
+        Err(RefusedKind::Guard)
+    );
+    assert_eq!(find(&mut daemon, "10.0.0.1", Finding::Fail), "{10.9.9.9}");
+}
+
+#[test]
+fn no_order_or_reload_moves_a_switched_service_into_a_dead_pool_or_a_drain() {
+    let by_health = text(&format!("addresses: [10.0.0.1], {CHECK}"), 1).replace("mode: answer", "mode: act");
+    let switched = by_health.replace("policy:", "switched_by: workflow, policy:");
+    let drain_eu = || drain(DrainTarget::of_place("s0", "eu"));
+    let mut daemon = start(&by_health);
+    assert_eq!(daemon.stranded(&setup(&switched)), None);
+    assert_eq!(order(&mut daemon, drain_eu()), Ok(()));
+    assert!(daemon.stranded(&setup(&switched)).unwrap().contains("--service s0"));
+
+    let mut daemon = start(&switched.replace("[eu, us]", "[us, eu]"));
+    assert!(order(&mut daemon, drain_eu()).is_err());
+    let dial = || json!({"dial": {"service": "s0", "shares": {"eu": 100}}});
+    find(&mut daemon, "10.0.0.1", Finding::Fail);
+    assert_eq!(order(&mut daemon, dial()), Err(RefusedKind::Guard));
+    find(&mut daemon, "10.0.0.1", Finding::Pass);
+    assert_eq!(order(&mut daemon, dial()), Ok(()));
 }
 
 #[test]

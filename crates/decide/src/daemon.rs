@@ -345,6 +345,7 @@ impl Daemon {
     /// first region of a policy, whose database may no longer be the writer.
     pub fn stranded(&self, new: &Setup) -> Option<String> {
         displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
+            .or_else(|| self.traffic.against_voiding_drains(&self.setup.config, &new.config))
             .or_else(|| self.situation().conditions(&self.homes).homeless(new))
     }
 

@@ -205,7 +205,19 @@ impl Situation<'_> {
     pub(super) fn against_gain(&self, service: ServiceId, region: RegionId, now: Now) -> Vec<Objection> {
         let standbys =
             self.clusters_of(service).into_iter().filter_map(|cluster| self.standby(cluster, region));
-        self.unfit(region, Some(service), &BTreeSet::new(), now).into_iter().chain(standbys).collect()
+        let unfit = self.unfit(region, Some(service), &BTreeSet::new(), now);
+        unfit.or_else(|| self.short_pool(service, region)).into_iter().chain(standbys).collect()
+    }
+
+    /// Plans are not judged by pools: the servers of a standby region may fail until the plan has promoted or scaled it.
+    fn short_pool(&self, service: ServiceId, region: RegionId) -> Option<Objection> {
+        let config = &self.setup.config;
+        let pool = config.services[service].pools.get(&region)?.id;
+        self.traffic.pool(pool)?.is_short().then(|| {
+            let (pool, region) = (config.pools.name(pool), config.regions.name(region));
+            let why = format!("the pool {pool} in {region} has fewer usable addresses than `at_least`");
+            Objection::new(Obstacle::Guard(Guard::Unfit), why)
+        })
     }
 
     /// Whether [`Self::against_gain`] rests on results of this process.

@@ -139,15 +139,19 @@ impl PoolVerdict {
             let undrained = family.without(pool, &is_drained);
             let healthy = passing(undrained);
             let tested = healthy.without(pool, |it| health.untested.contains(it));
+            // An untested address may never be measurable, and must not keep clients in a pool whose other addresses
+            // are gone. So it counts neither for nor against the minimum.
+            let counted = family.without(pool, |it| health.untested.contains(it)).or(family);
+            let is_enough = |set: MemberSet| MemberSet(set.0 & counted.0).suffices(pool, counted);
             let last_resort = undrained.or(passing(family)).or(family);
             let working = if suffices(tested) { tested } else { healthy.or(last_resort) };
             verdict.working.0 |= working.0;
-            verdict.spread.0 |= if suffices(healthy) { working.0 } else { last_resort.0 };
-            verdict.is_short |= !suffices(healthy);
-            verdict.has_failed |= !suffices(passing(family));
+            verdict.spread.0 |= if is_enough(healthy) { working.0 } else { last_resort.0 };
+            verdict.is_short |= !is_enough(healthy);
+            verdict.has_failed |= !is_enough(passing(family));
             verdict.is_drained |= undrained.is_empty();
-            verdict.is_unsure |= !suffices(healthy.without(pool, |it| health.unknown.contains(it)));
-            is_surely_short |= !suffices(
+            verdict.is_unsure |= !is_enough(healthy.without(pool, |it| health.unknown.contains(it)));
+            is_surely_short |= !is_enough(
                 undrained.without(pool, |it| health.failed.contains(it) && !health.unknown.contains(it)),
             );
         }

@@ -104,7 +104,9 @@ impl<'a> Builder<'a> {
         let (mut addresses, mut usable) = (Vec::new(), 0);
         for member @ &PoolMember { address, weight, .. } in &pool.members {
             let state = self.state(pool, member);
-            usable += usize::from(matches!(state, AddressState::Healthy | AddressState::Unknown));
+            let is_tested = !self.daemon.senses().pools[pool.id].untested.contains(&address);
+            usable +=
+                usize::from(is_tested && matches!(state, AddressState::Healthy | AddressState::Unknown));
             if is_listed(state) {
                 addresses.push(AddressView {
                     address,

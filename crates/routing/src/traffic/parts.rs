@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pointsman_base::{Now, PoolId, RegionId, ServiceId, listed};
-use pointsman_config::Config;
+use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::{Audience, DrainTarget, Override, PoolVerdict};
 
 use super::Traffic;
@@ -45,6 +45,22 @@ impl Traffic {
                 it.expires.is_over(now(target)).then(|| (target.clone(), it.reason.clone()))
             })
             .collect()
+    }
+
+    /// Why a new configuration would end a drain of one service, and so send clients into that region.
+    pub fn against_voiding_drains(&self, old: &Config, new: &Config) -> Option<String> {
+        let is = |config: &Config, service, by| {
+            config.services.get(service).is_some_and(|it| it.switched_by == by)
+        };
+        let (service, region) = self
+            .drains
+            .keys()
+            .filter_map(DrainTarget::place)
+            .find(|(it, _)| is(old, *it, SwitchedBy::Health) && is(new, *it, SwitchedBy::Workflow))?;
+        Some(format!(
+            "{region} is drained for {service}, and `switched_by: workflow` would end that drain: first run \
+             `pointsman region release {region} --service {service}`"
+        ))
     }
 
     /// The verdict on a pool; `None` before the first step.
