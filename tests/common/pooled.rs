@@ -32,6 +32,10 @@ pub struct Followed {
 
 impl Followed {
     pub fn start(setup: Setup) -> Option<Self> {
+        Self::with_ttl_max(setup, "60s")
+    }
+
+    pub fn with_ttl_max(setup: Setup, ttl_max: &str) -> Option<Self> {
         let net = Net::start(1)?;
         net.host(0).enter();
         let fra = Postgres::primary_on("fra", &Host::loopback(2))?;
@@ -46,7 +50,8 @@ impl Followed {
             "listen: {{dns: ['127.0.0.1:53'], control: control.sock}}
 agents: {{bouncer: {{url: 'http://{AGENT}', token: {{file: password}}, pgbouncer_for: db}}}}
 services:
-  shop: {{names: [{SHOP}], policy: {{failover: [fra, ams]}}, switched_by: workflow, answers: {{fra: 127.0.0.2, ams: 127.0.0.3}}}}
+  shop: {{names: [{SHOP}], policy: {{failover: [fra, ams]}}, switched_by: workflow, ttl: {{max: {ttl_max}}},
+    answers: {{fra: 127.0.0.2, ams: 127.0.0.3}}}}
 {}",
             setup.more
         );

@@ -1,16 +1,17 @@
 //! Lowers the TTL of services that a workflow is about to move, and knows when their longer TTLs have expired.
 //!
-//! Nothing here is stored. A restart begins the countdown again, which costs a few seconds and no data.
+//! Nothing here is stored. After a restart, answers with the longest TTL are assumed to be cached.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, ServiceId};
-use pointsman_cluster::{Facts, NodeView};
+use pointsman_cluster::{Facts, NodeView, Round, Standing};
 use pointsman_config::Config;
 use pointsman_workflow::{Approach, Plan};
 
+use crate::sense::GroupState;
 use crate::{HealthTracker, Traffic};
 
 /// The longest countdown. A workflow that is stuck must not multiply the queries for ever.
@@ -52,7 +53,7 @@ impl Countdowns {
             }
             let mut countdown = earlier.get(name).copied().unwrap_or_default();
             // A restart or a reload drops the choice.
-            let unknown = if earlier.contains_key(name) { Duration::ZERO } else { bounds.min };
+            let unknown = if earlier.contains_key(name) { Duration::ZERO } else { bounds.max };
             let served = traffic.choice(id).map_or(unknown, |choice| Duration::from_secs(choice.ttl.into()));
             countdown.caches_expire =
                 countdown.caches_expire.max(now + served.saturating_sub(bounds.before_move));
@@ -72,6 +73,10 @@ impl Countdowns {
 
     /// Until when a plan should wait before it fences.
     pub fn wait_ends(&self, config: &Config, senses: &HealthTracker, plan: &Plan) -> Mono {
+        // The move would otherwise replace a writer that is only restarting, and lose commits that a trigger would keep.
+        if databases(config, senses, plan).any(may_be_restarting) {
+            return Mono(Duration::MAX);
+        }
         let ends = plan.dialled().filter_map(|service| Some(self.0.get(service)?.caches_expire));
         ends.max().filter(|_| !has_outage(config, senses, plan)).unwrap_or_default()
     }
@@ -100,9 +105,28 @@ fn counts_down(config: &Config, service: &str) -> bool {
 /// Whether the source region has failed, or a database has no writer. A wait would prolong that outage.
 fn has_outage(config: &Config, senses: &HealthTracker, plan: &Plan) -> bool {
     let source = config.regions.id(&plan.deactivate).and_then(|id| senses.regions[id].known_health());
+    let mut rounds = databases(config, senses, plan).filter_map(|group| group.round.as_ref());
+    source.is_some_and(Health::is_bad) || rounds.any(lacks_writer)
+}
+
+fn databases<'a>(
+    config: &'a Config,
+    senses: &'a HealthTracker,
+    plan: &'a Plan,
+) -> impl Iterator<Item = &'a GroupState> {
     let groups = plan.clusters().filter_map(|name| config.clusters.get(name)).flat_map(|it| &it.groups);
-    let mut rounds = groups.filter_map(|group| senses.groups[*group].round.as_ref());
-    source.is_some_and(Health::is_bad) || rounds.any(|round| !round.views.iter().any(may_accept_writes))
+    groups.map(|group| &senses.groups[*group])
+}
+
+fn lacks_writer(round: &Round) -> bool {
+    !round.views.iter().any(may_accept_writes)
+}
+
+/// Whether the writer has not answered for less than `time_to_truth`.
+fn may_be_restarting(database: &GroupState) -> bool {
+    let is_absent = |server: &NodeView| !matches!(server, NodeView::Answered(_));
+    database.judgement.as_ref().is_some_and(|(it, _)| it.verdict == Standing::Electing)
+        && database.round.as_ref().is_some_and(|it| lacks_writer(it) && it.views.iter().any(is_absent))
 }
 
 fn may_accept_writes(server: &NodeView) -> bool {

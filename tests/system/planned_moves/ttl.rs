@@ -1,10 +1,12 @@
 //! The TTL before a move, and the wait for cached answers.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::*;
 use crate::common::client::{self, Answer};
 use crate::common::deployment::{Deployment, SHOP};
+use crate::common::now;
 use crate::common::replicated::{DEMOTE, DIAL, PROMOTE, insert};
 use crate::common::unbound::Unbound;
 
@@ -50,14 +52,17 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
 #[test]
 fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart() {
     let setup = Setup { stages: &[APPROVE, DEMOTE, PROMOTE, DIAL], ..Setup::default() };
-    let Some(Followed { site, .. }) = &mut Followed::start(setup) else { return };
+    let Some(Followed { site, fra, .. }) = &mut Followed::with_ttl_max(setup, "12s") else { return };
     site.start_move();
     site.asks();
     assert_eq!(ttl(site.daemon.dns()), 5);
     site.order(&["workflow", "approve"]);
     until_waiting(site, "demote.ttl");
     site.daemon.kill();
+    let killed = now();
     site.daemon.start();
+    until("the fence", PATIENCE, || insert(fra, 1).is_err());
+    assert!(now() - killed > Duration::from_secs(10), "the longest TTL may still be cached");
     succeeds(site);
     assert!(stage(site, "promote.ttl").is_null());
 }
