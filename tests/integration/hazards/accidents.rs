@@ -73,6 +73,21 @@ fn a_file_that_loses_its_end_with_the_guard_is_refused_without_strict() {
 }
 
 #[test]
+fn a_published_service_keeps_the_names_that_pollers_ask_for() {
+    let published = || {
+        let listener = Checkout::company().edit(MAIN, "listen: {", "listen: {serving: '127.0.0.1:1', ");
+        listener.edit(MAIN, "    ttl: 30s\n", "    ttl: 30s\n    publish: both\n").served()
+    };
+    assert_eq!(published().edit(MAIN, "    publish: both\n", "").hazards(), [Unpublished]);
+    let other_region = published().edit(
+        MAIN,
+        "[eu, us]}\n    answers: {eu: 192.0.2.101, us",
+        "[eu, spare]}\n    answers: {eu: 192.0.2.101, spare",
+    );
+    assert_eq!(other_region.hazards(), [Unpublished]);
+}
+
+#[test]
 fn a_hash_allows_only_the_same_new_records() {
     let hash = |to| Checkout::company().edit(ZONE, "10.0.0.", to).compare().unwrap().hazards.remove(0).hash;
     assert_eq!(hash("10.8.0."), hash("10.8.0."));

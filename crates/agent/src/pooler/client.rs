@@ -25,12 +25,13 @@ pub(crate) async fn pause(net: &Net, agents: &[RemoteAgent], token: Token, until
     let each = agents.iter().zip(checked).map(|(agent, checked)| async move {
         let answer = match checked {
             PoolerAnswer::Done => ask(net, agent, PoolerOrder::Pause(token), until.within(PAUSE_WAIT)).await,
-            other => other,
+            other => Ok(other),
         };
         let what = match answer {
-            PoolerAnswer::Done => "was paused".to_owned(),
-            PoolerAnswer::Busy => "was paused, but its long transactions were not waited for".to_owned(),
-            PoolerAnswer::Refused(why) => format!("was not paused ({why})"),
+            Ok(PoolerAnswer::Done) => "was paused".to_owned(),
+            Ok(PoolerAnswer::Busy) => "was paused, but its long transactions were not waited for".to_owned(),
+            Ok(PoolerAnswer::Refused(why)) => format!("was not paused ({why})"),
+            Err(why) => format!("may stay paused until you start its agent or run RESUME there ({why})"),
         };
         format!("the PgBouncer of `{}` {what}", agent.name)
     });
@@ -59,23 +60,29 @@ pub(crate) async fn ready(net: &Net, agents: &[RemoteAgent], until: Deadline) ->
 }
 
 async fn check(net: &Net, agents: &[RemoteAgent], until: Deadline) -> Vec<PoolerAnswer> {
-    join_all(agents.iter().map(|agent| ask(net, agent, PoolerOrder::Check, until.within(CHECK_WAIT)))).await
+    let each = agents.iter().map(|agent| ask(net, agent, PoolerOrder::Check, until.within(CHECK_WAIT)));
+    join_all(each).await.into_iter().map(|answer| answer.unwrap_or_else(PoolerAnswer::Refused)).collect()
 }
 
-async fn ask(net: &Net, agent: &RemoteAgent, order: PoolerOrder, until: Deadline) -> PoolerAnswer {
+/// An error means that the agent may or may not have carried the order out.
+async fn ask(
+    net: &Net,
+    agent: &RemoteAgent,
+    order: PoolerOrder,
+    until: Deadline,
+) -> Result<PoolerAnswer, String> {
     let Reached::Http { url, token, ca } = &agent.reached else {
-        return PoolerAnswer::Refused("its agent takes calls only over Kafka".to_owned());
+        return Ok(PoolerAnswer::Refused("its agent takes calls only over Kafka".to_owned()));
     };
     let place = Place { url, token, ca: ca.as_deref() };
-    let failure = match remote::ask(net, &agent.name, place, "v1/pooler", &serde_json::json!(order), until)
-        .await
-    {
-        Ok(answer) if answer.status.is_success() => {
-            let invalid = |why| PoolerAnswer::Refused(format!("its agent sent an invalid response: {why}"));
-            return serde_json::from_str(&answer.body).unwrap_or_else(invalid);
-        }
-        Ok(answer) => unexpected(&answer, 1),
-        Err(outcome) => outcome,
-    };
-    PoolerAnswer::Refused(failure.kind_and_text().1.to_owned())
+    let failure =
+        match remote::ask(net, &agent.name, place, "v1/pooler", &serde_json::json!(order), until).await {
+            Ok(answer) if answer.status.is_success() => {
+                let invalid = |why| format!("its agent sent an invalid response: {why}");
+                return serde_json::from_str(&answer.body).map_err(invalid);
+            }
+            Ok(answer) => unexpected(&answer, 1),
+            Err(outcome) => outcome,
+        };
+    Err(failure.kind_and_text().1.to_owned())
 }

@@ -46,12 +46,25 @@ impl Upstream {
 
     /// Ends once no resolver, and no cache of PgBouncer, has an earlier address.
     pub async fn until_moved(&self) {
-        for (resolver, host, before) in &self.before {
-            while !addresses(*resolver, host).await.is_some_and(|now| now.is_disjoint(before)) {
-                sleep(ASK_EVERY).await;
+        loop {
+            let now =
+                join_all(self.before.iter().map(|(resolver, host, _)| addresses(*resolver, host))).await;
+            if self.has_moved(&now) {
+                break;
             }
+            sleep(ASK_EVERY).await;
         }
         sleep(self.cached_for).await;
+    }
+
+    /// `now`: the answers to the questions of `before`. A resolver that has failed since gives PgBouncer no earlier
+    /// address either, so the others decide.
+    fn has_moved(&self, now: &[Option<Addresses>]) -> bool {
+        let answers = self.before.iter().zip(now);
+        let answers =
+            answers.filter_map(|((_, host, before), now)| Some((host, now.as_ref()?.is_disjoint(before))));
+        answers.clone().all(|(_, is_new)| is_new)
+            && self.before.iter().all(|(_, host, _)| answers.clone().any(|(answered, _)| answered == host))
     }
 }
 
@@ -67,4 +80,25 @@ async fn addresses(resolver: SocketAddr, host: &Name) -> Option<Addresses> {
         );
     }
     (!found.is_empty()).then_some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resolver_that_fails_during_a_pause_is_not_waited_for() {
+        let [old, new] = [1, 2].map(|octet| Addresses::from([vec![192, 0, 2, octet]]));
+        let asked =
+            |port| (SocketAddr::from(([127, 0, 0, 1], port)), Name::parse("db.test").unwrap(), old.clone());
+        let upstream = Upstream { before: vec![asked(1), asked(2)], cached_for: Duration::ZERO };
+        for (now, has_moved) in [
+            ([Some(&new), Some(&new)], true),
+            ([Some(&new), None], true),
+            ([Some(&new), Some(&old)], false),
+            ([None, None], false),
+        ] {
+            assert_eq!(upstream.has_moved(&now.map(Option::<&_>::cloned)), has_moved, "{now:?}");
+        }
+    }
 }

@@ -15,7 +15,7 @@ pub(super) fn hazards(change: ConfigChange<'_>) -> Vec<Hazard> {
         (HazardKind::LostTriggers, "removes all triggers for the loss of", untriggered_regions(old, new)),
         (HazardKind::LostChecks, "removes all deciding checks of", unchecked_layers(old, new)),
         (HazardKind::FollowsHealth, "removes `switched_by: workflow` from", unswitched_services(change)),
-        (HazardKind::Unpublished, "fails all external health checks of", unpublished_services(old, new)),
+        (HazardKind::Unpublished, "fails all external health checks of", unpublished(change)),
         (HazardKind::LowerMode, "lowers `mode`", Vec::from_iter(lower_mode(old, new))),
         (HazardKind::WeakerGuard, "weakens `reload_guard`:", weaker_settings(old, new)),
     ];
@@ -95,11 +95,23 @@ fn unswitched_services(ConfigChange { old, new, .. }: ConfigChange<'_>) -> Vec<S
     following.map(|id| new.config.services.name(id).to_string()).collect()
 }
 
-/// Pollers ask by the name of the service, so a rename counts too.
-fn unpublished_services(old: &Config, new: &Config) -> Vec<String> {
-    let shows =
-        |config: &Config, name: &str| config.services.get(name).is_some_and(|it| it.publish.has_serving());
-    old.services.names().filter(|name| shows(old, name) && !shows(new, name)).map(str::to_owned).collect()
+/// Pollers ask by the names of the service and the region, so a rename counts too. The checks of a drained region fail
+/// already.
+fn unpublished(change: ConfigChange<'_>) -> Vec<String> {
+    let [old, new] = [&*change.old.config, &*change.new.config];
+    let mut lost = Vec::new();
+    for (id, before) in old.services.iter().filter(|(_, it)| it.publish.has_serving()) {
+        let name = old.services.name(id);
+        let Some(after) = new.services.get(name).filter(|it| it.publish.has_serving()) else {
+            lost.push(name.to_string());
+            continue;
+        };
+        let stays = |region: &str| new.regions.id(region).is_some_and(|id| after.regions.contains(&id));
+        let is_drained = |region: &str| change.conditions.regions.get(region).is_some_and(|it| it.drained);
+        let regions = before.regions.iter().map(|region| &**old.regions.name(*region));
+        lost.extend(regions.filter(|it| !stays(it) && !is_drained(it)).map(|it| format!("{name}/{it}")));
+    }
+    lost
 }
 
 fn lower_mode(old: &Config, new: &Config) -> Option<String> {
