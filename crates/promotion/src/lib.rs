@@ -26,6 +26,7 @@ mod kept;
 mod loss;
 mod estimate;
 mod members;
+pub mod oversight;
 mod overwritten;
 pub mod patroni_rejoin;
 mod promote;

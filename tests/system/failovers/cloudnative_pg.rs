@@ -209,4 +209,9 @@ fn a_planned_move_is_forced_only_with_an_approval() {
     topology.net.heal_all();
     until("the obligation to be settled", SLOW, || obligations(&site.daemon).is_empty());
     assert!(fra.holds("pg_is_in_recovery()"));
+
+    fra.apply("argocd-controller", &json!({"replica": {"primary": "fra", "source": "ams"}}));
+    until("the reverted fence to be noticed", SLOW, || obligations(&site.daemon) == ["fra"]);
+    until("the obligation to be settled", SLOW, || obligations(&site.daemon).is_empty());
+    assert!(!fra.is_declared_primary() && fra.insert(3).is_err() && ams.insert(3).is_ok());
 }

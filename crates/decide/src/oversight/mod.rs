@@ -1,7 +1,7 @@
 //! Keeps watching every database that a workflow moves, also after the execution has ended.
 //!
 //! ```text
-//!  round of probes ─► Snapshot ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
+//!  round of probes ─► KnownRoles ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
 //!  journal ─► last promotion ───┘         └─► obligations that restore a fence
 //!  round of probes ─► Replication ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
@@ -18,7 +18,6 @@ mod protection;
 mod remedy;
 mod replication;
 mod returned;
-mod rules;
 mod stored;
 mod watch;
 
@@ -32,10 +31,10 @@ pub use alerts::{AlertKind, AlertView};
 pub(super) use history::KEY as PROMOTION_KEY;
 pub(super) use losses::KEY as LOSS_KEY;
 pub use losses::add_stored_losses;
+pub use pointsman_promotion::oversight::{Assessment, KnownRoles, Problem, Route, Server, Successor, assess};
 pub use protection::ProtectionView;
 pub use replication::Unprotected;
 pub(super) use returned::AfterPromotion;
-pub use rules::{Assessment, Problem, Route, Server, Snapshot, Successor, assess};
 
 use pointsman_base::Timestamp;
 

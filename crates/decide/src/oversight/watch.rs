@@ -11,7 +11,7 @@ use pointsman_workflow::{DatabaseOp, Engine, Gate, Memory, Subject};
 
 use super::alerts::AlertChange;
 use super::database::Database;
-use super::{AlertKind, Assessment, DatabaseEvent, Notified, Route, Server, Snapshot, assess, describe};
+use super::{AlertKind, Assessment, DatabaseEvent, KnownRoles, Notified, Route, Server, assess, describe};
 use crate::notices::Notices;
 use crate::oversight::{AlertView, Oversight};
 use crate::planner::Planner;
@@ -86,7 +86,7 @@ impl Oversight {
         self.databases.get(cluster).is_some_and(|database| database.alerts.raised(kind).is_some())
     }
 
-    fn snapshot(&self, situation: Situation<'_>, triggers: &Triggers, database: &Database) -> Snapshot {
+    fn known_roles(&self, situation: Situation<'_>, triggers: &Triggers, database: &Database) -> KnownRoles {
         let op = &database.scope.op;
         let servers = op.nodes.iter().zip(database.probed()).map(|(node, probed)| Server {
             region: node.region.clone(),
@@ -103,7 +103,7 @@ impl Oversight {
         });
         stranded.retain(|at| has_moved && !triggers.is_rejoining(&op.cluster, database.region_of(*at)));
         let lowered = situation.engine.restoration(&op.cluster).map(|(_, server)| server);
-        Snapshot {
+        KnownRoles {
             stranded,
             commits_alone: op.nodes.iter().position(|node| Some(&node.target.address) == lowered),
             servers: servers.collect(),
@@ -111,6 +111,7 @@ impl Oversight {
             routes: situation.routes(database),
             hidden_writer: database.has_hidden_writer(),
             spanning_patroni: op.spanning_patroni().is_some(),
+            has_provider: op.provider.is_some(),
             changing_roles: situation.engine.holder(&op.cluster).is_some_and(|holder| holder.changes_roles),
             armed: situation.engine.is_armed(),
             automation: situation.gate() == Gate::Open,
@@ -268,7 +269,7 @@ impl Oversight {
         cluster: &str,
     ) -> Option<Review> {
         let database = self.databases.get(cluster)?;
-        let assessment = assess(&self.snapshot(situation, triggers, database));
+        let assessment = assess(&self.known_roles(situation, triggers, database));
         let grace = AlertKind::ALL
             .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));
         Some(Review { assessment, grace })

@@ -38,10 +38,12 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
         Some(Err(why)) if !state.is_primary() => Err(Verdict::Unreachable(format!("{name}: {why}"))),
         // A check must end, so that the next attempt can ask an operator.
         Some(Ok(own)) if own.requires_token && !state.is_primary() && !case.request.patient => {
-            Err(Verdict::refuse(
-                format!("the operator has not accepted the demotion token for {name}"),
-                Retry::Backoff,
-            ))
+            let why = format!(
+                "the operator has not accepted the demotion token for {name}, and may still promote it. To withdraw \
+                 that promotion, set `spec.replica.primary` of its Cluster to `{}`, and remove `promotionToken`",
+                own.source
+            );
+            Err(Verdict::refuse(why, Retry::Backoff))
         }
         Some(Ok(own)) if own.is_primary() && !state.is_primary() => Err(wait(format!(
             "{name} is declared as the primary, and its operator has yet to promote it. If that lasts, check \

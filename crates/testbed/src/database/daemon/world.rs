@@ -48,18 +48,19 @@ impl World {
                 && server.connection.is_some()
                 && server.source.is_some_and(|at| !cluster.answers(at))
         };
-        oversight::assess(&oversight::Snapshot {
+        oversight::assess(&oversight::KnownRoles {
             servers: servers.collect(),
             successor: daemon.promotion.map(|(at, _)| Successor { servers: vec![at], has_token: true }),
             routes: vec![Route { service: "shop".to_owned(), region: format!("r{}", daemon.dns) }],
             hidden_writer: cluster.all().any(|at| cluster.probed_role(at) == NodeRole::Silent)
                 && cluster.all().any(hears_absent),
             spanning_patroni: false,
+            has_provider: daemon.op.provider.is_some(),
             changing_roles: daemon.is_calling
                 || daemon.execution.as_ref().is_some_and(|it| it.asked.is_none()),
             armed: daemon.switches.0,
             automation: daemon.switches.1,
-            ..oversight::Snapshot::default()
+            ..oversight::KnownRoles::default()
         })
     }
 

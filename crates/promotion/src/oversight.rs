@@ -1,12 +1,12 @@
 //! Decides what is wrong with a database's writers, and which fences may be restored.
 //!
-//! [`assess`] evaluates one moment. How long a problem must last before it is reported is decided in `alerts`.
+//! [`assess`] evaluates one moment. How long a problem must last before it is reported is decided by the daemon.
 
 use pointsman_workflow::NodeRole;
 
 /// What the daemon knows about one database cluster at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Snapshot {
+pub struct KnownRoles {
     /// All configured servers. Everything else refers to them by their position.
     pub servers: Vec<Server>,
     /// The writer that the last recorded promotion has made.
@@ -21,6 +21,8 @@ pub struct Snapshot {
     pub commits_alone: Option<usize>,
     /// One Patroni cluster spans the regions, and moves the writer without Pointsman.
     pub spanning_patroni: bool,
+    /// A provider such as CloudNativePG sets the roles, and may undo a fence of a primary.
+    pub has_provider: bool,
     /// An execution is changing roles in this cluster right now.
     pub changing_roles: bool,
     /// Role changes are armed.
@@ -94,13 +96,13 @@ pub struct Assessment {
 }
 
 /// Decides what is wrong with a cluster, and what the daemon may do about it.
-pub fn assess(snapshot: &Snapshot) -> Assessment {
-    let Snapshot { servers, .. } = snapshot;
+pub fn assess(snapshot: &KnownRoles) -> Assessment {
+    let KnownRoles { servers, .. } = snapshot;
     let role = |at: &usize| servers[*at].role;
     let having = |is: fn(NodeRole) -> bool| (0..servers.len()).filter(|at| is(role(at))).collect::<Vec<_>>();
     let writers = having(|role| role == NodeRole::Writer);
     // A primary whose commits hang, or that is read-only by default, lets applications in and may commit at any time.
-    let unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
+    let mut unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
     let absent = having(|role| matches!(role, NodeRole::Silent | NodeRole::Refuses));
     if servers.iter().all(|server| server.role == NodeRole::Silent) {
         return Assessment::default();
@@ -108,6 +110,12 @@ pub fn assess(snapshot: &Snapshot) -> Assessment {
 
     let successor = snapshot.successor.as_ref().filter(|_| !snapshot.spanning_patroni);
     let promoted = successor.map_or(&[][..], |successor| &successor.servers);
+    // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
+    if snapshot.has_provider && !snapshot.changing_roles && promoted.iter().any(|at| writers.contains(at)) {
+        let fenced = having(|role| role == NodeRole::Fenced).into_iter();
+        unfenced.extend(fenced.filter(|at| !promoted.contains(at) && !servers[*at].fence_owed));
+        unfenced.sort_unstable();
+    }
     let replaced = unfenced.iter().copied().filter(|at| successor.is_some() && !promoted.contains(at));
     let replaced: Vec<usize> = replaced.collect();
     let only_replaced = replaced.first().copied().filter(|_| unfenced.len() == 1);
@@ -169,10 +177,10 @@ mod tests {
     /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `h`
     /// hangs, `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A capital letter, or `=` for a silent
     /// server, marks the successor.
-    fn cluster(letters: &str) -> Snapshot {
+    fn cluster(letters: &str) -> KnownRoles {
         let regions = letters.split(' ').zip(["a", "b", "c"]);
         let each: Vec<_> =
-            regions.flat_map(|(word, region)| word.chars().map(move |it| (it, region))).collect();
+            regions.flat_map(|(group, region)| group.chars().map(move |it| (it, region))).collect();
         let servers = each.iter().map(|(letter, region)| {
             let role = match letter.to_ascii_lowercase() {
                 'w' => NodeRole::Writer,
@@ -186,12 +194,12 @@ mod tests {
         });
         let promoted = (0..each.len()).filter(|at| each[*at].0.is_uppercase() || each[*at].0 == '=');
         let promoted: Vec<usize> = promoted.collect();
-        Snapshot {
+        KnownRoles {
             servers: servers.collect(),
             successor: (!promoted.is_empty()).then_some(Successor { servers: promoted, has_token: true }),
             armed: true,
             automation: true,
-            ..Snapshot::default()
+            ..KnownRoles::default()
         }
     }
 
@@ -218,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_writer_that_only_the_probes_cannot_reach_is_no_problem() {
-        assert_eq!(assess(&Snapshot { hidden_writer: true, ..cluster("- s") }).problems, []);
+        assert_eq!(assess(&KnownRoles { hidden_writer: true, ..cluster("- s") }).problems, []);
         assert!(!assess(&cluster("- -")).conclusive);
         assert!(assess(&cluster("x -")).conclusive);
     }
@@ -236,7 +244,7 @@ mod tests {
             ("f s", false),
             ("w", false),
         ] {
-            let found = assess(&Snapshot { routes: vec![route.clone()], ..cluster(letters) }).problems;
+            let found = assess(&KnownRoles { routes: vec![route.clone()], ..cluster(letters) }).problems;
             assert_eq!(found.contains(&MisdirectedClients(vec![route.clone()])), misdirected, "{letters}");
         }
     }
@@ -260,7 +268,7 @@ mod tests {
 
     #[test]
     fn each_guard_turns_a_restored_fence_into_an_alert() {
-        type Change = fn(&mut Snapshot);
+        type Change = fn(&mut KnownRoles);
         let guards: [(Change, bool); 6] = [
             (|it| it.armed = false, false),
             (|it| it.automation = false, false),
@@ -296,7 +304,17 @@ mod tests {
     }
 
     #[test]
+    fn a_replaced_server_that_a_provider_promotes_again_is_a_second_writer() {
+        let mut snapshot = KnownRoles { has_provider: true, ..cluster("f W") };
+        let reverted = assess(&snapshot);
+        assert_eq!((reverted.problems, reverted.restore), (vec![SeveralWriters(vec![0, 1])], vec![0]));
+        snapshot.servers[0].fence_owed = true;
+        assert_eq!(assess(&snapshot).problems, []);
+        assert_eq!(assess(&KnownRoles { has_provider: true, ..cluster("f F") }).problems, [NoWriter]);
+    }
+
+    #[test]
     fn patroni_may_replace_the_successor() {
-        assert_eq!(assess(&Snapshot { spanning_patroni: true, ..cluster("w X") }).problems, []);
+        assert_eq!(assess(&KnownRoles { spanning_patroni: true, ..cluster("w X") }).problems, []);
     }
 }
