@@ -21,6 +21,8 @@ pub(crate) struct Resource {
     /// `acceptance` is about the present spec.
     pub is_current: bool,
     pub is_external_name: bool,
+    /// A route that has backends, all with weight 0.
+    pub forwards_nothing: bool,
     backends: Vec<Backend>,
 }
 
@@ -51,6 +53,13 @@ struct Backend {
     service: Option<String>,
 }
 
+/// From worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum HostMatch {
+    Wildcard,
+    Exact,
+}
+
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
@@ -73,6 +82,8 @@ impl Resource {
             acceptance: Acceptance::read(status, generation),
             is_current: is_current(status, generation),
             is_external_name: spec["type"] == "ExternalName",
+            forwards_nothing: backend_references(spec).next().is_some()
+                && backend_references(spec).all(|it| it["weight"] == 0),
             backends: match kind {
                 Kind::Service => vec![Backend { host: None, service: Some(key.name().to_owned()) }],
                 Kind::Ingress => ingress_backends(spec),
@@ -81,18 +92,16 @@ impl Resource {
         }
     }
 
-    /// The Services of the rules for these names. If there is no such rule, clients come through a CNAME record, and
-    /// all rules count.
+    /// The Services of the rules for these names, or else of the wildcards that cover them. If there is no such rule,
+    /// clients come through a CNAME record, and all rules count.
     pub fn services_for(&self, names: &[Name]) -> Vec<&String> {
-        let is_ours = |it: &Backend| {
-            it.host.iter().any(|host| Name::parse(host).is_ok_and(|host| names.contains(&host)))
+        let precision = |it: &Backend| {
+            let host = Name::parse(it.host.as_ref()?).ok()?;
+            let covers = host.is_wildcard() && names.iter().any(|name| name.parent() == host.parent());
+            names.contains(&host).then_some(HostMatch::Exact).or(covers.then_some(HostMatch::Wildcard))
         };
-        let has_rule = self.backends.iter().any(is_ours);
-        self.backends
-            .iter()
-            .filter(|it| !has_rule || is_ours(it))
-            .filter_map(|it| it.service.as_ref())
-            .collect()
+        let best = self.backends.iter().filter_map(precision).max();
+        self.backends.iter().filter(|it| precision(it) == best).filter_map(|it| it.service.as_ref()).collect()
     }
 }
 
@@ -158,8 +167,12 @@ fn ingress_backends(spec: &Value) -> Vec<Backend> {
     if paths.is_empty() { vec![backend(&Value::Null, &spec["defaultBackend"])] } else { paths }
 }
 
+fn backend_references(spec: &Value) -> impl Iterator<Item = &Value> {
+    items(&spec["rules"]).flat_map(|rule| items(&rule["backendRefs"]))
+}
+
 fn route_backends(spec: &Value, namespace: &str) -> Vec<Backend> {
-    let used = items(&spec["rules"]).flat_map(|rule| items(&rule["backendRefs"])).filter(|it| {
+    let used = backend_references(spec).filter(|it| {
         matches!(it["group"].as_str(), None | Some("" | "core"))
             && it["kind"].as_str().is_none_or(|kind| kind == "Service")
             && it["namespace"].as_str().is_none_or(|other| other == namespace)

@@ -137,6 +137,9 @@ impl Observer<'_> {
 
     /// Backends without endpoints are ignored: next to an application, they are usually redirects or static files.
     fn backends(&self, target: &Target, resource: &Resource) -> Readiness {
+        if resource.forwards_nothing {
+            return Readiness::Unready("all backends of the route have weight 0".to_owned());
+        }
         let measure = |name: &String| {
             Some(self.service(&Key::new(self.namespace, name))).filter(|it| *it != Readiness::Unmeasured)
         };

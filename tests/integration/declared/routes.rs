@@ -83,6 +83,15 @@ fn a_cleared_status_changes_nothing_but_a_deleted_gateway_does() {
 }
 
 #[test]
+fn a_route_whose_backends_have_no_weight_is_unready() {
+    let mut site = attached(Kind::HttpRoute);
+    let mut route = route(&["a"], &[("a", "True", NOW)]);
+    route["spec"]["rules"] = json!([{"backendRefs": [{"name": "web", "weight": 0}]}]);
+    site.put("eu", Kind::HttpRoute, &route);
+    site.expect(A, "NoReadyEndpoints");
+}
+
+#[test]
 fn a_listener_set_leads_to_the_gateway_that_has_accepted_it() {
     let mut site = attached(Kind::HttpRoute);
     site.put("eu", Kind::HttpRoute, &route(&["set"], &[("set", "True", NOW)]));

@@ -37,6 +37,20 @@ fn a_backend_without_endpoints_leaves_the_decision_to_the_checks() {
 }
 
 #[test]
+fn the_most_precise_host_of_an_ingress_decides() {
+    let mut site = Site::new();
+    let target = json!({"kind": "Ingress", "name": "web"});
+    site.apply("eu", &with(object("shop", "web", "web.apps"), "targetRef", target));
+    let rule =
+        |host, name| json!({"host": host, "http": {"paths": [{"backend": {"service": {"name": name}}}]}});
+    for (other, reason) in [("other.test", "NoReadyEndpoints"), ("web.apps.x.test", "Ready")] {
+        let rules = json!([rule("*.apps.x.test", "dead"), rule(other, "web")]);
+        site.put("eu", Kind::Ingress, &with(balanced("shop", &["192.0.2.7"]), "rules", rules));
+        site.expect("192.0.2.7", reason);
+    }
+}
+
+#[test]
 fn a_shared_gateway_serves_only_the_namespaces_that_may_use_it() {
     let mut site = Site::new();
     let through = |namespace: &str, gateway: &str| {
