@@ -29,6 +29,22 @@ async fn found(op: &DatabaseOp) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fence_that_would_shut_nobody_out_is_an_obstacle() {
+    let Some(pair) = Pair::start() else { return };
+    let mut op = pair.writer("west");
+    op.application = Default::default();
+    let is_ready = async || !look(&op).await.iter().any(|finding| finding.stops);
+    assert!(is_ready().await, "{}", found(&op).await);
+    pair.east.sql(
+        "DO $$ DECLARE name text; BEGIN
+           FOR name IN SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolreplication AND rolname <> 'pointsman'
+           LOOP EXECUTE format('ALTER ROLE %I SUPERUSER', name); END LOOP;
+         END $$",
+    );
+    assert!(!is_ready().await, "{}", found(&op).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
     let Some(pair) = Pair::start() else { return };
     gives_up_after(&pair.west, "10s");

@@ -142,6 +142,7 @@ impl<'a> Case<'a> {
             // A privilege may concern this server's own database.
             database: if op.mysql.is_some() { String::new() } else { op.nodes[id].target.database.clone() },
             sql: sql.clone(),
+            redis: op.redis,
         };
         Refusal {
             what: defect.what.clone(),

@@ -56,7 +56,11 @@ impl Blueprint {
             }
             steps.extend(self.answers.sites().map(|site| self.start(site, supervisor)));
         }
-        let delegate = format!("Add the records in {DELEGATION} to the parent zone of {}.", self.zone);
+        let delegate = format!(
+            "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every existing record at or \
+             below {zone}, so first copy those into the new zone file.",
+            zone = self.zone
+        );
         steps.push(Step { content: Some(zone::name_servers(self)), ..Step::manual(delegate) });
 
         let site = &self.answers.name_servers[0].site;

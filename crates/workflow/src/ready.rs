@@ -75,6 +75,29 @@ pub struct Statement {
     pub database: String,
     /// The SQL, with its semicolon.
     pub sql: String,
+    /// It is a command for Redis or Valkey.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub redis: bool,
+}
+
+impl Statement {
+    /// The comment that says where to paste it.
+    fn heading(&self) -> String {
+        let Self { region, address, database, .. } = self;
+        if self.redis {
+            return format!("# {region}, in a shell; add your login\n");
+        }
+        let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
+        format!("-- {region}, {address}{database}, as a superuser\n")
+    }
+
+    /// `redis-cli` accepts neither comments nor semicolons, so its commands are for a shell.
+    fn line(&self) -> String {
+        match self.redis {
+            true => format!("redis-cli -u redis://{} {}\n", self.address, self.sql.trim_end_matches(';')),
+            false => format!("{}\n", self.sql),
+        }
+    }
 }
 
 impl Readiness {
@@ -155,23 +178,16 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> String {
         }
     }
     // Each database once, in order of appearance.
-    let place = |statement: &Statement| {
-        let Statement { region, address, database, .. } = statement;
-        let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
-        format!("-- {region}, {address}{database}, as a superuser\n")
-    };
     let mut places: Vec<String> = Vec::new();
     for statement in &statements {
-        let place = place(statement);
+        let place = statement.heading();
         if !places.contains(&place) {
             places.push(place);
         }
     }
     let block = |at: &String| {
-        let here = statements.iter().filter(|statement| place(statement) == *at);
-        std::iter::once(at.clone())
-            .chain(here.map(|statement| format!("{}\n", statement.sql)))
-            .collect::<String>()
+        let here = statements.iter().filter(|statement| statement.heading() == *at);
+        std::iter::once(at.clone()).chain(here.map(|statement| statement.line())).collect::<String>()
     };
     places.iter().map(block).collect()
 }
@@ -187,7 +203,11 @@ mod tests {
             address: "db:5432".into(),
             database: "shop".into(),
             sql: sql.into(),
+            redis: false,
         };
+        let of_redis =
+            Finding::stops("memory").with_fix([Statement { redis: true, ..say("eu", "CONFIG REWRITE;") }]);
+        assert!(script([&of_redis]).ends_with("\nredis-cli -u redis://db:5432 CONFIG REWRITE\n"));
         let findings = [
             Finding::stops("privileges").with_fix([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
             Finding::advice("slow").with_fix([say("us", "ALTER c;"), say("eu", "GRANT a;")]),

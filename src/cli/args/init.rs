@@ -44,7 +44,7 @@ pub struct InitArguments {
     #[arg(long = "name-server", value_name = "SITE=IP[@REGION]")]
     pub name_servers: Vec<NameServer>,
     /// The resolver for the daemon and `doctor`; by default those of the system.
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP[:PORT]", value_parser = resolver)]
     pub resolver: Option<SocketAddr>,
     /// Contacts no server. A database then needs `--system`, and its writer must be in the first region.
     #[arg(long)]
@@ -87,4 +87,8 @@ pub struct InitArguments {
 /// In the configuration, a relative path would start at another directory.
 fn absolute(text: &str) -> std::io::Result<PathBuf> {
     std::path::absolute(text)
+}
+
+fn resolver(text: &str) -> Result<SocketAddr, std::net::AddrParseError> {
+    text.parse().map(|address| SocketAddr::new(address, 53)).or_else(|_| text.parse())
 }

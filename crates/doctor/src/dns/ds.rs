@@ -43,6 +43,13 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Finding> {
             )
         }));
     }
+    let records = used_by_resolvers(records);
+    if records.is_empty() {
+        let what = format!("resolvers treat {zone} as unsigned, because they support none of its DS records");
+        let fix =
+            format!("remove the DS records, or replace them with the output of `pointsman keys ds {zone}`");
+        return vec![Finding::new(Warning, Kind::DsDiffers, what, fix)];
+    }
     let unmatched = served
         .iter()
         .filter(|(_, keys)| !keys.iter().any(|key| records.iter().any(|ds| names(ds, zone, key))));
@@ -61,6 +68,14 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Finding> {
         format!("validating resolvers reject {zone}: no DS record matches a key of {}", listed(&unmatched)),
         fix,
     )]
+}
+
+/// Resolvers ignore unknown algorithms (RFC 4035 §5.2), and SHA-1 next to a stronger digest (RFC 4509 §3).
+fn used_by_resolvers<'a>(records: &BTreeSet<&'a [u8]>) -> Vec<&'a [u8]> {
+    let is_supported = |ds: &&[u8]| matches!(ds, [_, _, 5 | 7 | 8 | 10 | 13..=16, 1 | 2 | 4, ..]);
+    let (sha1, stronger): (Vec<_>, Vec<_>) =
+        records.iter().copied().filter(is_supported).partition(|ds| ds[3] == 1);
+    if stronger.is_empty() { sha1 } else { stronger }
 }
 
 /// Whether a DS record refers to a DNSKEY record (RFC 4034 §5.1).
@@ -87,4 +102,17 @@ fn tag(key: &[u8]) -> u16 {
 pub(super) fn describe_keys(keys: &BTreeSet<&[u8]>) -> String {
     let tags: Vec<_> = keys.iter().map(|key| tag(key).to_string()).collect();
     if tags.is_empty() { "none".to_owned() } else { tags.join(" and ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_records_that_resolvers_use_count() {
+        let [sha1, sha256, unknown]: [&[u8]; 3] = [&[0, 1, 13, 1, 9], &[0, 1, 13, 2, 9], &[0, 1, 200, 2, 9]];
+        assert_eq!(used_by_resolvers(&[sha1, sha256].into()), [sha256]);
+        assert_eq!(used_by_resolvers(&[sha1, unknown].into()), [sha1]);
+        assert!(used_by_resolvers(&[unknown].into()).is_empty());
+    }
 }

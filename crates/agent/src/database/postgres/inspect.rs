@@ -56,6 +56,16 @@ pub(super) async fn defects(
             let what = format!("{name}: `{role}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Fence, what));
         }
+        if task.op.patroni.is_none()
+            && task.op.provider.is_none()
+            && fence::roles(node, task).await?.is_empty()
+        {
+            let what = format!(
+                "{name} has no application role, so a fence shuts nobody out and a move leaves two writers: give \
+                 applications a role that is not a superuser"
+            );
+            defects.push(Defect::new(Concern::Fence, what));
+        }
         defects.extend(notes::left_behind(node, task).await?);
     }
     Ok(defects)
