@@ -7,15 +7,15 @@
 //! draws       by class:  decision 32 for each class
 //!             random:    number of parts 32, then per part: sum of the shares up to and including
 //!                        its own 64 │ decision 32 │ 0 32
-//!             sticky:    salt 64 │ IPv4 bits 8 │ IPv6 bits 8 │ number of candidates 16 │
-//!                        decision 32 for each candidate │ candidate of each bucket 8 (see `buckets`)
+//!             sticky:    salt 64 │ IPv4 bits 8 │ IPv6 bits 8 │ number of the table of buckets 32 │
+//!                        decision 32 for each candidate
 //!             ranked:    per part: the first rank after its own 32 │ decision 32
 //! records     per set: its records as in `set` │ number of the regions that they come from 16 │
 //!                      position of each region in `Service::answers` 16
 //! ```
 //! Sizes are in bits, numbers in the machine's own byte order. All of it is one piece of memory, so that an
-//! answer by a service costs only one or two cache misses more than one from a zone. Only if answers depend
-//! on where clients are, their class is looked up elsewhere.
+//! answer by a service costs only one or two cache misses more than one from a zone. Only the classes of
+//! clients and the tables of buckets are elsewhere: they are large, and most services share them.
 //!
 //! A decision has 32 bits: its kind in the highest three, then its target. A variant is a run of sets (their number in
 //! five bits, the first one in 24); a draw is the offset where it starts. Every answer begins with the root decision,
@@ -30,14 +30,14 @@ use pointsman_config::StickyPrefix;
 use pointsman_region::Audience;
 use pointsman_wire::RecordType;
 
-use super::buckets::{BUCKETS, bucket_of, rank_of};
+use super::buckets::{BucketTable, bucket_of, rank_of};
 use super::set::Set;
 
 pub(super) const HEAD: usize = 6 * 4;
 pub(super) const ENTRY: usize = 16;
 pub(super) const PART: usize = 16;
 pub(super) const WEIGHTED_HEAD: usize = 4;
-pub(super) const STICKY_HEAD: usize = 12;
+pub(super) const STICKY_HEAD: usize = 14;
 
 /// Longest chain of decisions. A policy has at most 8 levels, and spill can put it inside itself once.
 pub(super) const DEPTH_MAX: usize = 20;
@@ -48,6 +48,8 @@ pub struct Answers {
     octets: Arc<[u8]>,
     /// Assigns clients to classes and scopes; `None` if the answers depend on neither.
     audience: Option<Arc<Audience>>,
+    /// The tables of the sticky draws; `None` if there are none.
+    buckets: Option<Arc<Vec<BucketTable>>>,
 }
 
 /// The client to be answered.
@@ -110,8 +112,12 @@ impl<'t> Variant<'t> {
 }
 
 impl Answers {
-    pub(super) fn new(octets: Arc<[u8]>, audience: Option<Arc<Audience>>) -> Self {
-        Self { octets, audience }
+    pub(super) fn new(
+        octets: Arc<[u8]>,
+        audience: Option<Arc<Audience>>,
+        buckets: Option<Arc<Vec<BucketTable>>>,
+    ) -> Self {
+        Self { octets, audience, buckets }
     }
 
     /// How long caches may keep an answer, also a negative one, in seconds.
@@ -155,7 +161,9 @@ impl Answers {
                     return (Drawn::Sets(Variant { entries, records }), scope);
                 }
                 Decision::WEIGHTED => draw_weighted(draw(), rng),
-                Decision::STICKY => sticky_decision(draw(), &network()),
+                Decision::STICKY => {
+                    self.buckets.as_ref().and_then(|tables| sticky_decision(draw(), tables, &network()))
+                }
                 Decision::RANKED => {
                     scope = scope.max(subnet.map_or(0, |subnet| StickyPrefix::default().bits(&subnet)));
                     ranked_decision(draw(), &network())
@@ -213,14 +221,13 @@ fn draw_weighted(draw: &[u8], rng: &mut Rng) -> Option<Decision> {
 
 /// The decision that the client's bucket is bound to.
 #[inline]
-fn sticky_decision(draw: &[u8], network: &Prefix) -> Option<Decision> {
+fn sticky_decision(draw: &[u8], tables: &[BucketTable], network: &Prefix) -> Option<Decision> {
     let (head, rest) = draw.split_first_chunk::<STICKY_HEAD>()?;
-    let [s0, s1, s2, s3, s4, s5, s6, s7, ipv4, ipv6, t0, t1] = *head;
+    let [s0, s1, s2, s3, s4, s5, s6, s7, ipv4, ipv6, t0, t1, t2, t3] = *head;
     let salt = u64::from_ne_bytes([s0, s1, s2, s3, s4, s5, s6, s7]);
-    let candidates = usize::from(u16::from_ne_bytes([t0, t1]));
+    let table = tables.get(u32::from_ne_bytes([t0, t1, t2, t3]) as usize)?;
     let bucket = bucket_of(network, StickyPrefix { ipv4, ipv6 }, salt);
-    let candidate = *rest.get(candidates * 4..candidates * 4 + BUCKETS)?.get(bucket)?;
-    decision_at(rest.get(..candidates * 4)?, usize::from(candidate))
+    decision_at(rest, usize::from(*table.get(bucket)?))
 }
 
 /// The decision of the first part that contains the client's rank. The last part contains all ranks.

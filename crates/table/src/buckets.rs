@@ -15,23 +15,28 @@ use pointsman_config::StickyPrefix;
 use pointsman_region::Portion;
 
 /// Number of buckets, enough to meet a share within about one percent.
-pub(super) const BUCKETS: usize = 1 << BUCKET_BITS;
+const BUCKETS: usize = 1 << BUCKET_BITS;
 const BUCKET_BITS: u32 = 12;
 /// Makes ranks independent of the buckets of any `sticky` policy. All sites and releases must use the same value.
 const RANK_SALT: u64 = u64::from_be_bytes(*b"steering");
 /// How many results are cached. Most services have the same regions, and so the same result.
 const REMEMBERED_MAX: usize = 256;
 
+/// The candidate that each bucket is bound to.
+pub(super) type BucketTable = Arc<[u8; BUCKETS]>;
+
 /// Calculates which candidate each bucket is bound to, and caches the results.
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
-    known: HashMap<Vec<(u64, u32)>, Arc<[u8; BUCKETS]>>,
+    known: HashMap<Vec<(u64, u32)>, BucketTable>,
+    /// The list that [`Buckets::shared`] has returned last.
+    last: Arc<Vec<BucketTable>>,
 }
 
 impl Buckets {
     /// For each bucket, the position in `candidates` of the candidate that it is bound to. A candidate is given as the
     /// hash of its name and its weight, which is above zero; there are at most 256.
-    pub(super) fn of(&mut self, candidates: &[(u64, u32)]) -> Arc<[u8; BUCKETS]> {
+    pub(super) fn of(&mut self, candidates: &[(u64, u32)]) -> BucketTable {
         if let Some(known) = self.known.get(candidates) {
             return Arc::clone(known);
         }
@@ -45,6 +50,17 @@ impl Buckets {
         let buckets = Arc::new(buckets);
         self.known.insert(candidates.to_vec(), Arc::clone(&buckets));
         buckets
+    }
+
+    /// The tables of one service, as a list that it shares with the previous service if that has the same tables.
+    pub(super) fn shared(&mut self, tables: &[BucketTable]) -> Option<Arc<Vec<BucketTable>>> {
+        if tables.is_empty() {
+            return None;
+        }
+        if !self.last.iter().map(Arc::as_ptr).eq(tables.iter().map(Arc::as_ptr)) {
+            self.last = Arc::new(tables.to_vec());
+        }
+        Some(Arc::clone(&self.last))
     }
 }
 

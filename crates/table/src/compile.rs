@@ -13,7 +13,7 @@ use pointsman_wire::RecordType;
 use super::answers::{
     Answers, Decision, ENTRY, HEAD, PART, STICKY_HEAD, SetId, TAKES_SUBNETS, WEIGHTED_HEAD, type_bit,
 };
-use super::buckets::{BUCKETS, Buckets};
+use super::buckets::{BucketTable, Buckets};
 use super::set::{FRAME, push_record};
 
 /// Maximum number of records of one type in an answer, so that the answer fits in a TCP message.
@@ -38,15 +38,17 @@ struct Scratch {
     regions: Vec<RegionId>,
     outcomes: Vec<Decision>,
     octets: Vec<u8>,
+    tables: Vec<BucketTable>,
 }
 
 impl Scratch {
     fn clear(&mut self) {
-        let Self { entries, draws, records, variants, regions, outcomes, octets } = self;
+        let Self { entries, draws, records, variants, regions, outcomes, octets, tables } = self;
         [entries, draws, records, octets].into_iter().for_each(Vec::clear);
         variants.clear();
         regions.clear();
         outcomes.clear();
+        tables.clear();
     }
 }
 
@@ -55,7 +57,8 @@ impl Compiler {
     /// [`Pick::answerable`] has the rules.
     pub fn answers(&mut self, service: &Service, audience: &Arc<Audience>, choice: &Choice) -> Answers {
         let octets = Encoding::new(self, service, choice).encode(choice);
-        Answers::new(octets, audience.narrows(choice).then(|| Arc::clone(audience)))
+        let audience = audience.narrows(choice).then(|| Arc::clone(audience));
+        Answers::new(octets, audience, self.buckets.shared(&self.scratch.tables))
     }
 }
 
@@ -149,14 +152,14 @@ impl<'s> Encoding<'s> {
     fn sticky(&mut self, sticky: &Sticky) -> Decision {
         let (candidates, decisions): (Vec<_>, Vec<_>) =
             sticky.among.iter().map(|(name, weight, pick)| ((*name, *weight), self.decide(pick))).unzip();
-        let buckets = self.buckets.of(&candidates);
+        let table = self.scratch.tables.len() as u32;
+        self.scratch.tables.push(self.buckets.of(&candidates));
         let decision = Decision::draw(Decision::STICKY, self.scratch.draws.len());
-        self.scratch.draws.reserve(STICKY_HEAD + decisions.len() * 4 + BUCKETS);
+        self.scratch.draws.reserve(STICKY_HEAD + decisions.len() * 4);
         self.scratch.draws.extend(sticky.salt.to_ne_bytes());
         self.scratch.draws.extend([sticky.prefix.ipv4, sticky.prefix.ipv6]);
-        self.scratch.draws.extend((decisions.len() as u16).to_ne_bytes());
+        self.scratch.draws.extend(table.to_ne_bytes());
         self.scratch.draws.extend(decisions.iter().flat_map(|decision| decision.0.to_ne_bytes()));
-        self.scratch.draws.extend_from_slice(buckets.as_slice());
         decision
     }
 
