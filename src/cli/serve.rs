@@ -38,6 +38,8 @@ pub(super) fn run(common: &Common, log: Format, accepted: &[String]) -> Done {
         let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
         Exit::unusable(&diagnostics, format!("{config} {what}; nothing was started"))
     };
+    // Each thread's heap would round up to huge pages, which multiplies the memory of a small daemon by five.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let starting = Systemd::new().starting();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     // Health checkers must be answered while the control loop occupies one worker.

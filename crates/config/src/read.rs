@@ -11,6 +11,7 @@ mod tests;
 pub(crate) mod trace;
 mod tree;
 
+use std::borrow::Cow;
 use std::fmt;
 
 use pointsman_base::{Diagnostics, SourceSpan};
@@ -26,7 +27,7 @@ const ROUNDS_MAX: usize = 60;
 
 /// Reads a type from a tree. `None` if nothing usable is left of it.
 pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> Option<T> {
-    let mut tree = node.clone();
+    let mut tree = Cow::Borrowed(node);
     let mut cut: Vec<SourceSpan> = Vec::new();
     for _ in 0..ROUNDS_MAX {
         let mut fault = match T::deserialize(At { node: &tree }) {
@@ -48,7 +49,7 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
                 diagnostic.secret();
             }
         }
-        let parent = cut_out(&mut tree, &fault.path)?;
+        let parent = cut_out(tree.to_mut(), &fault.path)?;
         cut.push(parent);
     }
     diagnostics.error(&node.place, "too many errors; the rest of this part was not read");

@@ -118,6 +118,8 @@ pub fn displaced<'a>(
     new: &Config,
     dial_of: impl Fn(ServiceId) -> Option<&'a Dial>,
 ) -> Option<String> {
+    // This runs in the control loop, and the index of all names is costly.
+    old.services.ids().find_map(&dial_of)?;
     let owners =
         old.services.iter().flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name, id)));
     let owners: BTreeMap<_, _> = owners.collect();

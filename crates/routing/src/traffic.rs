@@ -44,6 +44,8 @@ pub struct Traffic {
     shortcomings: Shortcomings,
     drains: BTreeMap<DrainTarget, Override>,
     verdicts: Verdicts,
+    /// The regions that wait for failback in some service, as of the last step.
+    held: IdSet<RegionId>,
     /// The time of the last step.
     stepped: Option<Now>,
     /// At least one dial has an expiry.
@@ -135,6 +137,7 @@ impl Traffic {
             shortcomings: BTreeMap::new(),
             drains: BTreeMap::new(),
             verdicts: Verdicts::default(),
+            held: IdSet::default(),
             stepped: None,
             touched: true,
             ordered: true,
@@ -251,6 +254,7 @@ impl Traffic {
         self.stepped = Some(now);
         let is_rebalanced = std::mem::take(&mut self.is_rebalanced);
         let mut moved = Moved::default();
+        self.held = IdSet::default();
         for (id, service) in config.services.iter() {
             let state = &mut self.services[id];
             let ahead = outside.dialling.get(&id).copied();
@@ -279,6 +283,8 @@ impl Traffic {
                 now,
             };
             let (chosen, is_stored) = state.decide(&inputs);
+            let held = state.roster.members().iter().filter(|(_, member)| member.is_held());
+            held.for_each(|(region, _)| self.held.insert(*region));
             if is_stored || progress == Progress::Stored {
                 moved.places.insert(id);
             }
@@ -613,9 +619,6 @@ impl Traffic {
 
     /// The duty of each region.
     pub fn duties(&self, config: &Config) -> Named<RegionId, Duty> {
-        let members = self.services.values().flat_map(|state| state.roster.members());
-        let held: IdSet<RegionId> =
-            members.filter(|(_, member)| member.is_held()).map(|(region, _)| *region).collect();
         config.regions.map(|region, _| {
             let Some(eligibility) = self.eligibility_of(region) else { return Duty::Active };
             if eligibility.quarantined {
@@ -624,7 +627,7 @@ impl Traffic {
                 Duty::Drained
             } else if eligibility.forced {
                 Duty::Forced
-            } else if held.contains(region) {
+            } else if self.held.contains(region) {
                 Duty::Held
             } else {
                 Duty::Active

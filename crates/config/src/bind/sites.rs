@@ -92,13 +92,12 @@ pub(super) fn observers(tree: &Node) -> Vec<String> {
 /// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's name if the caller
 /// overrides the name in the file.
 pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {
-    let file = tree.clone();
     if let Some(name) = named {
-        let name = Node { place: file.place.clone(), value: Value::Text(name.to_owned()) };
+        let name = Node { place: tree.place.clone(), value: Value::Text(name.to_owned()) };
         put(tree, &["site", "name"], &name);
     }
     let name = tree.get("site").and_then(|site| text(site.get("name")?));
-    let Some(sites) = file.get("sites") else { return };
+    let Some(sites) = tree.get("sites").cloned() else { return };
     let Value::Map(entries) = &sites.value else { return };
     let mut listed = Vec::new();
     for (site, about) in entries {

@@ -178,7 +178,12 @@ impl Reloader {
 
     /// Fetches the shared keys of the zones that the files sign.
     async fn fetch_keys(&self) {
-        if let Ok((config, _)) = sys::load_config(&self.path)
+        // A large configuration takes long to read, and a reload cannot change the store.
+        if self.handle.config().store.etcd.as_ref().is_none_or(|etcd| etcd.secret.is_none()) {
+            return;
+        }
+        let path = self.path.clone();
+        if let Ok(Ok((config, _))) = blocking(move || sys::load_config(&path)).await
             && sys::zones_without_keys(&config).next().is_some()
             && let Err(why) = fetch_keys(&config).await
         {
