@@ -31,9 +31,18 @@ pub fn cpu_ns(processes: &[u32]) -> u64 {
 
 /// Memory of these processes in bytes; what they share counts once (PSS).
 pub fn pss(processes: &[u32]) -> u64 {
+    memory(processes, "Pss:")
+}
+
+/// Memory of these processes in bytes that no file backs, so that the kernel cannot drop it.
+pub fn anonymous(processes: &[u32]) -> u64 {
+    memory(processes, "Anonymous:")
+}
+
+fn memory(processes: &[u32], field: &str) -> u64 {
     let of = |pid: &u32| {
         let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
-        let line = text.lines().find_map(|line| line.strip_prefix("Pss:"))?;
+        let line = text.lines().find_map(|line| line.strip_prefix(field))?;
         line.trim().trim_end_matches(" kB").parse::<u64>().ok()
     };
     processes.iter().filter_map(of).sum::<u64>() * 1024
@@ -73,9 +82,10 @@ pub fn spread(values: impl IntoIterator<Item = f64>) -> (f64, f64) {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;
     let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (n - 1.0).max(1.0);
-    // Student's t for ten rounds. It is smaller for more rounds, so that the interval is too wide rather than
+    // Student's t for two to ten values. It is smaller for more, so that the interval is then too wide rather than
     // too narrow.
-    (mean, 2.26 * (variance / n).sqrt())
+    const T: [f64; 9] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26];
+    (mean, T[values.len().clamp(2, 10) - 2] * (variance / n).sqrt())
 }
 
 /// Median and its 95 % confidence interval, from the order of the values alone, so that a few outliers from
