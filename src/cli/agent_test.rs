@@ -104,8 +104,8 @@ impl Tested {
         };
         let done = self.ask("once", 8, Act::Observe).await;
         let begun = self.ask_as(slow, "killed", 6, Act::Observe).await;
-        let one_of = |what, outcome: Outcome, words: &[&str]| {
-            let holds = words.contains(&outcome.kind_and_text().0);
+        let one_of = |what, outcome: Outcome, kinds: &[&str]| {
+            let holds = kinds.contains(&outcome.kind_and_text().0);
             (what, outcome, holds)
         };
         Ok([
@@ -179,8 +179,8 @@ async fn test(
     let tried: Tried = results
         .into_iter()
         .map(|(what, outcome, holds)| {
-            let (word, words) = outcome.kind_and_text();
-            (what, if holds { Ok(()) } else { Err(format!("it answers `{word}`, {words}")) })
+            let (kind, description) = outcome.kind_and_text();
+            (what, if holds { Ok(()) } else { Err(format!("it answers `{kind}`, {description}")) })
         })
         .collect();
     Ok(tried)

@@ -138,9 +138,9 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
         Finding::Fail(_) => (End::Failed, Paint::Bad),
         Finding::Unknown(_) | Finding::Hold(_) => (End::Unmeasured, Paint::Warn),
     };
-    let word = paint(finding.as_str(), colours, colour(false));
+    let verdict = paint(finding.as_str(), colours, colour(false));
     let (text, phases) = phases(&notes);
-    let text = format!("{name}\n{text}  {word}: {}\n", finding.describe());
+    let text = format!("{name}\n{text}  {verdict}: {}\n", finding.describe());
     let object = json!({
         "check": name,
         "kind": spec.kind.as_str(),
@@ -170,12 +170,12 @@ fn phases(notes: &[Note]) -> (String, Vec<Value>) {
 
 fn load(config: &Config, region: RegionId, measured: probe_load::Measured) -> (End, String, Value) {
     let probe_load::Measured { value, description, notes } = measured;
-    let (end, word, colours) = match value {
+    let (end, verdict, colours) = match value {
         Some(_) => (End::Passed, "load", Paint::Good),
         None => (End::Unmeasured, "unknown", Paint::Warn),
     };
     let (name, (text, phases)) = (probe_load::name(config, region), phases(&notes));
-    let text = format!("{name}\n{text}  {}: {description}\n", paint(word, colours, colour(false)));
+    let text = format!("{name}\n{text}  {}: {description}\n", paint(verdict, colours, colour(false)));
     (end, text, json!({"load": name, "value": value, "words": description, "phases": phases}))
 }
 
@@ -208,9 +208,9 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         }
         _ => "others report on it".to_owned(),
     };
-    let word = paint(verdict.as_str(), colours, colour(false));
+    let label = paint(verdict.as_str(), colours, colour(false));
     let text =
-        format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {word}: {description}\n");
+        format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {label}: {description}\n");
     let object = json!({
         "check": name,
         "kind": kind.as_str(),

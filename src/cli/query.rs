@@ -266,11 +266,11 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
     let first = troubles.first().cloned().unwrap_or_default();
     // If the errors are the same under every candidate, the apex is not the cause.
     let depends = troubles.iter().any(|other| *other != first);
-    let words = match is_open && depends {
+    let message = match is_open && depends {
         true => "the file does not say which zone it is: name its apex with --origin",
         false => "",
     };
-    Err(Exit::unusable(&first, words.to_owned()))
+    Err(Exit::unusable(&first, message.to_owned()))
 }
 
 /// The apex that a file states by `$ORIGIN` before any record, or by the owner of its SOA.

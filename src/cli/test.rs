@@ -43,12 +43,12 @@ fn as_json(scenario: &Tested) -> Value {
 fn describe(tested: &[Tested], failed: usize) -> String {
     let mut out = String::new();
     for Tested { name, assertions, failures, not_modelled, .. } in tested {
-        let word = match (failures.is_empty(), not_modelled.is_empty()) {
+        let verdict = match (failures.is_empty(), not_modelled.is_empty()) {
             (false, _) => "FAILED",
             (true, false) => "ok, but UNCERTAIN",
             (true, true) => "ok",
         };
-        let _ = writeln!(out, "{word}: {name} ({})", count(*assertions, "assertion"));
+        let _ = writeln!(out, "{verdict}: {name} ({})", count(*assertions, "assertion"));
         let details =
             failures.render(colour(false)) + &list("The model does not cover the following", not_modelled);
         if !details.is_empty() {

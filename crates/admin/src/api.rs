@@ -152,7 +152,7 @@ pub(super) async fn report(
     })
 }
 
-pub(super) async fn present(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn live_state(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
     within(shared.handle.query(|daemon, running| pointsman_report::live_state(daemon, running.now)))
         .await
         .map(Json)

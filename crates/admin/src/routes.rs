@@ -29,7 +29,7 @@ const REVOKE: Permission = Permission::Action(Action::Revoke);
 const UPGRADE: Permission = Permission::Action(Action::Upgrade);
 
 const TEXT: Content = Content::Text("text/plain");
-const SAID: Content = Content::Schema("Answer");
+const ANSWER: Content = Content::Schema("Answer");
 
 #[rustfmt::skip]
 fn table() -> Vec<Route> {
@@ -55,28 +55,28 @@ fn table() -> Vec<Route> {
         get("/v1/load/{region}", READ, load::show, "The load of a region, and how it leaves during a drain"),
         get("/v1/workflows/{name}/obstacles", READ, api::obstacles, "What would block a run").query::<api::Ends>(),
 
-        post("/v1/push/{name}", OwnToken, inbound::push, "Reports the result of a `push` check").takes(Content::Json).returns(SAID),
-        post("/v1/load/{region}", OwnToken, load::push, "Reports the load of a region").takes(Content::Json).returns(SAID),
-        post("/v1/alertmanager/{name}", OwnToken, inbound::alertmanager, "Alertmanager's webhook").takes(Content::Json).returns(SAID),
-        post("/v1/workflows/{name}/run", OwnToken, start::run, "A workflow's webhook").takes(Content::Json).returns(SAID),
+        post("/v1/push/{name}", OwnToken, inbound::push, "Reports the result of a `push` check").takes(Content::Json).returns(ANSWER),
+        post("/v1/load/{region}", OwnToken, load::push, "Reports the load of a region").takes(Content::Json).returns(ANSWER),
+        post("/v1/alertmanager/{name}", OwnToken, inbound::alertmanager, "Alertmanager's webhook").takes(Content::Json).returns(ANSWER),
+        post("/v1/workflows/{name}/run", OwnToken, start::run, "A workflow's webhook").takes(Content::Json).returns(ANSWER),
 
         get("/v1/whoami", Login, access::whoami, "The caller's identity and roles").returns(Content::Schema("Whoami")),
         get("/v1/revocations", REVOKE, access::revocations, "The revocations in force"),
-        post("/v1/orders", OfOrder, order::give, "Gives an order").takes(Content::Schema("Order")).returns(SAID),
+        post("/v1/orders", OfOrder, order::give, "Gives an order").takes(Content::Schema("Order")).returns(ANSWER),
         post("/v1/orders/preview", OfOrder, preview::preview, "Shows what an order would change").unaudited().takes(Content::Schema("Order")),
         get("/v1/orders/features", Login, preview::features, "What orders support"),
         post("/v1/readiness", TEST_READINESS, operate::test_readiness, "Tests whether workflows could run").query::<operate::Test>(),
         get("/v1/zone", EXPORT_ZONES, operate::zone, "All records of a zone").query::<operate::AskedZone>(),
         get("/v1/updates", EXPORT_ZONES, operate::updates, "The stored dynamic updates of all zones"),
         get("/v1/configuration", READ_CONFIG, reload::configuration, "The served configuration, with its zones"),
-        get("/v1/present", READ_CONFIG, api::present, "The state that a prediction starts from"),
-        post("/v1/reload", RELOAD, reload::reload, "Applies the files on the site's disk").query::<reload::Parameters>().returns(SAID),
-        post("/v1/reload/preview", RELOAD, reload::preview, "Shows what a reload would change").unaudited().query::<reload::Parameters>().returns(SAID),
-        post("/v1/reload/trial", RELOAD, reload::trial, "Reloads, and rolls back after `seconds`").query::<reload::Parameters>().returns(SAID),
-        post("/v1/reload/confirm", RELOAD, reload::confirm, "Confirms a trial").query::<reload::Parameters>().returns(SAID),
-        post("/v1/reload/rollback", RELOAD, reload::roll_back, "Rolls a trial back").query::<reload::Parameters>().returns(SAID),
+        get("/v1/present", READ_CONFIG, api::live_state, "The state that a prediction starts from"),
+        post("/v1/reload", RELOAD, reload::reload, "Applies the files on the site's disk").query::<reload::Parameters>().returns(ANSWER),
+        post("/v1/reload/preview", RELOAD, reload::preview, "Shows what a reload would change").unaudited().query::<reload::Parameters>().returns(ANSWER),
+        post("/v1/reload/trial", RELOAD, reload::trial, "Reloads, and rolls back after `seconds`").query::<reload::Parameters>().returns(ANSWER),
+        post("/v1/reload/confirm", RELOAD, reload::confirm, "Confirms a trial").query::<reload::Parameters>().returns(ANSWER),
+        post("/v1/reload/rollback", RELOAD, reload::roll_back, "Rolls a trial back").query::<reload::Parameters>().returns(ANSWER),
         get("/v1/upgrade", UPGRADE, operate::upgrade_obstacle, "What an upgrade waits for"),
-        post("/v1/upgrade", UPGRADE, operate::upgrade, "Hands over to a new process").query::<operate::Upgrade>().returns(SAID),
+        post("/v1/upgrade", UPGRADE, operate::upgrade, "Hands over to a new process").query::<operate::Upgrade>().returns(ANSWER),
     ];
     own.into_iter().chain(page::routes()).collect()
 }

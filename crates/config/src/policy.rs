@@ -274,7 +274,7 @@ impl fmt::Display for Country {
 
 impl fmt::Display for Who {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, values): (_, Vec<String>) = match self {
+        let (key, values): (_, Vec<String>) = match self {
             Self::Networks(labels) => ("networks", labels.clone()),
             Self::Asns(numbers) => ("asns", numbers.iter().map(u32::to_string).collect()),
             Self::Countries(countries) => ("countries", countries.iter().map(Country::to_string).collect()),
@@ -282,6 +282,6 @@ impl fmt::Display for Who {
                 ("continents", codes.iter().map(|code| code.escape_ascii().to_string()).collect())
             }
         };
-        write!(f, "{word} {}", values.join(" "))
+        write!(f, "{key} {}", values.join(" "))
     }
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use pointsman_decide::{Daemon, Revocations};
-use pointsman_report::serving::Snapshot;
+use pointsman_report::serving::ServingState;
 use tokio::sync::watch;
 
 /// What the serving listeners answer from.
 #[derive(Clone, Debug, Default)]
 pub struct FeedState {
     /// `None` until the daemon knows enough to answer DNS queries.
-    pub snapshot: Option<Arc<Snapshot>>,
+    pub snapshot: Option<Arc<ServingState>>,
     /// Another process accepts connections on the same sockets, and this one gets no more orders.
     pub is_replaced: bool,
 }
@@ -31,7 +31,7 @@ impl Feed {
         let listen = &daemon.setup().config.listen;
         let is_current = self.state.borrow().snapshot.as_ref().is_some_and(|last| last.is_current(daemon));
         if !is_current && listen.serving.or(listen.agent_check).is_some() {
-            let snapshot = Arc::new(Snapshot::of(daemon));
+            let snapshot = Arc::new(ServingState::of(daemon));
             self.state.send_modify(|state| state.snapshot = Some(snapshot));
         }
     }

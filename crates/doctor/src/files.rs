@@ -27,7 +27,7 @@ pub enum Defect {
 /// Describes a defect. `user` and `group` are the service's.
 pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Finding {
     let path = path.to_string_lossy();
-    let (word, group) = (quoted(&path), quoted(group));
+    let (argument, group) = (quoted(&path), quoted(group));
     let denied = |verb, fix: String| {
         Finding::new(Error, Kind::FileDenied, format!("the user {user} cannot {verb} {path}"), fix)
     };
@@ -40,17 +40,17 @@ pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Finding
         ),
         Defect::Closed => denied(
             "enter",
-            format!("move the files to /etc/pointsman, or: chgrp {group} {word} && chmod g+x {word}"),
+            format!("move the files to /etc/pointsman, or: chgrp {group} {argument} && chmod g+x {argument}"),
         ),
-        Defect::Unreadable => denied("read", format!("chgrp {group} {word} && chmod g+r {word}")),
+        Defect::Unreadable => denied("read", format!("chgrp {group} {argument} && chmod g+r {argument}")),
         Defect::Unwritable => {
-            denied("write", format!("chown -R {} {word} && chmod u+rwX {word}", quoted(user)))
+            denied("write", format!("chown -R {} {argument} && chmod u+rwX {argument}", quoted(user)))
         }
         Defect::Exposed => Finding::new(
             Warning,
             Kind::SecretExposed,
             format!("the secret {path} is readable by every user"),
-            format!("chgrp {group} {word} && chmod 640 {word}"),
+            format!("chgrp {group} {argument} && chmod 640 {argument}"),
         ),
     }
 }

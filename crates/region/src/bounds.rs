@@ -162,7 +162,7 @@ pub fn place_detection(
     service: &Service,
     region: RegionId,
 ) -> Option<Detection> {
-    let word = waits.of[region];
+    let wait = waits.of[region];
     let deciding = config
         .layers_of(service, region)
         .flat_map(LayerChecks::deciding)
@@ -174,8 +174,8 @@ pub fn place_detection(
             false => Duration::ZERO,
         };
         let (silent, refused) = detection(config, check);
-        let anchored = if waits.anchored { word } else { Duration::ZERO };
-        let within = silent + word.saturating_sub(meanwhile);
+        let anchored = if waits.anchored { wait } else { Duration::ZERO };
+        let within = silent + wait.saturating_sub(meanwhile);
         Detection {
             check: config.checks.name(check).to_string(),
             within,

@@ -69,8 +69,8 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
             let dialled = scene
                 .dial
                 .map(|dial| format!("; the dial of {} applies again when a region is fit", dial.by));
-            let word = all_down_name(service.all_down);
-            format!("no region is fit: all_down is {word}{}", dialled.unwrap_or_default())
+            let setting = all_down_name(service.all_down);
+            format!("no region is fit: all_down is {setting}{}", dialled.unwrap_or_default())
         }
     };
     match rule {

@@ -42,8 +42,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         });
         let stays = if region.duty == Duty::Drained { daemon.situation().stays_in(id) } else { Vec::new() };
         if !stays.is_empty() {
-            let word = region.duty_why.take().unwrap_or_default();
-            region.duty_why = Some(format!("{word}; still there: {}", listed(&stays)));
+            let reason = region.duty_why.take().unwrap_or_default();
+            region.duty_why = Some(format!("{reason}; still there: {}", listed(&stays)));
         }
     }
     let situation = daemon.situation();

@@ -44,21 +44,21 @@ impl World {
     /// The result of probing a check.
     pub fn sample(&self, config: &Config, check: CheckId) -> Sample {
         let finds = self.checks.get(&**config.checks.name(check)).map_or("pass", String::as_str);
-        let (word, description) = finds.split_once(':').unwrap_or((finds, ""));
+        let (kind, description) = finds.split_once(':').unwrap_or((finds, ""));
         let description = description.trim().to_owned();
-        let finding = match word {
+        let finding = match kind {
             "fail" | "silent" | "error" => Finding::Fail(description),
             "unknown" => Finding::Unknown(description),
             _ => Finding::Pass(description),
         };
-        let heard = !matches!(word, "silent" | "unknown");
+        let heard = !matches!(kind, "silent" | "unknown");
         let timeout = config.checks[check].schedule.timeout;
         Sample {
             check,
             finding,
             heard,
             dated: false,
-            replied: word == "error",
+            replied: kind == "error",
             took: if heard { Duration::from_millis(1) } else { timeout },
         }
     }

@@ -134,8 +134,8 @@ impl Run<'_> {
             Happening::Written(entries) => {
                 for entry in entries.iter().filter(|entry| entry.kind.starts_with("workflow.settled")) {
                     let id = serde_json::from_str::<serde_json::Value>(&entry.body).unwrap_or_default();
-                    let word = |key: &str| id[key].as_str().unwrap_or_default().to_owned();
-                    self.line("over", &format!("{} {}", word("workflow"), word("state")));
+                    let field = |key: &str| id[key].as_str().unwrap_or_default().to_owned();
+                    self.line("over", &format!("{} {}", field("workflow"), field("state")));
                 }
             }
             Happening::Shared => {}

@@ -44,7 +44,7 @@ mod record;
 mod rejoins;
 mod returned;
 mod seen;
-mod show;
+mod build_views;
 mod stage;
 mod template;
 mod trace;

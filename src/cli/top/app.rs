@@ -5,7 +5,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::fit::one_line;
 use super::freshness::Freshness;
-use super::snapshot::{PROBLEMS, Row, Section, Snapshot};
+use super::listing::{Listing, PROBLEMS, Row, Section};
 
 /// The overview shows this many rows of each table, so that a long table does not hide the next.
 const OVERVIEW_ROWS: usize = 10;
@@ -20,7 +20,7 @@ pub(super) enum Effect {
     Repaint,
 }
 
-/// A line of the list. The numbers are positions in [`Snapshot::sections`] and [`Section::rows`].
+/// A line of the list. The numbers are positions in [`Listing::sections`] and [`Section::rows`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Item {
     Blank,
@@ -40,7 +40,7 @@ pub(super) struct Details {
 
 #[derive(Default)]
 pub(super) struct App {
-    pub snapshot: Option<Snapshot>,
+    pub listing: Option<Listing>,
     /// Why the newest request failed.
     error: Option<String>,
     /// The section that is shown alone; `None` for the overview.
@@ -64,17 +64,17 @@ pub(super) struct App {
 
 impl App {
     pub(super) fn freshness(&self, now: Now) -> Freshness<'_> {
-        Freshness::of(self.snapshot.as_ref().map(|snapshot| snapshot.received), self.error.as_deref(), now)
+        Freshness::of(self.listing.as_ref().map(|listing| listing.received), self.error.as_deref(), now)
     }
 
     pub(super) fn sections(&self) -> &[Section] {
-        self.snapshot.as_ref().map_or(&[], |snapshot| &snapshot.sections)
+        self.listing.as_ref().map_or(&[], |listing| &listing.sections)
     }
 
     /// Takes the result of a request. After an error the previous data stays.
-    pub(super) fn update(&mut self, fetched: Result<Snapshot, String>) {
-        let snapshot = match fetched {
-            Ok(snapshot) => snapshot,
+    pub(super) fn update(&mut self, fetched: Result<Listing, String>) {
+        let listing = match fetched {
+            Ok(listing) => listing,
             Err(why) => {
                 self.error = Some(one_line(&why.trim_end().replace('\n', "; ")));
                 return;
@@ -84,8 +84,8 @@ impl App {
         // The selection follows its row, except on the first row: new problems appear there, and must be seen.
         let followed = self.row_at(self.selected).filter(|_| self.selected > 0);
         let followed = followed.map(|(section, row)| (section.title, row.name().to_owned()));
-        self.view = snapshot.sections.iter().position(|section| Some(section.title) == title);
-        (self.snapshot, self.error) = (Some(snapshot), None);
+        self.view = listing.sections.iter().position(|section| Some(section.title) == title);
+        (self.listing, self.error) = (Some(listing), None);
         self.list();
         if let Some((title, name)) = followed {
             let is_it = |(section, row): (&Section, &Row)| section.title == title && row.name() == name;
@@ -168,11 +168,11 @@ impl App {
         if let Some(Item::More(section, _)) = self.item_at(self.selected) {
             return self.open(Some(section));
         }
-        let selected = self.row_at(self.selected).zip(self.snapshot.as_ref());
-        self.details = selected.map(|((section, row), snapshot)| Details {
+        let selected = self.row_at(self.selected).zip(self.listing.as_ref());
+        self.details = selected.map(|((section, row), listing)| Details {
             headings: section.headings,
             row: row.clone(),
-            at: snapshot.at,
+            at: listing.at,
             offset: 0,
         });
     }

@@ -5,7 +5,7 @@ use ratatui::text::{Line, Span};
 
 use super::app::{Details, Item};
 use super::fit::{cut, pad, wrap, wrap_command};
-use super::snapshot::Section;
+use super::listing::Section;
 use crate::cli::text::Paint;
 
 /// The spaces between two columns.

@@ -10,7 +10,7 @@ mod freshness;
 mod pane;
 mod problems;
 mod screen;
-mod snapshot;
+mod listing;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -25,8 +25,8 @@ use ratatui::crossterm::event::{self, KeyEvent};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::app::{App, Effect};
+use self::listing::Listing;
 use self::problems::Work;
-use self::snapshot::Snapshot;
 use self::terminal::FullScreen;
 use super::args::Common;
 use super::exit::{Done, Exit};
@@ -38,7 +38,7 @@ const REFRESH_EVERY: Duration = Duration::from_secs(2);
 const REDRAW_EVERY: Duration = Duration::from_millis(500);
 
 enum Event {
-    Fetched(Result<Snapshot, String>),
+    Fetched(Result<Listing, String>),
     Key(KeyEvent),
     Resized,
     /// A signal has arrived, or a thread has failed.
@@ -91,14 +91,14 @@ fn event_loop(terminal: &mut FullScreen, events: &Receiver<Event>) -> io::Result
     }
 }
 
-fn fetch(common: &Common) -> Result<Snapshot, String> {
+fn fetch(common: &Common) -> Result<Listing, String> {
     let status = client::get(common, "/v1/status", &[]).map_err(|exit| exit.message().to_owned())?;
     let received = Clock.now();
     let work = client::get(common, "/v1/executions", &[]).and_then(|executions| {
         Ok(Work { executions, obligations: client::get(common, "/v1/obligations", &[])? })
     });
     let problems = problems::list(common, &status, work.as_ref().map_err(Exit::message));
-    Ok(Snapshot::new(&status, problems, received))
+    Ok(Listing::new(&status, problems, received))
 }
 
 fn read_keys(sender: &Sender<Event>) -> io::Result<()> {

@@ -6,7 +6,7 @@ use ratatui::text::{Line, Span};
 
 use super::columns::style;
 use super::fit::{cut, pad, width, wrap};
-use super::snapshot::{Level, Problem};
+use super::listing::{Level, Problem};
 
 /// The width of the level's label with its margins.
 const INDENT: usize = 12;

@@ -5,7 +5,7 @@ use pointsman_report::problems::{Regions, Routing, Severity, Tally, merged, prob
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::fit::one_line;
-use super::snapshot::{Level, Problem};
+use super::listing::{Level, Problem};
 use crate::cli::args::Common;
 use crate::cli::paste::pasted;
 

@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use super::app::{App, Item};
 use super::fit::{cut, one_line, pad, width, wrap};
 use super::freshness::Freshness;
-use super::snapshot::{PROBLEMS, Snapshot};
+use super::listing::{Listing, PROBLEMS};
 use super::{columns, pane};
 
 /// In fewer lines than this, only the problems are shown.
@@ -21,7 +21,7 @@ pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
     let mut lines = heading(app, now, room, height);
     let left = height.saturating_sub(lines.len());
     let mut list_from = height;
-    if let Some(snapshot) = &app.snapshot {
+    if let Some(listing) = &app.listing {
         // Where the problems are the list, or a row is being read, their counts suffice.
         let is_listed = app.view == Some(PROBLEMS) || app.details.is_some();
         let pane_height = match (left < LIST_MIN, is_listed) {
@@ -29,8 +29,8 @@ pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
             (true, false) => left.saturating_sub(1),
             (false, false) => left / 2 - 1,
         };
-        lines.push(pane::counts(snapshot.tally, is_current));
-        lines.extend(pane::lines(&snapshot.problems, room, pane_height));
+        lines.push(pane::counts(listing.tally, is_current));
+        lines.extend(pane::lines(&listing.problems, room, pane_height));
         // Two lines are for the views and the keys.
         if let Some(list_height @ 1..) = height.checked_sub(lines.len() + 2) {
             lines.push(views(app, room));
@@ -63,9 +63,9 @@ fn clock(time: Timestamp) -> String {
 
 /// The site, below a banner if the data is not current.
 fn heading(app: &App, now: Now, room: usize, height: usize) -> Vec<Line<'static>> {
-    let at = app.snapshot.as_ref().map(|snapshot| clock(snapshot.at)).unwrap_or_default();
+    let at = app.listing.as_ref().map(|listing| clock(listing.at)).unwrap_or_default();
     let (title, why) = match app.freshness(now) {
-        Freshness::Current => return app.snapshot.iter().map(|it| site(it, true, room)).collect(),
+        Freshness::Current => return app.listing.iter().map(|it| site(it, true, room)).collect(),
         Freshness::NoData { why } => ("NO DATA".to_owned(), why),
         Freshness::Stale { age, why } => {
             let age = rounded_span(std::time::Duration::from_secs(age.as_secs()));
@@ -73,15 +73,15 @@ fn heading(app: &App, now: Now, room: usize, height: usize) -> Vec<Line<'static>
         }
     };
     let mut lines = vec![Line::from(pad(&format!(" {title}"), room).red().bold().reversed())];
-    let why_height = if app.snapshot.is_some() { height / 8 } else { height };
+    let why_height = if app.listing.is_some() { height / 8 } else { height };
     let why = wrap(why, room.saturating_sub(1)).into_iter().take(why_height);
     lines.extend(why.map(|why| Line::from(format!(" {why}").red())));
-    lines.extend(app.snapshot.iter().map(|it| site(it, false, room)));
+    lines.extend(app.listing.iter().map(|it| site(it, false, room)));
     lines
 }
 
-fn site(snapshot: &Snapshot, is_current: bool, room: usize) -> Line<'static> {
-    let serving = match (snapshot.serving, is_current) {
+fn site(listing: &Listing, is_current: bool, room: usize) -> Line<'static> {
+    let serving = match (listing.serving, is_current) {
         (true, true) => "serving".green().bold(),
         (false, true) => "not serving".yellow().bold(),
         (true, false) => "was serving".into(),
@@ -89,15 +89,15 @@ fn site(snapshot: &Snapshot, is_current: bool, room: usize) -> Line<'static> {
     };
     let spans = vec![
         " site ".dim(),
-        cut(&snapshot.site, room / 3).bold(),
+        cut(&listing.site, room / 3).bold(),
         "  ".into(),
         serving,
         "  mode ".dim(),
-        snapshot.mode.clone().into(),
+        listing.mode.clone().into(),
         "  table ".dim(),
-        snapshot.generation.clone().into(),
+        listing.generation.clone().into(),
     ];
-    with_right(spans, &clock(snapshot.at), room)
+    with_right(spans, &clock(listing.at), room)
 }
 
 /// Adds a text at the right edge, if there is room.
@@ -161,7 +161,7 @@ fn list(app: &mut App, room: usize, height: usize) -> Vec<Line<'static>> {
 fn keys(app: &App, room: usize) -> Line<'static> {
     let keys: &[(&str, &str)] = match (app.is_typing, &app.details) {
         (true, _) => &[("Enter", "keep"), ("Esc", "clear")],
-        _ if app.snapshot.is_none() => &[("q", "quit")],
+        _ if app.listing.is_none() => &[("q", "quit")],
         (_, Some(_)) => &[("q", "quit"), ("Esc", "back"), ("↑↓", "scroll")],
         _ if !app.filter.is_empty() => {
             &[("q", "quit"), ("Esc", "clear"), ("Tab", "view"), ("Enter", "details")]

@@ -12,8 +12,8 @@ use ratatui::style::Color;
 use serde_json::{Value, json};
 
 use super::app::{App, Effect};
+use super::listing::Listing;
 use super::problems::{Work, list};
-use super::snapshot::Snapshot;
 use super::{fit, screen};
 use crate::cli::args::{Common, command};
 
@@ -53,15 +53,15 @@ fn work(questions: usize, what: &str) -> Work {
     Work { executions: (0..questions).map(execution).collect(), obligations: Vec::new() }
 }
 
-fn snapshot(status: &Status, work: Result<&Work, &str>) -> Snapshot {
+fn listing(status: &Status, work: Result<&Work, &str>) -> Listing {
     let matches = command().get_matches_from(["pointsman", "top"]);
     let common = <Common as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
-    Snapshot::new(status, list(&common, status, work), after(0))
+    Listing::new(status, list(&common, status, work), after(0))
 }
 
 fn showing(status: &Status, work: &Work) -> App {
     let mut app = App::default();
-    app.update(Ok(snapshot(status, Ok(work))));
+    app.update(Ok(listing(status, Ok(work))));
     app
 }
 
@@ -144,7 +144,7 @@ fn a_drained_region_is_not_green() {
 #[test]
 fn executions_that_cannot_be_read_are_a_problem() {
     let mut app = App::default();
-    app.update(Ok(snapshot(&status(&[], 0..0), Err("busy"))));
+    app.update(Ok(listing(&status(&[], 0..0), Err("busy"))));
     assert_shows(&text(&mut app), &["pending approvals are unknown: busy"]);
 }
 
@@ -176,9 +176,9 @@ fn scrolling_and_filtering_reach_every_service_and_keep_the_problems() {
 fn a_refresh_keeps_the_selection_and_survives_a_table_that_disappears() {
     let (mut app, idle) = (incident(50, 0), work(0, ""));
     write(&mut app, "\t\t\tjjjjj");
-    app.update(Ok(snapshot(&status(&[], 3..50), Ok(&idle))));
+    app.update(Ok(listing(&status(&[], 3..50), Ok(&idle))));
     assert_shows(&text(&mut app), &["[Services]", ">shop-00005"]);
-    app.update(Ok(snapshot(&status(&[], 0..0), Ok(&idle))));
+    app.update(Ok(listing(&status(&[], 0..0), Ok(&idle))));
     assert_shows(&text(&mut app), &["[Overview]", "No problems"]);
 }
 
@@ -198,7 +198,7 @@ fn old_data_is_marked_stale_and_has_no_green() {
     }
     app.update(Err("no socket".to_owned()));
     assert_shows(&text(&mut app), &["STALE since 02:25:51 UTC", "no socket", "eu has been unreachable"]);
-    app.update(Ok(snapshot(&status(&[], 0..1), Ok(&work(0, "")))));
+    app.update(Ok(listing(&status(&[], 0..1), Ok(&work(0, "")))));
     assert!(!text(&mut app).contains("STALE"));
 }
 

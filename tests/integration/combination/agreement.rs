@@ -116,8 +116,8 @@ fn check_serving(site: &Site, service: Service, clients: Clients, in_dns: &Share
     verdict
         .check(Rule::Serving, agrees, || format!("{service:?} has {in_dns:?}, and pollers get {served:?}"));
     let views =
-        |it: &serving::Snapshot| Vec::from_iter(it.services().values().map(serving::ShownService::view));
-    let (kept, fresh) = (views(snapshot), views(&serving::Snapshot::of(&site.daemon)));
+        |it: &serving::ServingState| Vec::from_iter(it.services().values().map(serving::ShownService::view));
+    let (kept, fresh) = (views(snapshot), views(&serving::ServingState::of(&site.daemon)));
     verdict.check(Rule::Serving, kept == fresh, || format!("pollers still get {kept:?}, not {fresh:?}"));
 }
 

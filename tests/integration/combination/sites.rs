@@ -10,7 +10,7 @@ use pointsman_config::{CheckKind, Layer};
 use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
 use pointsman_region::DrainTarget;
-use pointsman_report::serving::Snapshot;
+use pointsman_report::serving::ServingState;
 use pointsman_sim::SimulatedStore;
 use pointsman_stored::frame::Frame;
 use pointsman_stored::{Changes, SharedEvent};
@@ -34,7 +34,7 @@ pub struct Site {
     /// The recording of its answers.
     pub frames: Vec<Frame>,
     /// What its serving listeners answer from.
-    pub serving: Option<Snapshot>,
+    pub serving: Option<ServingState>,
     store: SimulatedStore,
 }
 
@@ -151,7 +151,7 @@ impl Sites {
         let site = &mut self.all[at];
         site.daemon.conclude(self.now);
         site.serving.take_if(|last| !last.is_current(&site.daemon));
-        site.serving.get_or_insert_with(|| Snapshot::of(&site.daemon));
+        site.serving.get_or_insert_with(|| ServingState::of(&site.daemon));
         site.daemon.record_answers(self.now);
         let aftermath = site.daemon.aftermath(self.now);
         let mut has_written = aftermath.write.is_some();

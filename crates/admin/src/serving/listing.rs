@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Bytes;
 use pointsman_base::stable_hash;
-use pointsman_report::serving::Snapshot;
+use pointsman_report::serving::ServingState;
 use serde_json::json;
 
 pub(super) struct Listing {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<ServingState>,
     /// The member of a JSON object for each service.
     services: BTreeMap<Arc<str>, String>,
     whole: Bytes,
@@ -17,7 +17,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    fn of(snapshot: Arc<Snapshot>) -> Self {
+    fn of(snapshot: Arc<ServingState>) -> Self {
         let each = snapshot.services().iter();
         let services: BTreeMap<_, _> = each
             .map(|(name, it)| (Arc::clone(name), format!("{}:{}", json!(**name), json!(it.view()))))
@@ -44,7 +44,7 @@ impl Listing {
     }
 }
 
-fn document(snapshot: &Snapshot, services: Vec<String>) -> Bytes {
+fn document(snapshot: &ServingState, services: Vec<String>) -> Bytes {
     format!(r#"{{"shared_state":"{}","services":{{{}}}}}"#, snapshot.shared_state(), services.join(","))
         .into()
 }
@@ -54,7 +54,7 @@ fn document(snapshot: &Snapshot, services: Vec<String>) -> Bytes {
 pub(super) struct Listings(Arc<Mutex<Option<Arc<Listing>>>>);
 
 impl Listings {
-    pub(super) fn of(&self, snapshot: Arc<Snapshot>) -> Arc<Listing> {
+    pub(super) fn of(&self, snapshot: Arc<ServingState>) -> Arc<Listing> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last.take_if(|last| !Arc::ptr_eq(&last.snapshot, &snapshot));
         Arc::clone(last.get_or_insert_with(|| Arc::new(Listing::of(snapshot))))

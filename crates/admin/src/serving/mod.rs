@@ -16,7 +16,7 @@ use futures_util::future::OptionFuture;
 use metrics::counter;
 use pointsman_config::Listen;
 use pointsman_control::FeedState;
-use pointsman_report::serving::{Missing, Question, Snapshot, Standing, State};
+use pointsman_report::serving::{Missing, Question, ServingState, Standing, State};
 use tokio::sync::watch;
 
 type Feed = watch::Receiver<FeedState>;
@@ -60,7 +60,7 @@ impl ServingPorts {
     }
 }
 
-fn newest(feed: &Feed) -> Option<Arc<Snapshot>> {
+fn newest(feed: &Feed) -> Option<Arc<ServingState>> {
     feed.borrow().snapshot.clone()
 }
 
@@ -72,7 +72,7 @@ enum Unanswered {
 }
 
 /// Answers and counts a question. `listener`: its key under `listen`.
-fn ask(snapshot: Option<&Snapshot>, text: &str, listener: &'static str) -> Result<Standing, Unanswered> {
+fn ask(snapshot: Option<&ServingState>, text: &str, listener: &'static str) -> Result<Standing, Unanswered> {
     let answer = match (Question::parse(text), snapshot) {
         (None, _) => Err(Unanswered::Invalid),
         (Some(_), None) => Ok(Standing::without_clients(State::Unknown)),

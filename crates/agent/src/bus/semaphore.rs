@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_daemon_asks_agents_only_if_etcd_has_no_answer() {
-        let word = |opened: Result<Opened, Outcome>| match opened {
+        let kind = |opened: Result<Opened, Outcome>| match opened {
             Ok(Opened::Answer(outcome)) | Err(outcome) => outcome.kind_and_text().0,
             Ok(Opened::Wait) => "wait",
             Ok(Opened::Send) => "send",
@@ -301,7 +301,7 @@ mod tests {
             (asked(6), ["send", "not_applied"]),
         ];
         for (seen, expected) in table {
-            let found = [Act::Apply, Act::Observe].map(|act| word(seen.open(token(6), act)));
+            let found = [Act::Apply, Act::Observe].map(|act| kind(seen.open(token(6), act)));
             assert_eq!(found, expected, "{seen:?}");
         }
     }
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn an_agent_acts_once_on_the_newest_call_alone() {
-        let word = |turn| match turn {
+        let kind = |turn| match turn {
             Turn::Act => "act",
             Turn::Check => "look",
             Turn::Wait(until) if until == at(50) => "wait",
@@ -367,19 +367,19 @@ mod tests {
         ];
         for (seen, expected) in table {
             let turns = |now| [Act::Apply, Act::Observe].map(|act| seen.turn(command(6, act), ME, now));
-            assert_eq!(turns(at(10)).map(word), expected, "{seen:?}");
-            let later = expected.map(|word| if word == "leave" { word } else { "late" });
-            assert_eq!(turns(at(100)).map(word), later, "{seen:?}");
+            assert_eq!(turns(at(10)).map(kind), expected, "{seen:?}");
+            let later = expected.map(|kind| if kind == "leave" { kind } else { "late" });
+            assert_eq!(turns(at(100)).map(kind), later, "{seen:?}");
         }
         let [act, look] = [Act::Apply, Act::Observe].map(|act| command(6, act));
         let begun = asked(6).begun(OTHER, false);
         let mut hurried = begun.clone();
         hurried.request.as_mut().unwrap().value.deadline = at(40);
-        assert_eq!(word(hurried.turn(look, ME, at(10))), "leave", "nobody waits for so long");
-        assert_eq!(word(begun.turn(look, ME, at(60))), "look");
-        assert_eq!(word(begun.turn(Asked { overtakes: true, ..act }, ME, at(10))), "act");
-        assert_eq!(word(asked(6).turn(Asked { digest: "other", ..act }, ME, at(10))), "leave");
+        assert_eq!(kind(hurried.turn(look, ME, at(10))), "leave", "nobody waits for so long");
+        assert_eq!(kind(begun.turn(look, ME, at(60))), "look");
+        assert_eq!(kind(begun.turn(Asked { overtakes: true, ..act }, ME, at(10))), "act");
+        assert_eq!(kind(asked(6).turn(Asked { digest: "other", ..act }, ME, at(10))), "leave");
         let again = asked(5).begun(OTHER, false).turn(command(5, Act::Apply), ME, at(60));
-        assert_eq!(word(again), "leave", "a message that comes again after the agent has died");
+        assert_eq!(kind(again), "leave", "a message that comes again after the agent has died");
     }
 }

@@ -303,9 +303,9 @@ impl Binder<'_> {
             Who::Continents(list) => list.is_empty(),
         };
         if is_empty && self.diagnostics.errors() == errors_before {
-            let word = who.to_string();
+            let condition = who.to_string();
             self.diagnostics
-                .error(&rule.place, format!("`{}` is empty: the rule never matches", word.trim_end()))
+                .error(&rule.place, format!("`{}` is empty: the rule never matches", condition.trim_end()))
                 .help("list the clients that the rule applies to, or remove the rule");
         }
         (!is_empty).then_some(who)

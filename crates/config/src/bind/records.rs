@@ -87,14 +87,14 @@ impl Binder<'_> {
 
     /// Checks that a region with an alias has no other source of addresses.
     fn check_alias_conflicts(&mut self, records: &spec::Records) {
-        let Some((word, place)) = alias_place(records) else { return };
+        let Some((key, place)) = alias_place(records) else { return };
         if records.cname.is_some() {
             self.diagnostics
-                .error(place, format!("{word} cannot be combined with a `cname`"))
+                .error(place, format!("{key} cannot be combined with a `cname`"))
                 .help("use `cname` to answer with the target's name, or remove it to answer with the target's addresses");
         } else if !records.a.is_empty() || !records.aaaa.is_empty() {
             self.diagnostics
-                .error(place, format!("{word} cannot be combined with the region's own addresses"))
+                .error(place, format!("{key} cannot be combined with the region's own addresses"))
                 .help("leave out `a` and `aaaa`: the addresses come from the target");
         } else if let (Some(_), Some(object)) = (&records.alias, &records.kubernetes) {
             self.diagnostics

@@ -84,8 +84,8 @@ impl Control {
     }
 
     pub(super) fn call_ended(&mut self, call: &Call, outcome: Outcome) {
-        let (word, description) = outcome.kind_and_text();
-        self.trace_call(call, Some(format!("{word}: {description}")));
+        let (kind, description) = outcome.kind_and_text();
+        self.trace_call(call, Some(format!("{kind}: {description}")));
         self.daemon.outcome(call, outcome);
     }
 

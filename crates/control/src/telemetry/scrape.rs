@@ -23,12 +23,12 @@ use super::events::state_label;
 pub fn refresh(daemon: &Daemon, running: &Running) {
     let config = &*daemon.setup().config;
     for mode in [Mode::Observe, Mode::Answer, Mode::Act] {
-        let word = match mode {
+        let label = match mode {
             Mode::Observe => "observe",
             Mode::Answer => "answer",
             Mode::Act => "act",
         };
-        set("pointsman_mode", &[("mode", word)], mode == config.mode);
+        set("pointsman_mode", &[("mode", label)], mode == config.mode);
     }
     gauge!("pointsman_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     gauge!("pointsman_config_reload_success").set(bit(daemon.reported().refused_reloads().next().is_none()));
@@ -310,7 +310,7 @@ fn zones(daemon: &Daemon) {
 
 fn queries(running: &Running) {
     for (counted, value) in running.counts.iter() {
-        let word = counted.as_str();
+        let label = counted.as_str();
         match counted {
             Counter::NoError
             | Counter::FormErr
@@ -320,8 +320,8 @@ fn queries(running: &Running) {
             | Counter::Refused
             | Counter::YxDomain
             | Counter::NotAuth
-            | Counter::BadVers => counter!("pointsman_queries_total", "rcode" => word).absolute(value),
-            _ => counter!("pointsman_query_events_total", "event" => word).absolute(value),
+            | Counter::BadVers => counter!("pointsman_queries_total", "rcode" => label).absolute(value),
+            _ => counter!("pointsman_query_events_total", "event" => label).absolute(value),
         }
     }
 }

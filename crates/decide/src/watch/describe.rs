@@ -67,7 +67,7 @@ impl Triggers {
         let watches = self.watches_of(workflow).iter().map(|watch| situation.describe_watch(watch, now));
         let mut watches: Vec<_> = watches.chain(self.describe_returns(situation.setup, workflow)).collect();
         let pressing = ["blocked", "holding", "ran", "idle"];
-        watches.sort_by_key(|(state, _)| pressing.iter().position(|word| word == state));
+        watches.sort_by_key(|(state, _)| pressing.iter().position(|it| it == state));
         let Some((state, _)) = watches.first().cloned() else {
             let use_ = &situation.setup.config.workflows[workflow];
             let by_hand = use_.schedules.is_empty() && use_.token.is_none();

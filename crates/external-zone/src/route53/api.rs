@@ -13,7 +13,7 @@ use pointsman_workflow::{HostedZone, Outcome, Retry};
 use reqwest::{Method, Url};
 
 use super::credentials::Keys;
-use super::sets::{self, Page, Present};
+use super::sets::{self, ExistingSet, Page};
 use super::signature::{escape, sign};
 use crate::{CallResult, not_applied, unknown};
 
@@ -65,7 +65,7 @@ impl<'a> Api<'a> {
     }
 
     /// All record sets of a name.
-    pub async fn sets(&self, name: &str) -> CallResult<Vec<Present>> {
+    pub async fn sets(&self, name: &str) -> CallResult<Vec<ExistingSet>> {
         let (mut sets, mut from) = (Vec::new(), (name.to_owned(), None, None));
         loop {
             // The signature requires the keys in this order.

@@ -6,7 +6,7 @@ use pointsman_wire::ShowName;
 use pointsman_workflow::Weights;
 use pointsman_zone::Zone;
 
-use super::sets::{self, Present};
+use super::sets::{self, ExistingSet};
 
 const CNAME: &str = "CNAME";
 /// Route 53's limits for one batch: records, and characters in their values.
@@ -14,7 +14,7 @@ const RECORDS_MAX: usize = 1000;
 const CHARACTERS_MAX: usize = 32_000;
 
 /// All record sets of some names, by name.
-pub(super) type Sets = BTreeMap<String, Vec<Present>>;
+pub(super) type Sets = BTreeMap<String, Vec<ExistingSet>>;
 
 /// A record set that gets other values.
 #[derive(PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub(super) struct Change {
 
 impl Change {
     /// Puts a TXT record in place of the one that was read.
-    pub fn of_fence(name: &str, present: Option<&Present>, text: &str) -> Self {
+    pub fn of_fence(name: &str, present: Option<&ExistingSet>, text: &str) -> Self {
         let present = present.map(|set| set.xml.clone());
         Self { present, wanted: sets::written_text(name, text), exact: true }
     }

@@ -16,7 +16,7 @@ use pointsman_workflow::{Call, HostedZone, Outcome, Retry, UpdateOp, Weights};
 
 use self::api::Api;
 use self::batch::{Change, Sets};
-use self::sets::Present;
+use self::sets::ExistingSet;
 use crate::{CallResult, FENCE, Fence, applied, not_applied, records};
 
 /// Route 53's error code for a batch that conflicts with the zone's content.
@@ -120,11 +120,11 @@ fn fence_name(op: &UpdateOp) -> String {
 }
 
 /// The current fence record in the zone.
-async fn current_fence(api: &Api<'_>, op: &UpdateOp) -> CallResult<Option<Present>> {
+async fn current_fence(api: &Api<'_>, op: &UpdateOp) -> CallResult<Option<ExistingSet>> {
     Ok(api.sets(&fence_name(op)).await?.into_iter().find(|set| set.rtype == "TXT"))
 }
 
-fn read(current_fence: Option<&Present>) -> Fence {
+fn read(current_fence: Option<&ExistingSet>) -> Fence {
     current_fence.and_then(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
 }
 
@@ -133,7 +133,7 @@ async fn changes(
     api: &Api<'_>,
     op: &UpdateOp,
     zone: &HostedZone,
-    current_fence: Option<&Present>,
+    current_fence: Option<&ExistingSet>,
     text: &str,
 ) -> CallResult<Vec<Change>> {
     let never = |why: String| not_applied(why, Retry::Never);

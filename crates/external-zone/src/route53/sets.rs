@@ -11,7 +11,7 @@ use roxmltree::{Document, Node};
 
 /// A record set that a hosted zone has.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Present {
+pub(super) struct ExistingSet {
     /// Its name, as [`name`] writes names.
     pub name: String,
     /// The type of its records.
@@ -26,7 +26,7 @@ pub(super) struct Present {
     pub xml: String,
 }
 
-impl Present {
+impl ExistingSet {
     fn read(node: Node<'_, '_>) -> Option<Self> {
         let range = node.range();
         let weight = child(node, "Weight").and_then(|weight| {
@@ -57,7 +57,7 @@ impl Present {
 /// A part of the list of a zone's record sets.
 #[derive(Debug)]
 pub(super) struct Page {
-    pub sets: Vec<Present>,
+    pub sets: Vec<ExistingSet>,
     /// Where the next part begins: its name, type and identifier.
     pub next: Option<(String, String, Option<String>)>,
 }
@@ -68,7 +68,7 @@ impl Page {
         let document = Document::parse(xml).ok()?;
         let root = document.root_element();
         let sets = child(root, "ResourceRecordSets")?;
-        let sets = sets.children().filter(Node::is_element).map(Present::read);
+        let sets = sets.children().filter(Node::is_element).map(ExistingSet::read);
         let next = text(root, "NextRecordName").map(|name| {
             let rtype = text(root, "NextRecordType").unwrap_or_default().to_owned();
             (name.to_owned(), rtype, text(root, "NextRecordIdentifier").map(str::to_owned))

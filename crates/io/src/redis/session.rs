@@ -41,9 +41,11 @@ impl Session {
         let auth: Vec<&str> = ["AUTH"].into_iter().chain(login.user).chain([password.reveal()]).collect();
         match session.send(contact, &[&auth]).await?.as_slice() {
             [Reply::Text(word)] if word == "OK" => Ok(session),
-            [Reply::Error(words)] => {
-                Err(Failure::denied(format!("{} says: {}", session.peer, redact_password(words, &password))))
-            }
+            [Reply::Error(message)] => Err(Failure::denied(format!(
+                "{} says: {}",
+                session.peer,
+                redact_password(message, &password)
+            ))),
             _ => Err(invalid_response(&session.peer)),
         }
     }
@@ -91,9 +93,9 @@ impl Session {
     }
 
     pub(super) fn accepted(&self, command: &[&str], reply: &Reply) -> Result<(), Failure> {
-        let Reply::Error(words) = reply else { return Ok(()) };
+        let Reply::Error(message) = reply else { return Ok(()) };
         let name = command[..command.len().min(2)].join(" ");
-        Err(Failure::denied(format!("{} refuses {name}: {words}", self.peer)))
+        Err(Failure::denied(format!("{} refuses {name}: {message}", self.peer)))
     }
 
     pub(super) fn peer(&self) -> &HostPort {

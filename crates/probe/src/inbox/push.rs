@@ -77,10 +77,10 @@ impl PushReport {
 
     /// The finding that the report means for its check.
     pub(super) fn finding(&self) -> Finding {
-        let word = self.says.as_str();
+        let verdict = self.says.as_str();
         let mut description = match single_line(&self.reason) {
-            reason if reason.is_empty() => format!("says {word}"),
-            reason => format!("says {word}: {reason}"),
+            reason if reason.is_empty() => format!("says {verdict}"),
+            reason => format!("says {verdict}: {reason}"),
         };
         if !self.facts.is_empty() {
             let facts: Vec<_> = self.facts.iter().map(|(name, value)| format!("{name} {value}")).collect();

@@ -245,12 +245,12 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
         SeriesRule::Any => beyond > 0,
         SeriesRule::All => beyond == values.len(),
     };
-    let word = if order(worst, bound) { beyond_word } else { within_word };
+    let relation = if order(worst, bound) { beyond_word } else { within_word };
     let of = match values.len() {
         1 => String::new(),
         count => format!(" ({beyond} of {count} series are {beyond_word}; the worst: {})", labels(at)),
     };
-    Ok(finding(failed, format!("{worst} is {word} {bound}{of}")))
+    Ok(finding(failed, format!("{worst} is {relation} {bound}{of}")))
 }
 
 fn labels(series: &Series) -> String {

@@ -21,7 +21,7 @@ const OPEN_MAX: usize = 500;
 /// Most finished executions that are listed.
 const ENDED_MAX: usize = 1000;
 
-/// A copy of the daemon's state, to make a [`Snapshot`](super::Snapshot) from.
+/// A copy of the daemon's state, to make a [`ConsoleState`](super::ConsoleState) from.
 #[derive(Debug)]
 pub struct Capture {
     pub(super) config: Arc<Config>,

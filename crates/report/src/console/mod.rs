@@ -1,7 +1,7 @@
 //! The daemon's state, prepared for the status page.
 //!
 //! The control loop only copies state, in [`capture()`]. Judging, describing and sorting it is left to
-//! [`Snapshot::of`], which needs no access to the daemon.
+//! [`ConsoleState::of`], which needs no access to the daemon.
 
 mod commands;
 mod capture;
@@ -12,7 +12,7 @@ mod timeline;
 
 pub use capture::{Capture, capture, service_with_commands};
 pub use commands::{execution_commands, region_commands};
-pub use model::Snapshot;
+pub use model::ConsoleState;
 pub use offers::{Offer, automation_offer, execution_offers, service_offers, workflow_offer};
 pub use rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 pub use timeline::{Happening, HappeningKind};

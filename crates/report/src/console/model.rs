@@ -16,7 +16,7 @@ use crate::problems::{
 
 /// The daemon's state at one moment. Each list has its most serious entries first.
 #[derive(Debug)]
-pub struct Snapshot {
+pub struct ConsoleState {
     /// The status, without services.
     pub status: Status,
     /// All problems.
@@ -41,7 +41,7 @@ pub struct Snapshot {
     pub timeline: Vec<Happening>,
 }
 
-impl Snapshot {
+impl ConsoleState {
     /// Judges and sorts a copy of the state. The time that this takes grows with the number of services.
     pub fn of(mut capture: Capture) -> Self {
         let timeline = timeline(&capture);

@@ -1,6 +1,6 @@
 //! Which regions serve each published service, for proxies and for the health checks of other DNS providers.
 //!
-//! A [`Snapshot`] is derived from the choices that the DNS table is compiled from, and decides nothing of its own.
+//! A [`ServingState`] is derived from the choices that the DNS table is compiled from, and decides nothing of its own.
 
 mod question;
 mod service;
@@ -18,7 +18,7 @@ pub use self::standing::{Standing, State};
 
 /// The published services at one moment.
 #[derive(Debug)]
-pub struct Snapshot {
+pub struct ServingState {
     basis: Basis,
     services: BTreeMap<Arc<str>, ShownService>,
 }
@@ -38,7 +38,7 @@ impl Basis {
     }
 }
 
-impl Snapshot {
+impl ServingState {
     /// The state after the daemon's last conclusion.
     pub fn of(daemon: &Daemon) -> Self {
         let all = &daemon.setup().config.services;

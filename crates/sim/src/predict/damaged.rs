@@ -54,12 +54,12 @@ impl Damaged {
     pub fn new(setup: &Setup, present: Option<&LiveState>) -> Self {
         let mut world = World::default();
         for (check, (verdict, reason)) in present.iter().flat_map(|present| &present.checks) {
-            let word = match verdict {
+            let kind = match verdict {
                 Verdict::Fail if present.is_some_and(|present| present.replying.contains(check)) => "error",
                 Verdict::Fail => "fail",
                 _ => "unknown",
             };
-            world.check(check, &format!("{word}: {reason}"));
+            world.check(check, &format!("{kind}: {reason}"));
         }
         let groups = &setup.config.groups;
         let live = |id| present?.members.get(&**groups.name(id));

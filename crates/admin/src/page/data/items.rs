@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use pointsman_report::console::{ExecutionRow, Offer, Snapshot, execution_commands, region_commands};
+use pointsman_report::console::{ConsoleState, ExecutionRow, Offer, execution_commands, region_commands};
 use pointsman_report::problems::{
     Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
 };
@@ -36,7 +36,7 @@ fn missing(kind: &str, name: &str) -> Problem {
 }
 
 /// The problems that concern an item.
-fn problems(snapshot: &Snapshot, is_meant: impl Fn(&Found) -> bool) -> Vec<&Found> {
+fn problems(snapshot: &ConsoleState, is_meant: impl Fn(&Found) -> bool) -> Vec<&Found> {
     snapshot.problems.iter().filter(|problem| is_meant(problem)).take(ROWS).collect()
 }
 
@@ -49,7 +49,7 @@ fn actionable<'a>(
 }
 
 /// The ids of the open executions that concern an item.
-fn open(snapshot: &Snapshot, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeSet<&String> {
+fn open(snapshot: &ConsoleState, is_meant: impl Fn(&ExecutionRow) -> bool) -> BTreeSet<&String> {
     snapshot
         .executions
         .iter()
@@ -62,7 +62,7 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, offset } = parameters(asked)?;
     let counted =
         answers::read(&source.handle, Selected { service: None, region: Some(name.clone()) }).await?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let row = snapshot.regions.iter().find(|row| row.name == name);
         let view = snapshot.status.regions.iter().find(|view| view.name == name);
         let (row, view) = row.zip(view).ok_or_else(|| missing("region", &name))?;
@@ -118,7 +118,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
     let counted =
         answers::read(&source.handle, Selected { service: Some(name.clone()), region: None }).await?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
         let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
         let stranded = snapshot.status.stranded.iter().filter(|it| it.services.contains(&name));
@@ -154,7 +154,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
 
 pub(super) async fn cluster(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let row =
             snapshot.clusters.iter().find(|row| row.name == name).ok_or_else(|| missing("cluster", &name))?;
         let groups =
@@ -183,7 +183,7 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
         Some((pointsman_report::console::execution_offers(daemon, &execution), execution))
     });
     let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         // Questions are not taken from the snapshot: they must belong to the stages that are shown.
         let mut found = Vec::from_iter(decisions(&execution, &snapshot.status));
         let is_owed = |problem: &Found| {

@@ -1,8 +1,8 @@
 //! Filtered lists, and the search across all of them.
 
 use pointsman_report::console::{
-    ClusterRow, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow, Snapshot, automation_offer,
-    workflow_offer,
+    ClusterRow, ConsoleState, ExecutionRow, Happening, HappeningKind, RegionRow, ServiceRow,
+    automation_offer, workflow_offer,
 };
 use pointsman_report::problems::{Condition, Entry, Problem};
 use serde::Deserialize;
@@ -50,7 +50,7 @@ impl Filter {
         self.only != Some(Only::Problems) || entry.has_problem()
     }
 
-    fn problems<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Problem> {
+    fn problems<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a Problem> {
         // A search must find each of several equal problems.
         let is_merged = self.only != Some(Only::Single) && self.q.matches([&String::new()]);
         let problems = if is_merged { &snapshot.items } else { &snapshot.problems };
@@ -60,11 +60,11 @@ impl Filter {
         })
     }
 
-    fn regions<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a RegionRow> {
+    fn regions<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a RegionRow> {
         snapshot.regions.iter().filter(|row| self.admits(*row) && self.q.matches([&row.name]))
     }
 
-    pub(super) fn services<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ServiceRow> {
+    pub(super) fn services<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a ServiceRow> {
         snapshot.services.iter().filter(|row| {
             self.admits(*row)
                 && (self.only != Some(Only::Dialled) || row.dialled)
@@ -74,11 +74,11 @@ impl Filter {
         })
     }
 
-    fn clusters<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ClusterRow> {
+    fn clusters<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a ClusterRow> {
         snapshot.clusters.iter().filter(|row| self.admits(*row) && self.q.matches([&row.name, &row.kind]))
     }
 
-    fn executions<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a ExecutionRow> {
+    fn executions<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a ExecutionRow> {
         snapshot.executions.iter().filter(|row| {
             self.admits(*row)
                 && (self.only != Some(Only::Open) || !row.state.is_over())
@@ -86,7 +86,7 @@ impl Filter {
         })
     }
 
-    pub(super) fn timeline<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Happening> {
+    pub(super) fn timeline<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a Happening> {
         snapshot.timeline.iter().filter(|entry| {
             self.kind.is_none_or(|kind| entry.kind == kind)
                 && self.region.as_ref().is_none_or(|region| entry.regions.contains(region))
@@ -99,14 +99,14 @@ impl Filter {
     }
 }
 
-async fn list(source: Source, asked: Asked<Filter>, select: fn(&Filter, &Snapshot) -> Value) -> Answer {
+async fn list(source: Source, asked: Asked<Filter>, select: fn(&Filter, &ConsoleState) -> Value) -> Answer {
     let filter = parameters(asked)?;
     source.answer(move |snapshot, _| Ok(select(&filter, snapshot))).await
 }
 
 pub(super) async fn problems(source: Source, asked: Asked<Filter>) -> Answer {
     let filter = parameters(asked)?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let page = Page::at(filter.offset, ROWS_MAX, filter.problems(snapshot));
         Ok(json!(page.map(|problem| viewer.actionable(problem, &snapshot.offers))))
     };
@@ -145,7 +145,7 @@ pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
         (page, daemon.situation().automation(), automation_offer(daemon, running.now))
     });
     let (page, automation, switch) = within(found).await?;
-    let select = move |snapshot: &Snapshot, viewer: &Viewer| {
+    let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let page = page.map(|(name, run)| {
             let view = snapshot.status.workflows.iter().find(|view| view.name == name);
             json!({"name": name, "view": view, "offers": viewer.allowed(&run)})

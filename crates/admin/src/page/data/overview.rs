@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_report::console::Snapshot;
+use pointsman_report::console::ConsoleState;
 use pointsman_report::problems::Condition;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ pub(super) async fn overview(source: Source) -> Answer {
     source.answer(|snapshot, viewer| Ok(select(snapshot, viewer))).await
 }
 
-fn select(snapshot: &Snapshot, viewer: &Viewer) -> Value {
+fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
     let mut conditions: BTreeMap<Condition, usize> = BTreeMap::new();
     for row in &snapshot.services {
         *conditions.entry(row.routing.condition).or_default() += 1;

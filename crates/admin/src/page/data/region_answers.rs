@@ -1,13 +1,13 @@
 //! The answers that a region's page shows.
 
-use pointsman_report::console::Snapshot;
+use pointsman_report::console::ConsoleState;
 use serde_json::{Value, json};
 
 use crate::answers::Counted;
 
 /// The rate of all answers with records of the region, and the `rows` services with the most; `None` if none of its
 /// services is counted. Each of `counted` must have only that region.
-pub(super) fn summary(counted: &[Counted], snapshot: &Snapshot, rows: usize) -> Option<Value> {
+pub(super) fn summary(counted: &[Counted], snapshot: &ConsoleState, rows: usize) -> Option<Value> {
     let window_seconds = counted.iter().map(|service| service.window_seconds).reduce(f64::max)?;
     let mut busiest: Vec<_> =
         counted.iter().filter_map(|service| Some((&*service.service, service.regions.first()?))).collect();

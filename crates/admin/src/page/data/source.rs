@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use pointsman_base::Mono;
 use pointsman_control::{DaemonStopped, Handle};
 use pointsman_io::Clock;
-use pointsman_report::console::Snapshot;
+use pointsman_report::console::ConsoleState;
 use pointsman_report::problems::Tally;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -33,7 +33,7 @@ pub(super) fn parameters<T>(asked: Asked<T>) -> Result<T, Problem> {
 }
 
 /// A snapshot, and when it was complete.
-type Taken = (Arc<Snapshot>, Mono);
+type Taken = (Arc<ConsoleState>, Mono);
 
 /// Shared by all listeners of the process.
 static NEWEST: Mutex<Option<Taken>> = Mutex::const_new(None);
@@ -57,7 +57,7 @@ impl Source {
     /// shares its threads with the handlers.
     pub(super) async fn answer(
         &self,
-        select: impl FnOnce(&Snapshot, &Viewer) -> Result<Value, Problem> + Send + 'static,
+        select: impl FnOnce(&ConsoleState, &Viewer) -> Result<Value, Problem> + Send + 'static,
     ) -> Answer {
         let snapshot = within(self.snapshot()).await?;
         let viewer = self.viewer.clone();
@@ -67,7 +67,7 @@ impl Source {
         answer.await.map_err(|why| Problem::Broken(why.to_string()))?
     }
 
-    async fn snapshot(&self) -> Result<Arc<Snapshot>, DaemonStopped> {
+    async fn snapshot(&self) -> Result<Arc<ConsoleState>, DaemonStopped> {
         let mut newest = NEWEST.lock().await;
         if let Some((snapshot, taken)) = &*newest
             && Clock.mono().since(*taken) < REUSE_FOR
@@ -84,7 +84,7 @@ impl Source {
                 .await
                 .ok()?;
             let sorting = spawn_blocking(move || {
-                let snapshot = Arc::new(Snapshot::of(capture));
+                let snapshot = Arc::new(ConsoleState::of(capture));
                 *newest = Some((Arc::clone(&snapshot), Clock.mono()));
                 snapshot
             });
@@ -95,7 +95,7 @@ impl Source {
 }
 
 /// What the frame around every view shows.
-fn head(snapshot: &Snapshot, viewer: &Viewer) -> Value {
+fn head(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
     let status = &snapshot.status;
     let tally = Tally::of(&snapshot.items);
     json!({

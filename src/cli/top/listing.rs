@@ -47,7 +47,7 @@ pub(super) struct Problem {
 }
 
 /// All its texts are safe to draw.
-pub(super) struct Snapshot {
+pub(super) struct Listing {
     pub site: String,
     pub mode: String,
     pub generation: String,
@@ -61,7 +61,7 @@ pub(super) struct Snapshot {
     pub sections: Vec<Section>,
 }
 
-/// The position of the problems in [`Snapshot::sections`].
+/// The position of the problems in [`Listing::sections`].
 pub(super) const PROBLEMS: usize = 0;
 
 pub(super) struct Section {
@@ -81,7 +81,7 @@ pub(super) struct Row {
     pub searched: String,
 }
 
-impl Snapshot {
+impl Listing {
     pub(super) fn new(status: &Status, (problems, tally): (Vec<Problem>, Tally), received: Now) -> Self {
         let mut tables = titled(status, true);
         // Where clients are sent matters more than the evidence for it.
