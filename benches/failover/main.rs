@@ -5,6 +5,7 @@
 //! - [`planned`]: `cargo bench --bench failover -- planned [--rounds N]`
 //! - [`proxy`]: `cargo bench --bench failover -- proxy [--rounds N]`
 //! - [`pollers`]: `cargo bench --bench failover -- pollers [--rounds N]`
+//! - [`pool`]: `cargo bench --bench failover -- pool [--rounds N]`
 //! - [`sizes`]: `cargo bench --bench failover -- sizes [--rounds N]`
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
@@ -16,6 +17,7 @@ mod common;
 mod measure;
 mod planned;
 mod pollers;
+mod pool;
 mod postgres;
 mod proxy;
 mod rounds;
@@ -27,11 +29,12 @@ fn main() {
     match args
         .iter()
         .map(String::as_str)
-        .find(|arg| ["planned", "pollers", "postgres", "proxy", "sizes"].contains(arg))
+        .find(|arg| ["planned", "pollers", "pool", "postgres", "proxy", "sizes"].contains(arg))
     {
         Some("postgres") => postgres::run(rounds::wanted(&args, 10)),
         Some("planned") => planned::run(rounds::wanted(&args, 10)),
         Some("pollers") => pollers::run(rounds::wanted(&args, 10)),
+        Some("pool") => pool::run(rounds::wanted(&args, 10)),
         Some("proxy") => proxy::run(rounds::wanted(&args, 10)),
         Some(_) => sizes::run(rounds::wanted(&args, 10)),
         None => web::run(&args),

@@ -34,6 +34,7 @@ fn a_session_is_limited_in_time_and_to_its_own_page() {
     assert_eq!(site.connect().ask("POST /v1/sign-in", &session, "").status, 400, "it cannot prolong itself");
     site.connect().ask("POST /v1/sign-out", &session, "");
     assert_eq!(site.access(&session), 401);
+    assert_eq!(site.daemon.event("audit.sign_out")["person"], "alice");
 
     let [other, oldest] = ["bob", "alice"].map(|role| site.session(role));
     (0..16).for_each(|_| drop(site.session("alice")));

@@ -30,11 +30,11 @@ services:
          answers: {eu: 192.0.2.1, us: 192.0.2.2}}
 workflows: [{file: move.yaml}]
 ";
-    let stages = MANUAL.split("\n\n").find(|it| it.starts_with("    stages:")).unwrap();
+    let stages = MANUAL.split("\n\n").find(|it| it.starts_with("    version: 1")).unwrap();
     let mut daemon = Daemon::prepare("capacity-failback");
     daemon.write("pointsman.yaml", &complete(&format!("{rest}regions:\n{}", regions.concat())));
     daemon.write("zone", ZONE);
-    daemon.write("move.yaml", &format!("    version: 1\n{}\n", stages.replace("5m", "1s")));
+    daemon.write("move.yaml", &format!("{}\n", stages.replace("5m", "1s")));
     for (from, to, pods) in [("eu", "us", [2, 2]), ("us", "eu", [2, 0])] {
         daemon.start();
         until("health", PATIENCE, || daemon.health(to) == "healthy");
