@@ -149,7 +149,9 @@ fn a_standby_that_replays_late_is_not_chosen() {
     let Some([east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     set(&w1, "recovery_min_apply_delay", "1h");
     let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), "");
-    assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
+    until("the daemon to have read the fencing tokens, and to accept the order", PATIENCE, || {
+        daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded()
+    });
     until("the move", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
     assert!(in_recovery(&w1) && !in_recovery(&w2));
 }

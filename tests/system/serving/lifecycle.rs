@@ -72,6 +72,8 @@ fn a_reload_cannot_take_a_service_away_unnoticed() {
     // A proxy must leave a region that the service no longer has.
     site.daemon.edit("[eu-west, us-east]", "[us-east]");
     site.daemon.edit("eu-west: 192.0.2.1, ", "");
+    assert!(site.daemon.cli(&["reload"]).to_string().contains("--accept"), "it still has clients");
+    site.daemon.order(&["region", "drain", "eu-west", "--expires", "1h"]);
     site.daemon.run(&["reload"]);
     until("the new policy", PATIENCE, || both(&site, "shop") == ["404 down ready 0%", SERVING]);
 }
