@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::common::daemon::BINARY;
+use crate::common::daemon::tested;
 use crate::common::deployment::{Deployment, SHOP};
 use crate::common::{PATIENCE, client, lacks, until};
 
@@ -17,7 +17,7 @@ const ORDERS: usize = 150;
 /// `script` gets the program and its arguments.
 fn fails_over_while_nobody_reads(site: &mut Deployment, mut shell: Command, script: &str) {
     site.configure("");
-    shell.args(["-c", script, BINARY]);
+    shell.args(["-c", script]).arg(tested());
     site.daemon.launch(shell);
     until("the control socket", PATIENCE, || site.daemon.control_request("GET", "/readyz", "").is_some());
     for nth in 0..ORDERS {
