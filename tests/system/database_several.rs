@@ -61,8 +61,10 @@ workflows: [{{file: move.yaml{when}}}]
     daemon.write("points", "points");
     daemon.write("move.yaml", workflow);
     daemon.start();
+    // `pointsman_roles_armed` is 1 even while the fencing tokens are still being read.
     until("roles to be armed", PATIENCE, || {
-        daemon.health("east") == "healthy" && daemon.metric("pointsman_roles_armed") == Some(1.0)
+        daemon.health("east") == "healthy"
+            && daemon.get("/v1/workflows/move/obstacles?from=east&to=west") == serde_json::json!([])
     });
     daemon
 }
@@ -149,9 +151,7 @@ fn a_standby_that_replays_late_is_not_chosen() {
     let Some([east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
     set(&w1, "recovery_min_apply_delay", "1h");
     let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), "");
-    until("the daemon to have read the fencing tokens, and to accept the order", PATIENCE, || {
-        daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded()
-    });
+    assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
     until("the move", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
     assert!(in_recovery(&w1) && !in_recovery(&w2));
 }
