@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  round of probes ─► KnownRoles ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
-//!  journal ─► last promotion ───┘         └─► obligations that restore a fence
+//!  journal ─► last promotion ─────┘         └─► obligations that restore a fence
 //!  round of probes ─► Replication ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
