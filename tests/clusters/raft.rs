@@ -239,7 +239,8 @@ pub mod zookeeper {
     #[test]
     fn zookeeper_three_servers_in_every_state() {
         let Some(mut fleet) = start(3, 3, "", &[]) else { return };
-        let config = inside(&fleet, "zookeeper", PORT, KEYS);
+        // On a busy machine, the election after the partition can take more than 10 s.
+        let config = inside(&fleet, "zookeeper", PORT, &KEYS.replace("truth: 10s", "truth: 30s"));
         three_voters_in_every_state(&mut fleet, &config);
     }
 

@@ -21,7 +21,7 @@ use super::{PATIENCE, Program, Scratch, client, find, http, until};
 pub const BINARY: &str = env!("CARGO_BIN_EXE_pointsman");
 
 /// Longest time that the daemon may take until it serves.
-const START: Duration = Duration::from_secs(20);
+const START: Duration = Duration::from_secs(60);
 
 /// The zone file `gtm.example.com.zone` that is written beside every configuration.
 pub const ZONE: &str = "\

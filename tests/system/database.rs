@@ -520,27 +520,24 @@ async fn one_lost_connection_does_not_make_a_writer_unreachable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
     let Some(pair) = Pair::start() else { return };
-    // The standby replays with a delay of five seconds, in which the attempt can be interrupted.
-    pair.west.sql("ALTER SYSTEM SET recovery_min_apply_delay = '5s'");
-    pair.west.sql("SELECT pg_reload_conf()");
-    let first = call(PROMOTE, pair.writer("west"));
-    {
-        let agents = Agents::new(Net::new());
-        let performing = agents.perform(&first);
-        tokio::pin!(performing);
-        until_async("the fence", Duration::from_secs(15), async || {
-            tokio::select! {
-                outcome = &mut performing => panic!("{outcome:?}"),
-                () = tokio::time::sleep(Duration::from_millis(100)) => {}
-            }
-            logins(&pair.east) == "pointsman"
-                && pair.east.sql("SELECT stage FROM pointsman.fence") == "fenced"
-        })
-        .await;
-    }
+    let delay_replay = |by: &str| {
+        pair.west.sql(&format!("ALTER SYSTEM SET recovery_min_apply_delay = '{by}'"));
+        pair.west.sql("SELECT pg_reload_conf()");
+    };
+    // The attempt waits for the standby, and can be interrupted meanwhile.
+    delay_replay("1h");
+    let first = tokio::spawn(perform(call(PROMOTE, pair.writer("west"))));
+    until("the fence", Duration::from_secs(30), || {
+        assert!(!first.is_finished());
+        logins(&pair.east) == "pointsman" && pair.east.sql("SELECT stage FROM pointsman.fence") == "fenced"
+    });
+    let fenced_at = now();
+    first.abort();
+    assert!(first.await.unwrap_err().is_cancelled());
     assert!(in_recovery(&pair.west));
     let why =
         not_applied(observe(PROMOTE, pair.writer("west")).await, Retry::Backoff, "west is still a standby");
+    delay_replay("0");
     until("the fence to be replayed", Duration::from_secs(20), || {
         pair.west.sql("SELECT to_regclass('pointsman.fence') IS NOT NULL") == "t"
     });
@@ -550,10 +547,12 @@ async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
     assert!(why.contains("applications are without a writer: east was fenced at"), "{why}");
     assert_eq!(logins(&pair.east), "pointsman", "looking changes nothing");
 
+    std::thread::sleep(Duration::from_secs(3));
+    let since_fence = (now() - fenced_at).as_secs_f64();
     let done = promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     // The time without a writer counts from the first attempt's fence.
     let seconds: f64 = done.outputs["seconds_without_writer"].parse().unwrap();
-    assert!(seconds > 5.0, "{seconds}");
+    assert!(seconds > since_fence - 0.5, "{seconds} of {since_fence}");
     assert_eq!(
         (logins(&pair.west).as_str(), logins(&pair.east).as_str()),
         ("app pointsman web", "pointsman")

@@ -64,15 +64,12 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
     // The next attempt waits for the result.
     let connected = || pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "1";
     assert!(connected());
-    let long = call(PROMOTE, op);
-    let mut promoting = Box::pin(agents.perform(&long));
-    let outcome = loop {
-        tokio::select! {
-            outcome = &mut promoting => break outcome,
-            () = tokio::time::sleep(Duration::from_millis(20)) => assert!(!connected() || in_recovery(&pair.west)),
-        }
-    };
-    assert_eq!(promoted(outcome, "west").owed.unwrap().region, "east");
+    let promoting = tokio::spawn(async move { agents.perform(&call(PROMOTE, op)).await });
+    while !promoting.is_finished() {
+        assert!(in_recovery(&pair.west) || !connected());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert_eq!(promoted(promoting.await.unwrap(), "west").owed.unwrap().region, "east");
 }
 
 #[tokio::test(flavor = "multi_thread")]

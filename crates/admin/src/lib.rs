@@ -34,6 +34,7 @@ mod serving;
 mod socket;
 mod start;
 mod tls;
+mod until_replaced;
 
 pub use access::{NewToken, Whoami, new_token};
 pub use agent::serve_agent;

@@ -18,6 +18,7 @@ use super::secured::Secured;
 use super::serving::ServingPorts;
 use super::shared::Shared;
 use super::tls::ApiTls;
+use super::until_replaced::UntilReplaced;
 
 /// Most concurrent connections on each port.
 const CONNECTIONS_MAX: usize = 256;
@@ -62,6 +63,7 @@ impl Ports {
             let Some(socket) = socket else { continue };
             let fail = |why: &str| format!("`listen: {key}:` cannot be served: {why}");
             let socket = TcpListener::from_std(socket).map_err(|why| fail(&why.to_string()))?;
+            let socket = UntilReplaced::new(socket, shared.handle.feed());
             let tls =
                 has_tls.then(|| tls.clone().ok_or_else(|| fail("it has no certificate"))).transpose()?;
             let gate = Gate::new(listener, shared.handle.clone(), tls.clone());
@@ -71,7 +73,7 @@ impl Ports {
     }
 }
 
-fn spawn(socket: TcpListener, limits: Limits, tls: Option<Arc<ApiTls>>, router: axum::Router) {
+fn spawn(socket: UntilReplaced, limits: Limits, tls: Option<Arc<ApiTls>>, router: axum::Router) {
     let for_client = move |stream: &TcpStream, certificates: &[CertificateDer<'static>]| {
         let address = stream.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
         router.clone().layer(Extension(Connection { address, certificates: certificates.into() }))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::serve::Listener;
 use futures_util::future::BoxFuture;
 use rustls::ServerConfig;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio_rustls::TlsAcceptor;
@@ -27,13 +27,13 @@ pub(super) struct Secured {
 
 impl Secured {
     /// `handshake_max`: how long a client may take for its part of the handshake.
-    pub(super) fn new(mut listener: TcpListener, handshake_max: Duration, configure: Configure) -> Self {
+    pub(super) fn new(mut listener: impl Listener<Io = TcpStream, Addr = SocketAddr>, handshake_max: Duration, configure: Configure) -> Self {
         let (send, streams) = mpsc::channel(1);
         let address = listener.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         tokio::spawn(async move {
             let mut pending: Vec<(IpAddr, AbortHandle)> = Vec::new();
             while !send.is_closed() {
-                let (stream, from) = Listener::accept(&mut listener).await;
+                let (stream, from) = listener.accept().await;
                 make_room(&mut pending);
                 // Otherwise the response would wait for the acknowledgement of the session tickets.
                 let _ = stream.set_nodelay(true);

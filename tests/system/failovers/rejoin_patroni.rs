@@ -253,13 +253,14 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
         let missing: Vec<&String> =
             acknowledged.iter().filter(|note| !live.contains(note.as_str())).collect();
         if crashes {
-            let saved = Path::new(output(&execution, "saved"));
-            let notes = host.read_saved(saved, NOTES);
+            // An interrupted attempt may leave a further copy. The first one has the lost commits.
+            let saved: Vec<_> = output(&execution, "saved").split(", ").map(Path::new).collect();
+            let notes = host.read_saved(saved[0], NOTES);
             assert!(
                 !missing.is_empty() && missing.iter().all(|note| notes.lines().any(|line| line == *note))
             );
             assert_eq!((output(&execution, "method"), host.read("kills").unwrap().as_str()), ("copy", ""));
-            fs::remove_dir_all(saved).unwrap();
+            saved.iter().for_each(|copy| fs::remove_dir_all(copy).unwrap());
         } else {
             assert!(
                 missing.is_empty() && ["repoint", "rewind"].contains(&output(&execution, "method")),

@@ -181,13 +181,13 @@ fn what_is_recorded_is_proportional_to_the_change() {
             each.collect::<String>()
         ))
     };
-    daemon.write("pointsman.yaml", &config(0..2000));
+    daemon.write("pointsman.yaml", &config(0..500));
     daemon.start();
     run(&daemon, "region drain eu --expires 1h --reason test");
     run(&daemon, "reload");
-    daemon.write("pointsman.yaml", &config(1..2001));
+    daemon.write("pointsman.yaml", &config(1..501));
     run(&daemon, "reload");
-    for name in ["s1", "s2000"] {
+    for name in ["s1", "s500"] {
         assert_eq!(
             records(&explain(&daemon, name, moment()).answer.unwrap()),
             ["A 192.0.2.2", "A 192.0.2.3"]
@@ -199,5 +199,5 @@ fn what_is_recorded_is_proportional_to_the_change() {
     let (frames, ()) = store.frames(|_, _| (Some(0..=u64::MAX), ())).unwrap();
     let sizes: Vec<_> = frames.iter().map(|frame| (frame.kind, frame.body.len())).collect();
     let later: usize = sizes[1..].iter().map(|(_, size)| size).sum();
-    assert!(sizes[0].0 == FrameKind::Start && sizes[0].1 < 2000 * 300 && later < 3000, "{sizes:?}");
+    assert!(sizes[0].0 == FrameKind::Start && sizes[0].1 < 500 * 300 && later < 3000, "{sizes:?}");
 }

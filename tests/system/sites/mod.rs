@@ -51,7 +51,8 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     let output = world.sites[leader].cli(&["region", "release", "eu", "--reason", "done"]);
     assert!(output.out.contains(&format!("{} is disconnected", SITES[away])), "{output}");
     world.start(away);
-    assert_eq!(world.answers("shop"), ["eu"; 3]);
+    assert_ne!(world.sites[away].region("eu")["duty"], "drained");
+    until("all sites to answer eu", PATIENCE, || world.answers("shop") == ["eu"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,24 +3,25 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::serve::Listener;
+use axum::serve::Listener as _;
 use pointsman_config::Listen;
 use pointsman_report::serving::{Missing, Question, Standing, State};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::{Feed, Unanswered, ask, newest};
+use crate::until_replaced::UntilReplaced;
 
 /// Enough for two names and two IPv6 addresses.
 const LINE_BYTES_MAX: usize = 512;
 const LINE_WAIT: Duration = Duration::from_secs(2);
 
-pub(super) async fn serve(mut listener: TcpListener, feed: Feed) {
+pub(super) async fn serve(mut listener: UntilReplaced, feed: Feed) {
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
-        let (stream, _) = Listener::accept(&mut listener).await;
+        let (stream, _) = listener.accept().await;
         if open.len() >= Listen::POLLERS_MAX {
             open.retain(|task| !task.is_finished());
         }

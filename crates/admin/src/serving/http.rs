@@ -13,10 +13,10 @@ use axum::{Json, Router};
 use pointsman_config::Listen;
 use pointsman_report::serving::{self, Question};
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use super::listing::Listings;
+use crate::until_replaced::UntilReplaced;
 use super::{Feed, Unanswered, ask, changes, newest};
 use crate::limit::{self, Limits};
 use crate::problem::problem;
@@ -38,7 +38,7 @@ struct Shared {
     streams: Arc<Semaphore>,
 }
 
-pub(super) async fn serve(listener: TcpListener, feed: Feed) {
+pub(super) async fn serve(listener: UntilReplaced, feed: Feed) {
     // A poller that kept its connection could send a request just as the connection times out, and count a failure.
     let headers = async |response: Response| {
         ([(header::CACHE_CONTROL, "no-store"), (header::CONNECTION, "close")], response)

@@ -19,6 +19,8 @@ use pointsman_control::FeedState;
 use pointsman_report::serving::{Missing, Question, ServingState, Standing, State};
 use tokio::sync::watch;
 
+use crate::until_replaced::UntilReplaced;
+
 type Feed = watch::Receiver<FeedState>;
 
 /// The sockets of the serving listeners, which must be non-blocking.
@@ -31,7 +33,7 @@ pub struct ServingPorts {
 }
 
 impl ServingPorts {
-    pub(super) fn serve(self, mut feed: Feed) -> io::Result<()> {
+    pub(super) fn serve(self, feed: Feed) -> io::Result<()> {
         if self.http.is_none() && self.agent_check.is_none() {
             return Ok(());
         }
@@ -40,19 +42,12 @@ impl ServingPorts {
             // Pollers come in bursts, and a connection that finds the queue full is retried only after a second.
             socket2::SockRef::from(&socket).listen(Listen::POLLERS_MAX as i32)?;
             let _inside = runtime.enter();
-            tokio::net::TcpListener::from_std(socket)
+            tokio::net::TcpListener::from_std(socket).map(|socket| UntilReplaced::new(socket, feed.clone()))
         };
         let http = self.http.map(register).transpose()?.map(|it| http::serve(it, feed.clone()));
         let checks =
             self.agent_check.map(register).transpose()?.map(|it| agent_check::serve(it, feed.clone()));
-        let serve = async move {
-            tokio::select! {
-                _ = async { tokio::join!(OptionFuture::from(http), OptionFuture::from(checks)) } => {}
-                _ = feed.wait_for(|state| state.is_replaced) => {}
-            }
-            // Connections that were accepted are answered until the process exits.
-            std::future::pending::<()>().await;
-        };
+        let serve = async move { tokio::join!(OptionFuture::from(http), OptionFuture::from(checks)) };
         std::thread::Builder::new()
             .name("serving".to_owned())
             .spawn(move || runtime.block_on(serve))
