@@ -16,4 +16,4 @@ expect: |
   3m         answers  table 3: ledger-api = rome for 10s (dialled by alice: scenario)
   3m5ms      reply    ledger-api is dialled: rome 100
   4m         world    reload/ledger-without-oslo.yaml is applied
-  4m         answers  table 4: wallet = paris for 10s (policy failover); ledger-api = rome for 10s (dialled by alice: scenario)
+  4m         answers  table 4: ledger-api = rome for 10s (dialled by alice: scenario)

@@ -28,7 +28,6 @@ expect: |
   35s        exposed  db NotStreaming since 20s: the standby in ams (192.0.2.2:5432) does not stream from the writer in fra
   35s        world    db is ---
   35s        world    watched/pointsman.yaml is applied
-  35s        answers  table 2: shop = fra for 5s (not dialled yet: the policy's first choice)
   45s        exposed  db NotStreaming since 20s: the standby in ams (192.0.2.2:5432) does not stream from the writer in fra
   45s        world    the process is killed and started again
   45s        answers  table 1001: shop = fra for 5s (not dialled yet: the policy's first choice)

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::{Index as _, Mono, Now, Prefix, Timestamp};
-use pointsman_decide::{Daemon, RegionCondition, Restored, ServiceCondition, Setup, TrafficConditions};
+use pointsman_decide::{
+    Daemon, Event, RegionCondition, Restored, ServiceCondition, Setup, TrafficConditions,
+};
 use pointsman_diff::{Answer, AnswerChange, Diff, Edit, Hazard, Section, compare};
 use pointsman_dns::{Asker, Transport, WorkerState, answer};
 use pointsman_health::{Finding, Sample};
@@ -321,6 +323,38 @@ fn reported_changes_are_those_that_queries_show() {
         }
     }
     assert!(cases >= 10_000 * times(2) && changed > cases / 20, "{changed} of {cases}");
+}
+
+#[test]
+fn a_reload_decides_anew_only_what_it_may_have_changed() {
+    let home = Home::new("unchanged");
+    let load = |rest: &str| valid(sys::load_for_analysis(&home.write(rest, ""))).0;
+    let service = |name: &str, host: u8| {
+        format!("  {name}: {{names: [{name}.x.test], policy: a, answers: {{a: 192.0.2.{host}}}}}\n")
+    };
+    let (one, two) = (service("one", 1), service("two", 2));
+    let now = Now { mono: Mono(Duration::from_secs(1)), wall: Timestamp::UNIX_EPOCH };
+    let first = load(&format!("services:\n{one}{two}"));
+    let mut daemon = Daemon::new(first, Restored::nothing(), Some("no store".into()), Rng::with_seed(1));
+    daemon.conclude(now);
+    daemon.aftermath(now);
+    let mut reload = |rest: String| {
+        daemon.reconfigure(load(&rest), String::new());
+        let table = daemon.conclude(now).publish.unwrap();
+        let events = daemon.aftermath(now).events.into_iter();
+        let answers = events.flat_map(|event| match event {
+            Event::Answers { services, .. } => services,
+            _ => Vec::new(),
+        });
+        let seen = ["one", "two"].map(|name| ask(&table, &format!("{name}.x.test"), CLIENTS[0], 1));
+        let records = seen.into_iter().flat_map(Seen::into_keys).flatten();
+        (Vec::from_iter(answers.map(|it| it.service)).join(" "), Vec::from_iter(records).join(", "))
+    };
+    let changed = format!("services:\n{}{one}", service("two", 3));
+    let records = "A 192.0.2.1, A 192.0.2.3".to_owned();
+    assert_eq!(reload(changed.clone()), ("two".to_owned(), records.clone()));
+    assert_eq!(reload(format!("# A comment.\n{changed}")), (String::new(), records.clone()));
+    assert_eq!(reload(format!("  e: {{}}\n{changed}")), ("two one".to_owned(), records));
 }
 
 const SHOP: &str = "services:\n  shop: {names: [shop.x.test], policy: {failover: [a, b, c]}, \

@@ -27,7 +27,11 @@ pub(super) struct Secured {
 
 impl Secured {
     /// `handshake_max`: how long a client may take for its part of the handshake.
-    pub(super) fn new(mut listener: impl Listener<Io = TcpStream, Addr = SocketAddr>, handshake_max: Duration, configure: Configure) -> Self {
+    pub(super) fn new(
+        mut listener: impl Listener<Io = TcpStream, Addr = SocketAddr>,
+        handshake_max: Duration,
+        configure: Configure,
+    ) -> Self {
         let (send, streams) = mpsc::channel(1);
         let address = listener.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         tokio::spawn(async move {

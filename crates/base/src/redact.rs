@@ -1,6 +1,7 @@
 //! Masks secrets in text that is shown or stored: secrets that we passed to a program or a server, and secrets written
 //! literally in a file.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use super::Secret;
@@ -34,7 +35,8 @@ const PART_MIN: usize = 8;
 /// Whether a key, a variable or an option of this name usually holds a secret.
 pub fn is_secret_key(name: &str) -> bool {
     let name = name.trim_start_matches('-').to_ascii_lowercase().replace('-', "_");
-    SECRET_KEYS.iter().any(|word| name == *word || name.ends_with(&format!("_{word}")))
+    let mut prefixes = SECRET_KEYS.iter().filter_map(|key| name.strip_suffix(key));
+    prefixes.any(|prefix| prefix.is_empty() || prefix.ends_with('_'))
 }
 
 /// Like [`is_secret_key`], but also for similar and misspelt names. For uses in which a wrong guess does little harm.
@@ -70,6 +72,8 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
 /// well-known form. References such as `{file: …}` are not secrets.
 pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
+    // A large file repeats a few keys thousands of times.
+    let mut verdicts = HashMap::new();
     for (at, sign) in text.match_indices([':', '=']) {
         let (before, after) = (text[..at].trim_end_matches(['"', '\'', ' ']), &text[at + 1..]);
         let key = before.rsplit(|char: char| !char.is_ascii_alphanumeric() && !"_-".contains(char)).next();
@@ -79,7 +83,7 @@ pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
             if let (Some(colon), Some(end)) = (authority.find(':'), authority.rfind('@')) {
                 found.push(at + 3 + colon + 1..at + 3 + end);
             }
-        } else if key.is_some_and(may_be_secret_key) {
+        } else if key.is_some_and(|key| *verdicts.entry(key).or_insert_with(|| may_be_secret_key(key))) {
             found.push(value_at(text, text.len() - after.trim_start_matches(' ').len(), sign == ":"));
         }
     }

@@ -346,7 +346,7 @@ impl Daemon {
     pub fn stranded(&self, new: &Setup) -> Option<String> {
         displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
             .or_else(|| self.traffic.against_voiding_drains(&self.setup.config, &new.config))
-            .or_else(|| self.situation().conditions(&self.homes).homeless(new))
+            .or_else(|| self.situation().home_conditions(&self.homes).homeless(new))
     }
 
     /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
@@ -375,7 +375,7 @@ impl Daemon {
             |region| value(parked, StateKey::Region(region)),
             |place| value(parked, StateKey::Place(place)),
         );
-        self.traffic = self.traffic.reconfigured(
+        self.traffic.reconfigure(
             &old,
             &new,
             |region| value(parked, StateKey::Override(region)),

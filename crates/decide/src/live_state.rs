@@ -96,11 +96,14 @@ impl MemberState {
 
 impl Situation<'_> {
     pub(crate) fn conditions(&self, homes: &Homes) -> TrafficConditions {
+        let homes = self.home_conditions(homes).homes;
+        TrafficConditions { homes, ..self.traffic.conditions(&self.setup.config, self.senses) }
+    }
+
+    /// Only [`TrafficConditions::homes`]. The rest takes long to collect.
+    pub(crate) fn home_conditions(&self, homes: &Homes) -> TrafficConditions {
         let homes = self.traffic.stepped().map(|now| homes.conditions(*self, now));
-        TrafficConditions {
-            homes: homes.unwrap_or_default(),
-            ..self.traffic.conditions(&self.setup.config, self.senses)
-        }
+        TrafficConditions { homes: homes.unwrap_or_default(), ..TrafficConditions::default() }
     }
 
     /// The stored state from which a simulated daemon resumes.

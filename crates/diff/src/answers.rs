@@ -91,6 +91,11 @@ pub(crate) fn changes(
             Source::Service(id) => Some((setups[side], id)),
             Source::Zone(_) => None,
         });
+        if let [Some((_, before)), Some((_, id))] = services
+            && new.is_service_unchanged(id, old, before)
+        {
+            continue;
+        }
         let Some((owner, id)) = services[1].or(services[0]) else { continue };
         let classes =
             groups.by_class(services.map(|it| it.map(|(setup, id)| &*setup.audiences[id.position()])));

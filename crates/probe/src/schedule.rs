@@ -131,7 +131,7 @@ enum TargetKind {
     /// With its server, if a connection to it is held.
     Check(CheckId, Option<Arc<Server>>),
     Group(GroupId, Arc<Rounds>),
-    Load(RegionId, Schedule),
+    Load(RegionId, Box<Schedule>),
 }
 
 struct Running {
@@ -181,7 +181,7 @@ impl Running {
         });
         let loads = config.regions.ids().filter_map(|id| {
             let schedule = queried_load(config, id)?.schedule;
-            Some(Target { what: TargetKind::Load(id, schedule), timeout: schedule.timeout, weight: 1 })
+            Some(Target { what: TargetKind::Load(id, schedule.into()), timeout: schedule.timeout, weight: 1 })
         });
         let targets: Vec<Target> = checks.chain(groups).chain(loads).collect();
         let phases = targets.iter().map(|target| {
@@ -394,7 +394,7 @@ fn schedule(config: &Config, what: &TargetKind) -> Schedule {
     match what {
         TargetKind::Check(id, _) => config.checks[*id].schedule,
         TargetKind::Group(id, _) => config.clusters[config.groups[*id].cluster].schedule,
-        TargetKind::Load(_, schedule) => *schedule,
+        TargetKind::Load(_, schedule) => **schedule,
     }
 }
 

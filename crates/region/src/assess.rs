@@ -16,7 +16,7 @@ pub struct CheckState {
     window: Window,
     /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and fail. Set only for
     /// clusters.
-    grade: Option<Window>,
+    grade: Option<Box<Window>>,
     /// At the last failure, the whole group of voters had lost its quorum, not only this region's members.
     group_lost: bool,
     /// The lag history of a cluster with a `lag` bound.
@@ -45,7 +45,7 @@ impl CheckState {
     /// The state before the first result.
     pub fn new(check: &Check) -> Self {
         let window = Window::new(&check.schedule);
-        let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| window.clone());
+        let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| Box::new(window.clone()));
         Self {
             window,
             grade,
@@ -111,7 +111,7 @@ impl CheckState {
             Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
             None => finding,
         };
-        let before = self.grade.as_ref().map(Window::verdict);
+        let before = self.grade.as_deref().map(Window::verdict);
         if let Some(grade) = &mut self.grade {
             match standing {
                 Standing::Quorum => drop(grade.take(&Finding::Pass(reason.to_owned()), now)),
@@ -123,7 +123,7 @@ impl CheckState {
         if matches!(finding, Finding::Fail(_)) {
             (self.group_lost, self.replies_needed) = (group_lost, REPLIES_NEEDED);
         }
-        self.window.take(&finding, now) || self.grade.as_ref().map(Window::verdict) != before
+        self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
     }
 
     /// The verdict on the newest results.
@@ -138,7 +138,7 @@ impl CheckState {
 
     /// How soon to probe again, if a few more results would change the verdict; else `None`.
     pub fn again_in(&self) -> Option<Duration> {
-        let grade = self.grade.as_ref().and_then(Window::again_in);
+        let grade = self.grade.as_deref().and_then(Window::again_in);
         self.window.again_in().into_iter().chain(grade).min()
     }
 
@@ -170,7 +170,7 @@ impl CheckState {
     pub fn rescheduled(self, schedule: &Schedule) -> Self {
         Self {
             window: self.window.rescheduled(schedule),
-            grade: self.grade.map(|grade| grade.rescheduled(schedule)),
+            grade: self.grade.map(|grade| Box::new(grade.rescheduled(schedule))),
             ..self
         }
     }

@@ -417,6 +417,7 @@ mod tests {
             policy,
             ecs: true,
             salt: 0,
+            digest: None,
             switched_by,
             ttl: TtlBounds::between(5 * SECOND, 60 * SECOND),
             all_down: AllDown::ServeAll,

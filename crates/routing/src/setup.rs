@@ -118,6 +118,19 @@ impl Setup {
         format!("{:016x}", stable_hash(format!("{:016x}{hashes}", self.config.digest).as_bytes()))
     }
 
+    /// Whether a service answers as one of an earlier setup does, under any conditions.
+    pub fn is_service_unchanged(&self, id: ServiceId, old: &Self, before: ServiceId) -> bool {
+        let service = &self.config.services[id];
+        service.is_unchanged_from(&old.config.services[before])
+            && (Arc::ptr_eq(&self.world, &old.world) || !service.policy.asks_where())
+    }
+
+    /// Whether another setup has a service of this name that [answers alike](Self::is_service_unchanged).
+    pub fn has_service_like(&self, id: ServiceId, other: &Self) -> bool {
+        let theirs = other.config.services.id(self.config.services.name(id));
+        theirs.is_some_and(|theirs| self.is_service_unchanged(id, other, theirs))
+    }
+
     /// Where the webhook token of a workflow is kept; `None` if webhooks may not start it.
     pub fn token_to_start(&self, workflow: &str) -> Option<SecretRef> {
         let mut uses = self.workflows.iter().zip(&self.config.workflows);

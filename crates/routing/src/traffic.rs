@@ -5,6 +5,7 @@ mod outlook;
 mod parts;
 mod verdicts;
 mod places;
+mod reload;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,59 +148,6 @@ impl Traffic {
             allowances: Vec::new(),
             is_rebalanced: false,
         }
-    }
-
-    /// Applies a new configuration: dials, places and overrides are kept by name. `stored_override` and `memory`: the
-    /// stored overrides of regions, and the stored state of services, that the old configuration did not have.
-    pub fn reconfigured(
-        &self,
-        old: &Config,
-        new: &Config,
-        mut stored_override: impl FnMut(&str) -> Option<Override>,
-        mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
-    ) -> Self {
-        let services = new.services.map(|id, _| {
-            let name = new.services.name(id);
-            let Some(before) = old.services.id(name) else {
-                return ServiceState::restored(new, id, memory(name).unwrap_or_default());
-            };
-            let state = &self.services[before];
-            let members =
-                state.roster.members().iter().map(|(id, it)| (&**old.regions.name(*id), it.clone()));
-            let mut next = ServiceState::resumed(new, id, self.memory(old, before), members);
-            let answered = state.answered().into_iter().filter_map(|id| new.regions.id(old.regions.name(id)));
-            next.reclassify(answered.collect());
-            next
-        });
-        let overrides = new.regions.ids().filter_map(|id| {
-            let name = new.regions.name(id);
-            let order = match old.regions.id(name) {
-                Some(before) => self.overrides.get(&before).cloned(),
-                None => stored_override(name),
-            };
-            Some((id, order?))
-        });
-        Self { drains: self.drains.clone(), ..Self::of(new, services, overrides.collect()) }
-    }
-
-    /// Like [`Self::reconfigured`], for a configuration with the same regions. A service with the same policy keeps its
-    /// choice, so that only real changes are reported.
-    pub fn redeclare(
-        &mut self,
-        old: &Config,
-        new: &Config,
-        memory: impl FnMut(&str) -> Option<ServiceMemory>,
-    ) {
-        let mut next = self.reconfigured(old, new, |_| None, memory);
-        for (id, service) in new.services.iter() {
-            let before = old.services.id(new.services.name(id));
-            if let Some(before) = before.filter(|before| old.services[*before].policy == service.policy) {
-                next.services[id] = std::mem::take(&mut self.services[before]);
-            }
-        }
-        (self.services, self.dials_end) = (next.services, next.dials_end);
-        self.own_eligibility.retain(|id, _| new.services.id(old.services.name(*id)) == Some(*id));
-        (self.touched, self.ordered) = (true, true);
     }
 
     /// Sets what Kubernetes reports against regions.

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use redb::{Database, StorageBackend};
 
-/// Memory for the page cache, in bytes. The journal is written at its end and hardly ever read.
-pub(super) const CACHE_BYTES: usize = 32 << 20;
+/// Memory for the page cache, in bytes. The journal is written at its end and hardly ever read, but
+/// fills any cache in the end.
+pub(super) const CACHE_BYTES: usize = 4 << 20;
 
 /// A database whose panics are caught.
 ///

@@ -95,7 +95,7 @@ fn check(url: &str, service: &str) -> GrpcCheck {
 }
 
 async fn see(check: GrpcCheck) -> Finding {
-    run(CheckKind::Grpc(check)).await
+    run(CheckKind::Grpc(check.into())).await
 }
 
 #[tokio::test]

@@ -306,26 +306,32 @@ async fn http_judges_the_status() {
         );
     let server = Server::http(router).await;
     let check = |path: &str| http(&server.url(path));
-    passes(run(CheckKind::Http(check("/ok"))).await, "status 200 in ");
-    passes(run(CheckKind::Http(HttpCheck { method: HttpMethod::Head, ..check("/ok") })).await, "status 200");
-    fails(run(CheckKind::Http(check("/down"))).await, "status 503, expected 200");
-    fails(run(CheckKind::Http(check("/none"))).await, "status 404, expected 200");
+    passes(run(CheckKind::Http(check("/ok").into())).await, "status 200 in ");
+    passes(
+        run(CheckKind::Http(HttpCheck { method: HttpMethod::Head, ..check("/ok") }.into())).await,
+        "status 200",
+    );
+    fails(run(CheckKind::Http(check("/down").into())).await, "status 503, expected 200");
+    fails(run(CheckKind::Http(check("/none").into())).await, "status 404, expected 200");
     // Redirects are not followed, because they lead to another target.
-    fails(run(CheckKind::Http(check("/moved"))).await, "status 302 (to http://127.0.0.1:1/), expected 200");
-    unknown(run(CheckKind::Http(check("/busy"))).await, "throttles");
+    fails(
+        run(CheckKind::Http(check("/moved").into())).await,
+        "status 302 (to http://127.0.0.1:1/), expected 200",
+    );
+    unknown(run(CheckKind::Http(check("/busy").into())).await, "throttles");
     let expected = HttpCheck { status: vec![StatusRange { first: 400, last: 499 }], ..check("/busy") };
-    passes(run(CheckKind::Http(expected)).await, "status 429");
+    passes(run(CheckKind::Http(expected.into())).await, "status 429");
 
     // If the check sends no credentials, a 401 or 403 is a failure of the service.
-    fails(run(CheckKind::Http(check("/private"))).await, "status 403, expected 200");
+    fails(run(CheckKind::Http(check("/private").into())).await, "status 403, expected 200");
     let scratch = Scratch::new("token");
     let token = scratch.path().join("token");
     std::fs::write(&token, "s3cret\n").unwrap();
     let secret = ("x-token".to_owned(), HeaderValue::Secret(SecretRef::File(token.clone())));
     let with_secret = HttpCheck { headers: [secret.clone()].into(), ..check("/private") };
-    unknown(run(CheckKind::Http(with_secret.clone())).await, "credential");
+    unknown(run(CheckKind::Http(with_secret.clone().into())).await, "credential");
     std::fs::remove_file(&token).unwrap();
-    unknown(run(CheckKind::Http(with_secret)).await, "cannot read the secret in file");
+    unknown(run(CheckKind::Http(with_secret.into())).await, "cannot read the secret in file");
 
     std::fs::write(&token, "s3cret\n").unwrap();
     let headers = [
@@ -335,7 +341,7 @@ async fn http_judges_the_status() {
     ];
     let range = StatusRange { first: 204, last: 204 };
     let echo = HttpCheck { headers: headers.into(), status: vec![range], ..check("/echo") };
-    passes(run(CheckKind::Http(echo)).await, "status 204");
+    passes(run(CheckKind::Http(echo.into())).await, "status 204");
 }
 
 /// Some servers compress unless the request names the accepted encodings.
@@ -350,7 +356,7 @@ async fn bodies_are_requested_uncompressed() {
     let server = Server::http(Router::new().route("/", eager)).await;
     let body = Some(Match::Contains(b"plain".to_vec()));
     let check = HttpCheck { expect: HttpExpect { body, json: Vec::new() }, ..http(&server.url("/")) };
-    passes(run(CheckKind::Http(check)).await, "status 200");
+    passes(run(CheckKind::Http(check.into())).await, "status 200");
 }
 
 #[tokio::test]
@@ -359,11 +365,11 @@ async fn http_connects_to_the_configured_address_and_keeps_the_name() {
     let (server, certificates) = tls_server(scratch.path(), (2045, 1, 1)).await;
     let connect = Some(at("127.0.0.1", server.port()));
     let check = HttpCheck { connect, ca: Some(certificates.ca.clone()), ..http("https://localhost/") };
-    passes(run(CheckKind::Http(check.clone())).await, "status 200");
+    passes(run(CheckKind::Http(check.clone().into())).await, "status 200");
     let other = HttpCheck { url: reqwest::Url::parse("https://example.com/").unwrap(), ..check.clone() };
-    fails(run(CheckKind::Http(other)).await, "certificate of 127.0.0.1");
+    fails(run(CheckKind::Http(other.into())).await, "certificate of 127.0.0.1");
     let untrusted = HttpCheck { ca: None, ..check };
-    let finding = run(CheckKind::Http(untrusted)).await;
+    let finding = run(CheckKind::Http(untrusted.into())).await;
     assert!(!matches!(finding, Finding::Pass(_)), "{finding:?}");
 }
 
@@ -386,7 +392,7 @@ async fn every_check_sees_the_current_certificate() {
     })
     .await;
     let url = format!("https://localhost:{}/", server.port());
-    let check = CheckKind::Http(HttpCheck { ca: Some(certificates.ca), ..http(&url) });
+    let check = CheckKind::Http(HttpCheck { ca: Some(certificates.ca), ..http(&url) }.into());
     let net = Net::new();
     for _ in 0..3 {
         let sample = probe::check(&net, CheckId(7), &check, TIMEOUT).await.unwrap();
@@ -398,7 +404,7 @@ async fn every_check_sees_the_current_certificate() {
 
 #[tokio::test]
 async fn http_with_hostile_servers() {
-    let check = |server: &Server| CheckKind::Http(http(&server.url("/")));
+    let check = |server: &Server| CheckKind::Http(http(&server.url("/")).into());
     let garbage = says(b"SSH-2.0-OpenSSH_9.2\r\n").await;
     fails(run(check(&garbage)).await, "does not speak HTTP");
     let closing = says(b"").await;
@@ -447,5 +453,5 @@ async fn no_proxy_is_taken_from_the_environment() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
         return;
     };
-    passes(run(CheckKind::Http(http(&format!("http://127.0.0.1:{port}/")))).await, "status 200");
+    passes(run(CheckKind::Http(http(&format!("http://127.0.0.1:{port}/")).into())).await, "status 200");
 }

@@ -44,7 +44,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
         let port = server.port;
         let web = |identity: Pair| {
             let get = http(&format!("https://localhost:{port}/"));
-            CheckKind::Http(HttpCheck { ca: Some(own.ca.clone()), identity, ..get })
+            CheckKind::Http(HttpCheck { ca: Some(own.ca.clone()), identity, ..get }.into())
         };
         let session = |identity: Pair| {
             CheckKind::Tls(TlsCheck {
@@ -119,13 +119,16 @@ async fn a_server_without_tls_fails_the_check() {
 async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
     let Some(nginx) = Nginx::start() else { return };
     let who = |port: u16, path: &str, identity: Pair, wanted: &str| {
-        CheckKind::Http(HttpCheck {
-            ca: Some(nginx.certificates.ca.clone()),
-            identity,
-            redirects: 1,
-            expect: HttpExpect { body: Some(Match::Equals(wanted.to_owned())), ..HttpExpect::default() },
-            ..http(&format!("https://127.0.0.1:{port}{path}"))
-        })
+        CheckKind::Http(
+            HttpCheck {
+                ca: Some(nginx.certificates.ca.clone()),
+                identity,
+                redirects: 1,
+                expect: HttpExpect { body: Some(Match::Equals(wanted.to_owned())), ..HttpExpect::default() },
+                ..http(&format!("https://127.0.0.1:{port}{path}"))
+            }
+            .into(),
+        )
     };
     let ours = || Some(nginx.certificates.client.clone());
     passes(run(who(nginx.asking, "/who", ours(), "SUCCESS")).await, "status 200");

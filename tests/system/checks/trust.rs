@@ -49,7 +49,7 @@ async fn checks_trust_the_same_servers_as_curl() {
                 min_version: TlsVersion::V1_2,
             };
             let web = HttpCheck { ca: Some(made.ca.clone()), ..http(&url) };
-            for check in [CheckKind::Http(web), CheckKind::Tls(session)] {
+            for check in [CheckKind::Http(web.into()), CheckKind::Tls(session)] {
                 let found = run(check).await;
                 assert_eq!(matches!(found, Finding::Pass(_)), expected, "{}, {version}: {found:?}", made.how);
                 assert!(expected || found.describe().contains("is not accepted: it "), "{found:?}");
@@ -70,11 +70,11 @@ async fn version_1_certificates_work_as_client_certificates() {
     let (port, _server) = serve(&scratch, made, &demand);
     let check = HttpCheck { ca: Some(made.ca.clone()), ..http(&format!("https://localhost:{port}/")) };
     unknown(
-        run(CheckKind::Http(check.clone())).await,
+        run(CheckKind::Http(check.clone().into())).await,
         "does not accept our certificate (certificate required)",
     );
     let own = HttpCheck { identity: Some(made.server.clone()), ..check.clone() };
-    passes(run(CheckKind::Http(own)).await, "status 200");
+    passes(run(CheckKind::Http(own.into())).await, "status 200");
     let other = HttpCheck { identity: Some((made.server.0.clone(), all[0].server.1.clone())), ..check };
-    unknown(run(CheckKind::Http(other)).await, "key and certificate do not belong together");
+    unknown(run(CheckKind::Http(other.into())).await, "key and certificate do not belong together");
 }

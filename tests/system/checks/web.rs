@@ -26,7 +26,7 @@ static LONG_CHUNK: &[u8] = &{
 };
 
 async fn see(check: HttpCheck) -> Finding {
-    run(CheckKind::Http(check)).await
+    run(CheckKind::Http(check.into())).await
 }
 
 fn expecting(check: HttpCheck, text: &str) -> HttpCheck {

@@ -16,10 +16,10 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::listing::Listings;
-use crate::until_replaced::UntilReplaced;
 use super::{Feed, Unanswered, ask, changes, newest};
 use crate::limit::{self, Limits};
 use crate::problem::problem;
+use crate::until_replaced::UntilReplaced;
 
 const QUESTIONS: &str = "/v1/serving/";
 /// Streams leave most connections to the health checkers.

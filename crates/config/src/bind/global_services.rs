@@ -188,6 +188,7 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
                 ..Steering::default()
             },
             objectives: Objectives::default(),
+            digest: None,
             place: tree.place.clone(),
         })
     });

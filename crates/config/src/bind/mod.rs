@@ -8,6 +8,7 @@ mod api;
 mod checks;
 mod clusters;
 mod database_host;
+mod digests;
 mod dns_options;
 mod countries;
 mod environment;
@@ -52,7 +53,7 @@ pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,7 @@ use self::include::Included;
 use super::BlankKey;
 use super::model::{
     Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Location, Mode,
-    Region, Schedule, Service, is_workload,
+    Region, Schedule, Service, ServiceDigest, is_workload,
 };
 use super::read::{Entries, Placed, read};
 use super::spec;
@@ -124,6 +125,7 @@ fn parse_edited(
         }
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = included.digest(source);
+        binder.service_digests = digests::of_services(&tree);
         binder.included = included;
         Config { observers, blank_keys, ..binder.file(file) }
     });
@@ -154,6 +156,7 @@ struct Binder<'a> {
     site: String,
     /// Digest of the files.
     digest: u64,
+    service_digests: HashMap<String, ServiceDigest>,
     included: Included,
     /// Where relative paths start, in the file whose part is being bound.
     directory: PathBuf,
@@ -161,6 +164,8 @@ struct Binder<'a> {
     groups: Named<GroupId, Group>,
     regions: Named<RegionId, Region>,
     checks: Named<CheckId, Check>,
+    /// The highest number that was appended to each name of a check.
+    check_numbers: HashMap<String, u32>,
     services: Named<ServiceId, Service>,
     pools: Named<PoolId, Arc<Pool>>,
     /// The pools that no service has used yet.
@@ -196,12 +201,14 @@ impl<'a> Binder<'a> {
             defaults: Schedule::DEFAULT,
             site: String::new(),
             digest: 0,
+            service_digests: HashMap::new(),
             included: Included::default(),
             directory: environment.directory.clone(),
             clusters: Named::default(),
             groups: Named::default(),
             regions: Named::default(),
             checks: Named::default(),
+            check_numbers: HashMap::new(),
             services: Named::default(),
             pools: Named::default(),
             unused_pools: BTreeMap::new(),

@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use pointsman_base::{Index as _, PoolId, RegionId};
+use url::Url;
 
 use super::Binder;
 use super::layers::CheckScope;
-use crate::model::{Check, CheckKind, GrpcCheck, HostPort, HttpCheck, Layer, Pool, PoolMember, PoolMinimum};
+use crate::model::{Check, CheckKind, HostPort, Layer, Pool, PoolMember, PoolMinimum};
 use crate::read::{Entries, Placed, read};
 use crate::spec;
 use crate::yaml::{Node, Value};
@@ -171,18 +172,19 @@ impl Binder<'_> {
                 .error(&node.place, "the check of a pool has neither `weight` nor `monitoring_only`")
                 .help("write weights as `addresses: {ADDRESS: WEIGHT}`");
         }
-        match &mut check.kind {
-            CheckKind::Http(HttpCheck { url, connect, .. })
-            | CheckKind::Grpc(GrpcCheck { url, connect, .. }) => {
-                let is_addressed =
-                    url.host_str().is_some_and(|host| host.trim_matches(['[', ']']).parse() == Ok(address))
-                        && has_address;
-                if connect.is_none() && !is_addressed {
-                    *connect =
-                        url.port_or_known_default().map(|port| HostPort { host: address.to_string(), port });
-                    has_address = connect.is_some();
-                }
+        let mut connect_to_address = |url: &Url, connect: &mut Option<HostPort>| {
+            let is_addressed =
+                url.host_str().is_some_and(|host| host.trim_matches(['[', ']']).parse() == Ok(address))
+                    && has_address;
+            if connect.is_none() && !is_addressed {
+                *connect =
+                    url.port_or_known_default().map(|port| HostPort { host: address.to_string(), port });
+                has_address = connect.is_some();
             }
+        };
+        match &mut check.kind {
+            CheckKind::Http(http) => connect_to_address(&http.url, &mut http.connect),
+            CheckKind::Grpc(grpc) => connect_to_address(&grpc.url, &mut grpc.connect),
             CheckKind::Tcp(_)
             | CheckKind::Tls(_)
             | CheckKind::Dns(_)

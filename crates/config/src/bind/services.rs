@@ -180,6 +180,7 @@ impl Binder<'_> {
             failback,
             steering,
             objectives: Objectives { rto: service.objectives.rto.map(|span| span.0) },
+            digest: self.service_digests.remove(&name.value),
             place: name.place.clone(),
         })
     }

@@ -155,7 +155,7 @@ pub struct Check {
     pub schedule: Schedule,
 }
 
-/// What a check does.
+/// What a check does. The large kinds are boxed, because a site can have tens of thousands of small ones.
 #[derive(Clone, Debug)]
 pub enum CheckKind {
     /// Opens a TCP connection; may send something and expect an answer.
@@ -163,9 +163,9 @@ pub enum CheckKind {
     /// Opens a TLS session and judges the certificate.
     Tls(TlsCheck),
     /// Sends an HTTP request and judges the answer.
-    Http(HttpCheck),
+    Http(Box<HttpCheck>),
     /// Asks a gRPC server for its health.
-    Grpc(GrpcCheck),
+    Grpc(Box<GrpcCheck>),
     /// Sends a query to a name server.
     Dns(DnsCheck),
     /// Sends ICMP echo requests.
@@ -173,7 +173,7 @@ pub enum CheckKind {
     /// Runs a program.
     Exec(ExecCheck),
     /// Compares the value of a Prometheus expression with a bound.
-    Prometheus(PrometheusCheck),
+    Prometheus(Box<PrometheusCheck>),
     /// Counts the nodes of a Kubernetes cluster that are ready, by zone.
     Kubernetes(KubernetesCheck),
     /// Takes the reports that the target sends about itself.

@@ -52,11 +52,23 @@ pub struct Service {
     pub steering: Steering,
     /// What the operator requires; `pointsman check` refuses a configuration that cannot meet it.
     pub objectives: Objectives,
+    /// See [`Service::is_unchanged_from`]; `None` for a service that is in no file.
+    pub digest: Option<ServiceDigest>,
     /// Where the configuration names it.
     pub place: SourceSpan,
 }
 
+/// A hash of the text that defines a service. It is valid only within one process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ServiceDigest(pub(crate) u64);
+
 impl Service {
+    /// Whether a reload leaves this service and everything outside `services` as they are written. The IDs of regions
+    /// are then the same, but those of services, checks and pools may differ, and so may geolocation data.
+    pub fn is_unchanged_from(&self, before: &Self) -> bool {
+        self.digest.is_some() && self.digest == before.digest
+    }
+
     /// A service that answers one name with the addresses of another, as an ALIAS record does: it has one region, which
     /// is always fit.
     pub fn of_alias(name: Name, target: Name, ttl: TtlBounds) -> Self {
@@ -71,6 +83,7 @@ impl Service {
             nearest: Vec::new(),
             ecs: false,
             salt: 0,
+            digest: None,
             switched_by: SwitchedBy::Health,
             answers: BTreeMap::from([(region, Records::default())]),
             aliases: BTreeMap::from([(region, (target, place.clone()))]),

@@ -95,13 +95,13 @@ impl Recorder {
             *self = Self::default();
         }
         let mut body = Body::default();
-        let is_all = is_reloaded || kind.is_whole();
-        if is_all {
-            body.removed = self.renumber(from.setup);
+        let mut redefined = IdSet::default();
+        if is_reloaded || kind.is_whole() {
+            body.removed = self.renumber(from.setup, &mut redefined);
         }
         self.note_places(from.senses);
         body.site = self.changed_site(from);
-        self.add_services(from, is_all, &mut body);
+        self.add_services(from, &redefined, &mut body);
         if body == Body::default() {
             return None;
         }
@@ -113,12 +113,16 @@ impl Recorder {
         Some(Frame { at: from.now.wall, kind, body })
     }
 
-    /// Adopts a new setup, in which services keep their numbers by name. Returns the numbers of those that are gone.
-    fn renumber(&mut self, setup: &Arc<Setup>) -> Vec<u32> {
+    /// Adopts a new setup, in which services keep their numbers by name. Returns the numbers of those that are gone,
+    /// and adds to `redefined` those whose records may be outdated.
+    fn renumber(&mut self, setup: &Arc<Setup>, redefined: &mut IdSet<ServiceId>) -> Vec<u32> {
         let old = self.setup.replace(Arc::clone(setup));
         let mut before: Vec<_> = std::mem::take(&mut self.services).into_iter().map(Some).collect();
-        for name in setup.config.services.names() {
+        for (now, name) in setup.config.services.ids().zip(setup.config.services.names()) {
             let id = old.as_ref().and_then(|old| old.config.services.id(name));
+            if !old.as_ref().zip(id).is_some_and(|(old, id)| is_recorded_alike(setup, now, old, id)) {
+                redefined.insert(now);
+            }
             let recorded = id.and_then(|id| before[id.position()].take()).unwrap_or_else(|| {
                 self.next_number += 1;
                 Recorded { number: self.next_number, ..Recorded::default() }
@@ -160,25 +164,23 @@ impl Recorder {
         (self.site.as_ref() != Some(&site)).then(|| self.site.insert(site).clone())
     }
 
-    fn add_services(&mut self, from: Sources<'_>, is_all: bool, body: &mut Body) {
+    fn add_services(&mut self, from: Sources<'_>, redefined: &IdSet<ServiceId>, body: &mut Body) {
         let services = &from.setup.config.services;
         let decided = std::mem::take(&mut self.decided);
         let mut changed = std::mem::take(&mut self.answered);
         changed.extend(&decided);
-        if is_all {
-            changed = services.ids().collect();
-        }
+        changed.extend(redefined);
         let (mut decisions, mut ttls, mut maps) = (Groups::new(), Groups::new(), Maps::default());
         // The ids after those of the configuration belong to ALIAS records.
         for id in changed.iter().take_while(|id| id.position() < services.len()) {
             let recorded = &mut self.services[id.position()];
-            if is_all || !services[id].aliases.is_empty() || !services[id].pools.is_empty() {
+            if redefined.contains(id) || !services[id].aliases.is_empty() || !services[id].pools.is_empty() {
                 let definition = definition(from, id, &mut maps);
                 if is_news(&mut recorded.definition, hash(&definition)) {
                     body.defined.push((recorded.number, definition));
                 }
             }
-            if is_all || decided.contains(id) {
+            if redefined.contains(id) || decided.contains(id) {
                 let decision = decision(from, id);
                 if is_news(&mut recorded.decision, hash(&decision)) {
                     decisions.entry(decision).or_default().push(recorded.number);
@@ -191,6 +193,17 @@ impl Recorder {
         }
         (body.decisions, body.ttls) = (decisions.into_iter().collect(), ttls.into_iter().collect());
     }
+}
+
+/// Whether the definition and the decision of a service can differ only if [`Moved`] says so.
+fn is_recorded_alike(new: &Setup, id: ServiceId, old: &Setup, before: ServiceId) -> bool {
+    let service = &new.config.services[id];
+    let is_served = |name| new.image.service(name) == Some(id) && old.image.service(name) == Some(before);
+    new.is_service_unchanged(id, old, before)
+        && new.viewers.is_none()
+        && service.layers.is_empty()
+        && service.aliases.is_empty()
+        && service.names.iter().all(|(name, _)| is_served(name))
 }
 
 /// A frame without content.

@@ -92,6 +92,9 @@ impl<'a> Comparison<'a> {
             effects.before += service.names.len();
             for (name, _) in &service.names {
                 let successor = self.services.get(name);
+                if successor.is_some_and(|it| it.is_unchanged_from(service)) {
+                    continue;
+                }
                 let mut now = successor.map(|it| types_of(it)).unwrap_or_default();
                 if now != before {
                     now.extend(types_in(&self.new.image, name.as_wire()));
@@ -145,7 +148,8 @@ fn owners(setup: &Setup) -> BTreeMap<Owner<'_>, Vec<&Service>> {
 fn stranded(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Option<Hazard> {
     let dials = Dials::new(&old.config, conditions);
     let [before, after] = [old, new].map(|setup| Situation::new(setup, &dials, None));
-    let served = old.config.services.iter().filter(|(id, _)| !before.is_stranded(*id));
+    let changed = old.config.services.iter().filter(|(id, _)| !old.has_service_like(*id, new));
+    let served = changed.filter(|(id, _)| !before.is_stranded(*id));
     let served: HashSet<_> = served.flat_map(|(_, service)| &service.names).map(|(name, _)| name).collect();
     let services = &new.config.services;
     let mut stranded: Vec<_> = services

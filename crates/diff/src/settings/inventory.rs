@@ -8,13 +8,14 @@ use std::fmt::{Debug, Display};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::Pool;
 use pointsman_config::{
-    AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, GrpcCheck,
-    HostPort, HttpCheck, Layers, Load, Oidc, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope,
-    Service, Steering, SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
+    AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, HostPort,
+    Layers, Load, Oidc, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service, Steering,
+    SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
 use serde::{Deserialize, Serialize};
+use url::Url;
 
 use crate::answer::records_of;
 
@@ -98,7 +99,8 @@ pub(super) struct Inventory<'a> {
 }
 
 impl<'a> Inventory<'a> {
-    pub(super) fn of(setup: &'a Setup) -> Self {
+    /// Leaves out the services that are unchanged in the `other` setup.
+    pub(super) fn of(setup: &'a Setup, other: &Setup) -> Self {
         let config = &*setup.config;
         let mut all = Self { config, items: BTreeMap::new() };
         all.top_level();
@@ -106,7 +108,8 @@ impl<'a> Inventory<'a> {
         config.regions.iter().for_each(|(id, region)| all.region(config.regions.name(id), region));
         config.clusters.iter().for_each(|(id, cluster)| all.cluster(config.clusters.name(id), cluster));
         config.pools.values().for_each(|pool| all.pool(pool));
-        config.services.iter().for_each(|(id, service)| all.service(config.services.name(id), service));
+        let changed = config.services.iter().filter(|(id, _)| !setup.has_service_like(*id, other));
+        changed.for_each(|(id, service)| all.service(config.services.name(id), service));
         config.checks.iter().for_each(|(id, check)| all.check(config.checks.name(id), check));
         setup
             .workflows
@@ -382,6 +385,8 @@ impl<'a> Inventory<'a> {
             answers: _,
             aliases: _,
             pools,
+            // It follows from the others.
+            digest: _,
             // These only locate warnings.
             rules: _,
             nearest: _,
@@ -564,12 +569,8 @@ fn take_target(kind: &mut CheckKind, config: &Config) -> String {
             std::mem::replace(address, HostPort { host: String::new(), port: 0 }).to_string()
         }
         CheckKind::Icmp(icmp) => std::mem::take(&mut icmp.host),
-        CheckKind::Http(HttpCheck { url, .. }) | CheckKind::Grpc(GrpcCheck { url, .. }) => {
-            // The login and the query may be secret, so they count as options.
-            let target = url.origin().ascii_serialization() + url.path();
-            let _ = (url.set_host(Some("target")), url.set_port(None), url.set_path(""));
-            target
-        }
+        CheckKind::Http(http) => take_url(&mut http.url),
+        CheckKind::Grpc(grpc) => take_url(&mut grpc.url),
         CheckKind::Cluster(cluster) => {
             config.clusters.name(std::mem::replace(cluster, ClusterId(0))).to_string()
         }
@@ -579,4 +580,11 @@ fn take_target(kind: &mut CheckKind, config: &Config) -> String {
         | CheckKind::Push(_)
         | CheckKind::Alertmanager(_) => String::new(),
     }
+}
+
+/// The login and the query may be secret, so they count as options.
+fn take_url(url: &mut Url) -> String {
+    let target = url.origin().ascii_serialization() + url.path();
+    let _ = (url.set_host(Some("target")), url.set_port(None), url.set_path(""));
+    target
 }

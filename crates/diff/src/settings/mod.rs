@@ -56,7 +56,7 @@ pub(crate) fn changes(
     answers: &[AnswerChange],
     groups: &Groups<'_>,
 ) -> Vec<SettingChange> {
-    let (before, after) = (Inventory::of(old).items, Inventory::of(new).items);
+    let (before, after) = (Inventory::of(old, new).items, Inventory::of(new, old).items);
     let mut visible: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for change in answers {
         let variants = change.before.variants().iter().chain(change.after.variants());

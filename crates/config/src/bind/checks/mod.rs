@@ -24,7 +24,7 @@ impl Binder<'_> {
     /// service, and `-2`, `-3` … after it for further checks of the same kind. Clusters and targets
     /// that report themselves have names of their own, which take the place of the kind. The name of
     /// an anchor is `self_check/kind`.
-    pub(in crate::bind) fn check_name(&self, scope: CheckScope<'_>, check: &Check) -> String {
+    pub(in crate::bind) fn check_name(&mut self, scope: CheckScope<'_>, check: &Check) -> String {
         let kind = match &check.kind {
             CheckKind::Cluster(cluster) => self.clusters.name(*cluster).to_string(),
             CheckKind::Push(push) => push.name.clone(),
@@ -35,10 +35,13 @@ impl Binder<'_> {
             Some(region) => format!("{service}{}/{}/{kind}", self.regions.name(region), check.layer.as_str()),
             None => format!("self_check/{kind}"),
         };
-        std::iter::once(base.clone())
-            .chain((2..).map(|n| format!("{base}-{n}")))
-            .find(|name| self.checks.id(name).is_none())
-            .expect("the candidate names are unlimited")
+        let number = self.check_numbers.entry(base.clone()).or_insert(1);
+        let mut name = base.clone();
+        while self.checks.id(&name).is_some() {
+            *number += 1;
+            name = format!("{base}-{number}");
+        }
+        name
     }
 
     pub(in crate::bind) fn check(&mut self, scope: CheckScope<'_>, item: &Node) -> Option<(Check, Part)> {
@@ -53,11 +56,11 @@ impl Binder<'_> {
             spec::Check::Tls(Beside { shared, own }) => (CheckKind::Tls(self.tls(own)?), shared),
             spec::Check::Http(http) => {
                 let Beside { shared, own } = *http;
-                (CheckKind::Http(self.http(own, &item.place)?), shared)
+                (CheckKind::Http(self.http(own, &item.place)?.into()), shared)
             }
             spec::Check::Prometheus(prometheus) => {
                 let Beside { shared, own } = *prometheus;
-                (CheckKind::Prometheus(self.prometheus(own, &item.place)?), shared)
+                (CheckKind::Prometheus(self.prometheus(own, &item.place)?.into()), shared)
             }
             spec::Check::Kubernetes(Beside { shared, own }) => {
                 (CheckKind::Kubernetes(self.kubernetes_check(region, own, &item.place)?), shared)
@@ -75,7 +78,7 @@ impl Binder<'_> {
                 let check = self.cluster_check(region, layer, &cluster.name, monitoring_only)?;
                 return Some((check, Part { weight: cluster.weight, monitoring_only }));
             }
-            spec::Check::Grpc(Beside { shared, own }) => (CheckKind::Grpc(self.grpc(own)?), shared),
+            spec::Check::Grpc(Beside { shared, own }) => (CheckKind::Grpc(self.grpc(own)?.into()), shared),
             spec::Check::Dns(dns) => {
                 let Beside { shared, own } = *dns;
                 (CheckKind::Dns(self.dns_check(own)?), shared)

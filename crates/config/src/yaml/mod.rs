@@ -3,6 +3,8 @@
 //! Reading a file in two steps (tree, then types) lets [`super::read`] report every error at once: an invalid value is
 //! removed from the tree, and reading continues.
 
+mod simple;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -123,6 +125,7 @@ impl Node {
 
 /// The largest file that is read, in octets: no configuration needs a larger one.
 const BYTES_MAX: usize = 64 << 20;
+const NODES_MAX: usize = 4_000_000;
 
 /// Reads one YAML document.
 ///
@@ -143,10 +146,14 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` converts from Latin-1");
         return Err(diagnostics);
     }
+    simple::parse(source).map_or_else(|| parse_fully(source), Ok)
+}
+
+fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
     let options = serde_yaml::options! {
         // `on`, `off`, `yes` and `no` are texts in our files, not booleans.
         strict_booleans: true,
-        budget: serde_yaml::budget! { max_nodes: 4_000_000, max_events: 8_000_000 },
+        budget: serde_yaml::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX },
         // Enough for ordinary anchors; an alias bomb reaches it within a millisecond.
         alias_limits: serde_yaml::alias_limits! { max_total_replayed_events: 20_000 },
     };
