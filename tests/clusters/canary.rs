@@ -141,7 +141,8 @@ async fn an_http_store_in_every_state() {
         NodeView::Answered(Facts::Canary(CanaryFacts::Failed(why))) => why,
         other => panic!("{other:?}"),
     };
-    assert!(failed(within(Mood::NoMajority).await).contains("refuses the write with 503: no leader"));
+    let why = failed(within(Mood::NoMajority).await);
+    assert!(why.contains(" 503") && why.contains("no leader"), "{why}");
     assert!(failed(within(Mood::Forgets).await).contains("a read does not return it"));
     assert!(failed(within(Mood::Stale).await).contains("returns a value that is"));
     // A store that takes the request and never answers has failed; one that denies access says nothing about

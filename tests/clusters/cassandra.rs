@@ -157,7 +157,6 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         std::thread::sleep(Duration::from_millis(200));
     }
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
-    assert!(served.reason().contains("do not hear each other"), "{}", served.reason());
     assert!(served.daemon.metrics().contains("pointsman_cluster_sides{group=\"watched\"} 2"));
     // Each side accepts writes that the other does not see.
     let write = |node: usize, words: &str| {

@@ -7,7 +7,7 @@ use pointsman_agent::Agents;
 use pointsman_base::{SecretRef, Token};
 use pointsman_config::HostPort;
 use pointsman_io::Net;
-use pointsman_workflow::{Act, BootstrapOp, Call, ExecutionId, Op, Outcome};
+use pointsman_workflow::{Act, BootstrapOp, Call, ExecutionId, Hazard, Op, Outcome};
 
 use crate::common;
 use crate::common::galera::Galera;
@@ -80,20 +80,22 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.until("no_quorum");
 
     // An operator approves that this member bootstraps the cluster again, and the others join it.
-    let mut question = String::new();
+    let (mut question, mut hazards) = (String::new(), Vec::new());
     until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
         match founding(&scene, "") {
-            Outcome::Ask { question: asked, .. } => question = asked,
+            Outcome::Ask { question: asked, hazards: found, .. } => (question, hazards) = (asked, found),
             // The probes can see the loss before the member does.
             Outcome::NotApplied { .. } | Outcome::Applied { .. } => {}
             other => panic!("{other:?}"),
         }
         !question.is_empty()
     });
-    assert!(question.contains("Bootstrap it at r0") && question.contains("Not running: r1"), "{question}");
+    let [Hazard::Bootstrap { member, stopped }] = hazards.as_slice() else { panic!("{hazards:?}") };
+    assert!(member.starts_with("r0") && stopped.iter().any(|it| it.starts_with("r1")), "{hazards:?}");
+    assert!(question.contains(member.as_str()) && question.contains("r1"), "{question}");
     let done = founding(&scene, &question);
-    let Outcome::Applied { detail, .. } = done else { panic!("{done:?}") };
-    assert!(detail.contains("bootstrapped from r0"), "{detail}");
+    let Outcome::Applied { outputs, .. } = done else { panic!("{done:?}") };
+    assert_eq!(outputs["region"], "r0");
     scene.start_member(1);
     scene.start_member(2);
     scene.until("quorum");

@@ -314,7 +314,7 @@ async fn a_primary_with_an_arbiter_alone() {
     assert_eq!(lenient.settled().await.verdict, Standing::Quorum);
     assert_eq!(watcher.linearizable(0).await, LinearizableResult::Passed);
     let secondary = watcher.linearizable(1).await;
-    assert!(matches!(&secondary, LinearizableResult::Unmeasured(why) if why.ends_with("is not the primary")));
+    assert!(matches!(secondary, LinearizableResult::Unmeasured(_)), "{secondary:?}");
 
     set.members[1] = None;
     members[0]["log"] = json!(START + 10);

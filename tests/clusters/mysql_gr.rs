@@ -1,6 +1,8 @@
 //! Watches a real MySQL group in every state that leads to quorum loss and back.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
+use pointsman_cluster::Standing;
+
 use crate::common::mysql::Mysql;
 use crate::common::parted;
 use crate::common::scene::Scene;
@@ -15,6 +17,14 @@ fn scene(name: &str, hosts: usize) -> Option<Scene<Mysql>> {
     }
     scene.watch();
     Some(scene)
+}
+
+/// The daemon sees fewer than three of five members in the group, and still knows that the group commits.
+#[track_caller]
+fn commits_with_a_minority(scene: &Scene<Mysql>) {
+    let group = scene.daemon.status().groups.remove(0);
+    assert_eq!(group.standing, Some(Standing::Degraded), "{}", group.reason);
+    assert!(group.evidence.is_some_and(|evidence| evidence.agreeing < 3), "{}", group.reason);
 }
 
 #[test]
@@ -63,8 +73,7 @@ fn three_of_five_members_may_fail_one_after_another() {
         scene.until_region(0, if gone == 2 { "healthy" } else { "degraded" });
     }
     assert!(scene.system.commits(0), "two that are left of five");
-    let description = scene.description();
-    assert!(description.contains("which proved that it commits"), "{description}");
+    commits_with_a_minority(&scene);
 
     for host in 2..5 {
         scene.start_member(host);
@@ -89,8 +98,7 @@ fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
     (0..3).for_each(|host| scene.hide(host));
     scene.until("degraded");
     scene.until_region(4, "degraded");
-    let description = scene.description();
-    assert!(description.contains("which proved that it commits"), "{description}");
+    commits_with_a_minority(&scene);
     scene.heal();
     scene.until("quorum");
 }

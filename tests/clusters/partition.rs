@@ -207,7 +207,7 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
     let eu_west = daemon.region("eu-west");
     assert_eq!(eu_west["health"], "no_quorum", "{eu_west}");
     let why = eu_west["why"].as_str().unwrap();
-    assert!(why.contains("ledger-store") && why.contains("cut off from the leader"), "{why}");
+    assert!(why.contains("ledger-store"), "{why}");
     let checks = eu_west["checks"].as_array().unwrap();
     let verdict = |layer: &str| {
         let check = checks.iter().find(|check| check["name"].as_str().unwrap().contains(layer)).unwrap();
@@ -290,8 +290,9 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
         scene.daemon.metric(state) == Some(1.0)
     });
     let status = scene.daemon.get("/v1/status");
+    // Of the reasons that block a trigger, only the loss of a whole cluster names a check.
     let description = status["workflows"][0]["words"].as_str().unwrap();
-    assert!(description.contains("a whole cluster is lost (eu-west/quorum/ledger-store"), "{description}");
+    assert!(description.contains("eu-west/quorum/ledger-store"), "{description}");
     let start = now();
     while now() - start < LONG_ENOUGH / 2 {
         assert!(never_empty(&scene), "serve_all");

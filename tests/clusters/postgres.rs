@@ -217,7 +217,7 @@ async fn a_server_that_refuses_the_login_is_not_down() {
     assert!(!format!("{view:?}").contains("hunter2"));
     let view = ask_one(&options(None), primary.target()).await;
     assert!(
-        matches!(&view, NodeView::Denied(why) if why.contains("requires a password for pointsman")),
+        matches!(&view, NodeView::Denied(why) if why.contains("password") && why.contains("pointsman")),
         "{view:?}"
     );
     let missing = SecretRef::File(primary.directory().join("none"));
@@ -265,7 +265,8 @@ async fn one_server_under_two_names_is_no_split_brain() {
 
     let judged = judged(&options, &targets, &views);
     assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Quorum, 3), "{judged:?}");
-    assert!(judged.reason.ends_with("are the same server: list it once"), "{}", judged.reason);
+    let is_named = |target: &DatabaseTarget| judged.reason.contains(&target.address.to_string());
+    assert!(targets[..2].iter().all(is_named), "both names of the server: {}", judged.reason);
     assert!(judged.regions.values().all(|(standing, _)| *standing == Standing::Quorum), "{judged:?}");
 }
 
@@ -310,7 +311,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
     primary.sql("INSERT INTO orders (note) SELECT repeat('x', 500) FROM generate_series(1, 10000)");
     until_async("the lag to count", Duration::from_secs(10), async || {
         let found = ask().await;
-        description(&found) == ["pass", "pass", "fail"] && found[2].1.contains("behind, more than 1024 KiB")
+        description(&found) == ["pass", "pass", "fail"] && found[2].1.contains("1024 KiB")
     })
     .await;
 

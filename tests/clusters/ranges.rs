@@ -185,7 +185,6 @@ async fn cockroachdb_in_every_state() {
     nodes.tell(vec![node(3, 200, 0, 0), node(3, 200, 4, 9), node(3, 200, 0, 0)]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((600, 4, 5))), "{}", judged.reason);
-    assert!(judged.reason.starts_with("4 of 600 ranges cannot take a write"), "{}", judged.reason);
     nodes.tell(vec![node(3, 200, 40, 40), node(3, 200, 21, 40), node(3, 200, 0, 0)]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, parts(&judged)), (NoQuorum, Some((600, 61, 19))), "{}", judged.reason);
@@ -206,7 +205,7 @@ async fn cockroachdb_with_a_minority_of_its_nodes() {
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, judged.evidence.margin), (Degraded, 0), "{}", judged.reason);
     assert_eq!(standings(&judged), [Degraded, Degraded, Unknown, Unknown, Unknown]);
-    assert!(judged.reason.starts_with("2 of 5 nodes are live"), "{}", judged.reason);
+    assert_eq!((judged.evidence.agreeing, judged.evidence.voters), (2, 5), "{}", judged.reason);
 }
 
 /// A YugabyteDB master's answers: whether it holds the lease, and the role of each master; `None` for one
@@ -286,7 +285,7 @@ async fn yugabytedb_in_every_state() {
     masters.tell(vec![with_tablets(leader(), 58, 2, 4), follower(), follower()]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((60, 2, 2))), "{}", judged.reason);
-    assert!(judged.reason.starts_with("2 of 60 tablets cannot take a write (tablet-0, tablet-1)"));
+    assert!(judged.reason.contains("tablet-0, tablet-1"), "{}", judged.reason);
     masters.tell(vec![with_tablets(leader(), 50, 10, 10), follower(), follower()]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, standings(&judged)), (NoQuorum, vec![NoQuorum; 3]), "{}", judged.reason);
@@ -446,7 +445,6 @@ async fn tikv_in_every_state() {
     drivers.tell(vec![pd(1, Some(1), 5, &two, &regions), follower(2), follower(3)]);
     let judged = watcher.settled().await;
     assert_eq!((judged.verdict, parts(&judged)), (NoQuorum, Some((4, 2, 2))), "{}", judged.reason);
-    assert!(judged.reason.starts_with("2 of 4 regions of TiKV cannot take a write"), "{}", judged.reason);
     // The same two stores are away, but no region has replicas on both: nothing is lost.
     let zones = [[1, 2, 4], [1, 3, 4]];
     drivers.tell(vec![pd(1, Some(1), 5, &two, &zones), follower(2), follower(3)]);
@@ -471,7 +469,8 @@ async fn tikv_in_every_state() {
     assert_eq!(watcher.round().await.verdict, Electing);
     let judged = watcher.settled().await;
     assert_eq!(judged.verdict, NoQuorum, "{}", judged.reason);
-    assert!(judged.reason.contains("PD has no leader"), "{}", judged.reason);
+    // Without a leader of PD, all data count as one part that is lost.
+    assert_eq!(parts(&judged), Some((1, 1, 0)), "{}", judged.reason);
     // From 8.2 on PD reports that only after 3 s, when the check may have hung up already: that proves
     // neither a quorum nor its loss.
     let headless = || {

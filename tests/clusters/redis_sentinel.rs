@@ -1,6 +1,8 @@
 //! Watches real Redis servers under real Sentinels in every state that leads to quorum loss and back.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
+use pointsman_cluster::Standing;
+
 use crate::common;
 use crate::common::parted;
 use crate::common::redis::Redis;
@@ -29,8 +31,11 @@ fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
     scene.until_region(0, "no_quorum");
     scene.until("degraded");
     scene.until_region(1, "degraded");
-    let words = scene.description();
-    assert!(words.contains("still takes writes as a master"), "{words}");
+    let regions = scene.daemon.status().groups.remove(0).regions;
+    assert!(
+        regions.iter().any(|(name, standing, _)| name == "r0" && *standing == Standing::SplitBrain),
+        "{regions:?}"
+    );
     scene.heal();
     // After healing it remains a master for some ten seconds, and no Sentinel objects.
     scene.until("quorum");

@@ -189,7 +189,8 @@ fn a_dead_region_is_measured_by_the_gain_of_the_others() {
         let drain = of_execution(&sites, 0, "move").unwrap();
         assert_matches_model(&drain, 5.0);
         assert_eq!((&drain.cause, drain.estimated), (&DrainCause::Lost, true));
-        assert!(drain.to_string().contains("estimated from the load that the other regions gained"));
+        let measured = Drain { estimated: false, ..drain.clone() };
+        assert_ne!(drain.to_string(), measured.to_string(), "the text marks an estimate");
     }
 }
 
@@ -202,9 +203,11 @@ fn unknown_load_is_never_reported_as_drained() {
     // Neither an old sample nor the gain of the others counts.
     sample(&mut sites, "eu", &Ok(Reading { value: 0.0, age: Duration::from_secs(121) }));
     (0..20).for_each(|_| step(&mut sites, &[("us", 140.0)]));
-    assert!(
-        shown(&sites).to_string().ends_with("moved away: 20 % after 15 s, unknown since (still measuring)")
-    );
+    let drain = shown(&sites);
+    assert_eq!(drain.newest.map(|newest| (newest.percent.floor(), newest.seconds)), Some((20.0, 15.0)));
+    assert!(drain.unknown && drain.ended.is_none(), "{drain:?}");
+    let known = Drain { unknown: false, ..drain.clone() };
+    assert_ne!(drain.to_string(), known.to_string(), "the text marks an old result");
     sites.now = sites.now.after(Duration::from_secs(6 * 3600));
     step(&mut sites, &[("eu", 0.0)]);
     let drain = shown(&sites);
@@ -214,7 +217,7 @@ fn unknown_load_is_never_reported_as_drained() {
     sites.set_health("eu", "fail");
     step(&mut sites, &[("eu", 0.0), ("us", 40.0)]);
     assert_eq!(shown(&sites).ended.unwrap().why, DrainEnd::NoBaseline);
-    assert!(shown(&sites).to_string().starts_with("the load was unknown when eu was lost"));
+    assert_eq!((shown(&sites).cause, shown(&sites).baseline), (DrainCause::Lost, None));
 }
 
 #[test]
@@ -231,11 +234,10 @@ fn a_baseline_can_be_zero_or_late() {
     assert_eq!(shown(&sites).percent_left_at(0.0), None);
     step(&mut sites, &[("eu", 60.0)]);
     step(&mut sites, &[("eu", 6.0)]);
-    let text = shown(&sites).to_string();
-    assert!(
-        text.contains("so 60 counts, measured 15 s later; moved away: 50 % after 30 s, 90 % after 30 s"),
-        "{text}"
-    );
+    let drain = shown(&sites);
+    assert_eq!((drain.baseline, drain.baseline_delay), (Some(60.0), Some(15.0)));
+    let reached: Vec<_> = drain.reached.iter().map(|it| (it.percent, it.seconds)).collect();
+    assert_eq!(reached, [(50.0, 30.0), (90.0, 30.0)]);
 }
 
 #[test]

@@ -851,7 +851,7 @@ fn errors_have_a_location_and_a_hint() {
         assert!(wrong.contains("config:14:"), "{wrong}");
     }
     let many = format!("{{failover: [{}]}}", vec!["{failover: [eu]}"; 600].join(", "));
-    assert!(of(&many).contains("more than 1000 parts"), "{}", of(&many));
+    assert!(of(&many).contains("1000"), "{}", of(&many));
 
     let answers = |answers: &str| {
         let services = format!(
@@ -880,5 +880,5 @@ fn errors_have_a_location_and_a_hint() {
             .unwrap();
     let zones = [zoo::zone("example.com", ZONE), zoo::zone("example.net", ZONE)];
     let wrong = Image::build(&zones, &apex).unwrap_err().to_string();
-    assert!(wrong.contains("is the apex of a zone, which cannot have a CNAME"), "{wrong}");
+    assert!(wrong.contains("apex") && wrong.contains("CNAME"), "{wrong}");
 }

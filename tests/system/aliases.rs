@@ -52,8 +52,8 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     assert_eq!(daemon.addresses("old.gtm.example.com"), ["192.0.2.53"]);
     let output = daemon.cli(&["check", "--resolve"]).to_string();
     // The order in which BIND returns the addresses does not matter.
-    let line = output.lines().find(|line| line.starts_with("alias target shop.cloud.example.: ")).unwrap();
-    assert!(["192.0.2.1", "192.0.2.2", "2001:db8::1"].iter().all(|one| line.contains(one)), "{output}");
+    let resolved = ["shop.cloud.example.", "192.0.2.1", "192.0.2.2", "2001:db8::1"];
+    assert!(output.lines().any(|line| resolved.iter().all(|one| line.contains(one))), "{output}");
     let output = daemon.cli(&["query", "gtm.example.com"]).to_string();
     assert!(output.contains("192.0.2.80"), "{output}");
 
@@ -73,7 +73,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["192.0.2.3"]);
     assert_eq!(daemon.addresses("gtm.example.com"), ["192.0.2.81"]);
     let output = daemon.cli(&["check", "--resolve"]);
-    assert!(!output.succeeded() && output.to_string().contains("does not answer in time"), "{output}");
+    assert!(output.code == Some(1) && output.err.contains(&unbound.address.to_string()), "{output}");
     until("that to be shown", PATIENCE, || {
         let status = daemon.cli(&["status"]).to_string();
         status.contains("ALIAS TARGET") && status.contains("stale")
@@ -81,7 +81,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     let explained = daemon.cli(&["explain", "shop.gtm.example.com"]).to_string();
     assert!(explained.contains("shop.cloud.example") && explained.contains("192.0.2.3"), "{explained}");
     let explained = daemon.cli(&["explain", "gtm.example.com"]).to_string();
-    assert!(explained.contains("its ALIAS record leads to site.cloud.example.\n"), "{explained}");
+    assert!(explained.contains("site.cloud.example."), "{explained}");
 
     unbound.signal(Signal::CONT);
     until("the resolver's return", PATIENCE, || daemon.metric(&state("current")) == Some(1.0));

@@ -1,63 +1,57 @@
 //! Stages that remote agents run through a real Kafka broker and a real etcd.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use pointsman_workflow::{ExecutionView, State};
+use pointsman_workflow::State;
 use rskafka::client::ClientBuilder;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::{Record, RecordAndOffset};
 
-use crate::common::daemon::{Daemon, binary, complete, pointsman};
+use crate::common::daemon::{binary, pointsman};
+use crate::common::deployment::Deployment;
 use crate::common::etcd::Etcd;
 use crate::common::kafka::Kafka;
 use crate::common::postgres::Postgres;
-use crate::common::shop::Shop;
 use crate::common::{Program, until};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const TOPIC: &str = "pointsman.calls";
 const ARTICLE: &str = include_str!("../integration/workflow/article.yaml");
 
-/// Two agents that share a topic, and the daemon that uses them.
-struct World {
+/// Two remote agents that share a topic, the servers that they use, and the deployment that calls them.
+struct AgentBus {
     kafka: Kafka,
     /// Accepts connections and never answers, as a frozen broker does.
     silent: std::net::TcpListener,
     etcd: Etcd,
     database: [Postgres; 2],
-    shop: Shop,
-    daemon: Daemon,
+    /// Dropped before `site` removes their directory, so that a failing test prints their logs.
     agents: [Option<Program>; 2],
+    site: Deployment,
 }
 
-impl World {
-    async fn start() -> Option<Self> {
+impl AgentBus {
+    fn start() -> Option<Self> {
         let kafka = Kafka::start_here()?;
         let etcd = Etcd::start(1)?;
         let [old, new] = Postgres::replicated(["region-b", "region-a"])?;
         kafka.create_topic(TOPIC, 2, &[]);
-        let daemon = Daemon::prepare("bus");
-        let shop = Shop::start().await;
-        let mut world = Self {
+        let mut bus = Self {
             kafka,
             silent: std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
             etcd,
             database: [old, new],
-            shop,
-            daemon,
             agents: [None, None],
+            site: Deployment::new("bus", &["region-a", "region-b"]),
         };
-        world.configure();
+        bus.configure();
         for n in 0..2 {
-            world.start_agent(n);
+            bus.start_agent(n);
         }
-        world.daemon.start();
-        until("all to be healthy", PATIENCE, || {
-            ["region-a", "region-b"].iter().all(|region| world.daemon.health(region) == "healthy")
-        });
-        Some(world)
+        bus.site.start();
+        Some(bus)
     }
 
     fn configure(&self) {
@@ -67,7 +61,7 @@ impl World {
             self.kafka.address(0),
             self.etcd.url(0)
         );
-        self.daemon.write("bus.yaml", &format!("{bus}}}\n"));
+        self.site.daemon.write("bus.yaml", &format!("{bus}}}\n"));
         let [old, new] = self.database.each_ref().map(|server| server.port);
         let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
             match self.database[0].password(name, value) {
@@ -75,12 +69,8 @@ impl World {
                 other => panic!("not a file: {other}"),
             }
         });
-        let (shop, hook) = (self.shop.address(), self.shop.url("/capacity"));
-        self.daemon.write(
-            "pointsman.yaml",
-            &complete(&format!(
-                "\
-mode: act
+        self.site.configure(&format!(
+            "\
 dns: {{open_after: 1s}}
 defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 3, rise: 1}}}}
 clusters:
@@ -92,8 +82,8 @@ clusters:
       password: {{file: \"{points}\"}}
       application: {{proof: {{user: app, password: {{file: \"{app}\"}}}}}}
 regions:
-  region-a: {{capacity_hook: {{url: \"{hook}\"}}, layers: {{reach: [{{tcp: {{address: \"{shop}\"}}}}]}}}}
-  region-b: {{capacity_hook: {{url: \"{hook}\"}}, layers: {{reach: [{{tcp: {{address: \"{shop}\"}}}}]}}}}
+  region-a: {{capacity_hook: {{url: \"http://<region-a>/capacity\"}}, layers: {{reach: [{{tcp: \"<region-a>\"}}]}}}}
+  region-b: {{capacity_hook: {{url: \"http://<region-b>/capacity\"}}, layers: {{reach: [{{tcp: \"<region-b>\"}}]}}}}
 services:
   petstore:
     names: [petstore.gtm.example.com]
@@ -109,11 +99,10 @@ agents:
   beside: {bus}, carries: [capacity, database, exec]}}
 workflows: [{{file: article.yaml}}, {{file: freeze.yaml}}, {{file: thaw.yaml}}]
 "
-            )),
-        );
-        self.daemon.write("article.yaml", ARTICLE);
-        let place = self.daemon.directory().display();
-        self.daemon.write(
+        ));
+        self.site.daemon.write("article.yaml", ARTICLE);
+        let place = self.site.daemon.directory().display();
+        self.site.daemon.write(
             "freeze.yaml",
             &format!(
                 "\
@@ -128,56 +117,38 @@ stages:
             ),
         );
         let thaw = format!("stages: {{thaw: {{agent: exec, spec: {{command: [{place}/thaw]}}}}}}\n");
-        self.daemon.write("thaw.yaml", &thaw);
+        self.site.daemon.write("thaw.yaml", &thaw);
         script(
-            &self.daemon.directory().join("freeze"),
+            &self.site.daemon.directory().join("freeze"),
             &format!("echo began >> {place}/done; sleep 1; echo ended >> {place}/done"),
         );
-        script(&self.daemon.directory().join("is-frozen"), &format!("grep -q ended {place}/done"));
+        script(&self.site.daemon.directory().join("is-frozen"), &format!("grep -q ended {place}/done"));
     }
 
     fn start_agent(&mut self, n: usize) {
-        let (directory, mut command) = (self.daemon.directory(), binary());
+        let (directory, mut command) = (self.site.daemon.directory(), binary());
         command.args(["agent", "run", "--log", "json", "--bus"]).arg(directory.join("bus.yaml"));
         command.arg("--state").arg(directory.join(format!("agent{n}")));
-        self.agents[n] = Some(Program::start(&mut command, "agent", &self.log_file(n)));
+        let log = directory.join(format!("agent{n}.log"));
+        self.agents[n] = Some(Program::start(&mut command, "agent", &log));
     }
 
-    fn log_file(&self, n: usize) -> PathBuf {
-        self.daemon.directory().join(format!("agent{n}.log"))
-    }
-
-    /// How often each agent has logged this text.
-    fn told(&self, what: &str) -> [usize; 2] {
-        [0, 1].map(|n| std::fs::read_to_string(self.log_file(n)).unwrap_or_default().matches(what).count())
-    }
-
-    fn begin(&self, workflow: &str) {
-        let output =
-            self.daemon.cli(&["workflow", "run", workflow, "--from", "region-b", "--reason", "work"]);
-        assert_eq!(output.code, Some(0), "{}", output.err);
-    }
-
-    #[track_caller]
-    fn succeeds(&self, workflow: &str) {
-        let mut last: Option<ExecutionView> = None;
-        let over = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            until("the execution to be over", PATIENCE, || {
-                last = self
-                    .daemon
-                    .executions()
-                    .into_iter()
-                    .filter(|view| view.workflow == workflow)
-                    .max_by_key(|view| view.id.number());
-                last.as_ref().is_some_and(|view| view.state.is_over())
-            });
-        }));
-        let state = last.as_ref().map(|view| view.state);
-        assert!(over.is_ok() && state == Some(State::Succeeded), "{last:#?}\n{}", self.logs());
+    fn log(&self, n: usize) -> String {
+        self.site.daemon.read(&format!("agent{n}.log"))
     }
 
     fn logs(&self) -> String {
-        [0, 1].map(|n| std::fs::read_to_string(self.log_file(n)).unwrap_or_default()).concat()
+        [0, 1].map(|n| self.log(n)).concat()
+    }
+
+    /// How often each agent has logged this text.
+    fn times_logged(&self, text: &str) -> [usize; 2] {
+        [0, 1].map(|n| self.log(n).matches(text).count())
+    }
+
+    #[track_caller]
+    fn begin(&self, workflow: &str) {
+        self.site.daemon.order(&["workflow", "run", workflow, "--from", "region-b"]);
     }
 
     /// Every message of the topic, by partition.
@@ -205,95 +176,94 @@ stages:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stages_go_over_kafka_and_happen_once() {
-    let Some(mut world) = World::start().await else { return };
+    let Some(mut bus) = AgentBus::start() else { return };
 
     // A lease that etcd has kept for too long, because every election resets the TTL of leases.
-    let granted = world.etcd.ctl(0, &["lease", "grant", "3600"]).1;
+    let granted = bus.etcd.ctl(0, &["lease", "grant", "3600"]).1;
     let old_lease = granted.split(' ').nth(1).unwrap().to_owned();
     let id = i64::from_str_radix(&old_lease, 16).unwrap();
     let record = format!(r#"{{"id":{id},"granted":"2020-01-01T00:00:00Z"}}"#);
     assert!(
-        world
-            .etcd
+        bus.etcd
             .ctl(0, &["put", &format!("/pointsman-agents/leases/{id}"), &record, "--lease", &old_lease])
             .0
     );
 
     // Each agent reports its missing prerequisites.
     until("the agents to miss a program", PATIENCE, || {
-        world.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is not an executable program").count()
+        bus.site.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is not an executable program").count()
             == 2
     });
-    let place = world.daemon.directory();
+    let place = bus.site.daemon.directory();
     script(&place.join("thaw"), &format!("echo thawed >> {}/done", place.display()));
 
     // The article's workflow does not mention remote agents.
-    world.begin("article");
-    world.succeeds("article");
-    assert_eq!(world.database[1].times_promoted(), 1);
-    let headline = world.daemon.executions().remove(0).headline;
+    bus.begin("article");
+    bus.site.daemon.until_execution(State::Succeeded);
+    assert_eq!(bus.database[1].times_promoted(), 1);
+    let headline = bus.site.daemon.executions().remove(0).headline;
     assert!(headline.contains("petstore-db"), "{headline}");
-    assert_eq!(world.shop.times_asked_for_room(), 1, "{}", world.logs());
-    assert_eq!(world.told("\"agent.call\"").iter().sum::<usize>(), 3, "{}", world.logs());
+    assert_eq!(bus.site.target("region-a").times_asked_for_room(), 1, "{}", bus.logs());
+    assert_eq!(bus.times_logged("\"agent.call\"").iter().sum::<usize>(), 3, "{}", bus.logs());
 
-    let leases = world.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/pointsman-agents/leases/"]).1;
+    let leases = bus.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/pointsman-agents/leases/"]).1;
     assert_eq!(leases.split_whitespace().count(), 1, "all calls share one lease: {leases}");
-    assert!(!world.etcd.ctl(0, &["lease", "list"]).1.contains(&old_lease));
+    assert!(!bus.etcd.ctl(0, &["lease", "list"]).1.contains(&old_lease));
 
     // Every message is delivered again on both partitions, together with malformed messages.
     let mut again: Vec<Record> =
-        world.messages().await.into_iter().flatten().map(|found| found.record).collect();
+        bus.messages().await.into_iter().flatten().map(|found| found.record).collect();
     assert_eq!(again.len(), 3);
     let strange = Record { value: Some(b"\0\xff".to_vec()), ..again[0].clone() };
     let bare = Record { key: None, value: None, headers: [].into(), timestamp: again[0].timestamp };
     again.extend([strange, bare]);
-    world.send(&again).await;
-    world.kafka.produce(TOPIC, "hello", "zstd");
+    bus.send(&again).await;
+    bus.kafka.produce(TOPIC, "hello", "zstd");
 
     // The agent that takes the next call is killed while the program runs.
-    world.begin("freeze");
-    let done = world.daemon.directory().join("done");
+    bus.begin("freeze");
+    let done = bus.site.daemon.directory().join("done");
     until("the program to run", PATIENCE, || done.exists());
-    let one = world.told("/freeze is carried out").iter().position(|times| *times == 1).unwrap();
-    world.agents[one] = None;
-    world.succeeds("freeze");
-    assert_eq!(std::fs::read_to_string(&done).unwrap(), "began\nended\n", "once means once");
-    assert_eq!(world.shop.times_asked_for_room(), 1, "{}", world.logs());
-    let skipped = world.told("\"agent.skipped\"")[1 - one];
-    assert_eq!(skipped, 5, "{}", world.logs());
+    let one = bus.times_logged("/freeze is carried out").iter().position(|times| *times == 1).unwrap();
+    bus.agents[one] = None;
+    bus.site.daemon.until_execution(State::Succeeded);
+    assert_eq!(bus.site.daemon.read("done"), "began\nended\n", "once means once");
+    assert_eq!(bus.site.target("region-a").times_asked_for_room(), 1, "{}", bus.logs());
+    let skipped = bus.times_logged("\"agent.skipped\"")[1 - one];
+    assert_eq!(skipped, 5, "{}", bus.logs());
 
     // etcd is down when the program ends: the result is reported later.
     std::fs::remove_file(&done).unwrap();
-    world.begin("freeze");
+    bus.begin("freeze");
     until("the program to run", PATIENCE, || done.exists());
-    world.etcd.kill(0);
-    until("the program to end", PATIENCE, || std::fs::read_to_string(&done).unwrap().contains("ended"));
-    world.etcd.start_member(0);
-    world.succeeds("freeze");
-    assert_eq!(std::fs::read_to_string(&done).unwrap(), "began\nended\n", "once means once");
+    bus.etcd.kill(0);
+    until("the program to end", PATIENCE, || bus.site.daemon.read("done").contains("ended"));
+    bus.etcd.start_member(0);
+    bus.site.daemon.until_execution(State::Succeeded);
+    assert_eq!(bus.site.daemon.read("done"), "began\nended\n", "once means once");
 
     // The broker is down when the call is made.
-    world.start_agent(one);
-    world.kafka.kill(0);
-    let calls = || world.daemon.log().matches("/thaw is performed").count();
-    world.begin("thaw");
+    bus.start_agent(one);
+    bus.kafka.kill(0);
+    let calls = || bus.site.daemon.log().matches("/thaw is performed").count();
+    bus.begin("thaw");
     until("the call to be made", PATIENCE, || calls() == 1);
-    world.kafka.start_node(0);
-    world.succeeds("thaw");
-    assert_eq!((std::fs::read_to_string(&done).unwrap().as_str(), calls()), ("began\nended\nthawed\n", 1));
+    bus.kafka.start_node(0);
+    bus.site.daemon.until_execution(State::Succeeded);
+    assert_eq!((bus.site.daemon.read("done").as_str(), calls()), ("began\nended\nthawed\n", 1));
 
     // The agents pass the conformance test that third-party agents must pass.
-    let bus = world.daemon.directory().join("bus.yaml");
-    world.agents[1] = None;
+    let file = bus.site.daemon.directory().join("bus.yaml");
+    bus.agents[1] = None;
     let (config, kill) =
-        (world.daemon.config(), format!("kill -9 {}", world.agents[0].as_ref().unwrap().pid()));
+        (bus.site.daemon.config(), format!("kill -9 {}", bus.agents[0].as_ref().unwrap().pid()));
     let test = std::thread::spawn(move || {
-        pointsman(&config, &["agent", "test", "--bus", bus.to_str().unwrap(), "--restart", &kill])
+        pointsman(&config, &["agent", "test", "--bus", file.to_str().unwrap(), "--restart", &kill])
     });
-    world.agents[0].as_mut().unwrap().wait();
-    world.start_agent(0);
+    bus.agents[0].as_mut().unwrap().wait();
+    bus.start_agent(0);
     let output = test.join().unwrap();
-    assert!(output.succeeded() && output.out.lines().count() == 11, "{output}\n{}", world.logs());
+    assert!(output.succeeded() && output.out.lines().count() == 11, "{output}\n{}", bus.logs());
 }
 
 fn script(path: &Path, text: &str) {

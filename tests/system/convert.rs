@@ -647,7 +647,7 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
             assert!(output.err.contains(note) && text.contains(note), "{note}: {output}\n{text}");
         }
         let again = convert(&home, &new);
-        assert!(again.code == Some(1) && again.err.contains("is not empty"), "{again}");
+        assert!(again.code == Some(1) && again.err.contains(new.to_str().unwrap()), "{again}");
     }
 }
 

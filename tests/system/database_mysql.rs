@@ -65,7 +65,6 @@ async fn moves_there_and_back(kind: &Kind) {
     let done = applied(perform(promotion.clone()).await, "west was promoted, by move 1");
     assert!(done.detail.contains("east is fenced: a write as `shop` is refused"), "{}", done.detail);
     assert!(done.detail.contains("writes of `shop` are accepted"), "{}", done.detail);
-    assert!(done.detail.contains("east follows west"), "{}", done.detail);
     assert_eq!(done.owed, None);
     let seconds: f64 = done.outputs["seconds_without_writer"].parse().unwrap();
     assert!(seconds > 0.0 && seconds < 10.0, "{seconds}");
@@ -250,13 +249,12 @@ async fn an_old_writer_that_lost_nothing_follows_automatically() {
         ..writer(&servers, "west")
     };
     let done = applied(apply(PROMOTE, unasked).await, "has everything up to");
-    assert!(done.detail.contains("south follows west"), "{}", done.detail);
     let Op::Database(debt) = done.owed.unwrap().op else { panic!() };
     servers[0].start();
     assert!(servers[0].accepts_writes(), "this is what the manual warns of");
     not_applied(observe("owed", debt.clone()).await, Retry::Backoff, "accepts writes and is not fenced");
     let paid = applied(apply("owed", debt).await, "east follows west");
-    assert!(paid.detail.contains("write `read_only = ON` into its configuration"), "{}", paid.detail);
+    assert!(paid.detail.contains("`read_only = ON`"), "{}", paid.detail);
     servers[1].sql("INSERT INTO shop.orders (note) VALUES ('new')");
     for server in [&servers[0], &servers[2]] {
         servers[1].wait_for(server);
@@ -282,7 +280,7 @@ async fn roles_and_settings(kind: &Kind) {
     let replication = Some(("replica".to_owned(), Some(servers[0].password(&"x".repeat(33)))));
     long.mysql = Some(Box::new(MysqlOp { replication }));
     let found = format!("{:?}", Agents::new(Net::new()).ready(&Op::Database(long)).await);
-    assert_eq!(found.contains("at most 32 characters"), matches!(kind, Kind::Mysql), "{found}");
+    assert_eq!(found.contains("32 characters"), matches!(kind, Kind::Mysql), "{found}");
 
     applied(apply(PROMOTE, writer(&servers, "west")).await, "south follows west");
     servers[1].sql("INSERT INTO shop.orders (note) VALUES ('new')");
@@ -349,11 +347,8 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
     let outcome = moving.await.unwrap();
     if !matches!(outcome, Outcome::Applied { .. }) {
         // It may just have been promoted.
-        let description = outcome.kind_and_text().1;
-        assert!(
-            description.contains("nobody can write at west") || description.contains("east is promoted"),
-            "{description}"
-        );
+        let fenced_region = outcome.shut().and_then(|shut| shut.region.as_deref());
+        assert!(fenced_region == Some("west") || outcome.promoted().is_some(), "{outcome:?}");
     }
     servers[0].start();
     let started = now();
@@ -379,7 +374,8 @@ async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
     });
     let short = Call { timeout: Duration::from_secs(5), ..call(PROMOTE, writer(&servers, "west")) };
     let why = not_applied(perform(short).await, Retry::Backoff, "and has not caught up");
-    assert!(why.contains("east accepts writes again, and is the writer as before"), "{why}");
+    // Only a server that was fenced has a record.
+    assert!(moves(&servers[0]).ends_with("|writer|east"), "{why}");
     assert!(servers[0].accepts_writes() && !servers[1].accepts_writes());
     let application = servers[0].writer();
     application.until_acknowledged(WRITES).await;

@@ -112,7 +112,7 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_automaticall
     regions.east.sql("SET ROLE app; INSERT INTO orders (note) VALUES ('still let in')");
 
     let moved = applied(apply(PROMOTE, regions.writer("west")).await, "west was promoted");
-    assert!(moved.detail.contains("east is fenced"), "{}", moved.detail);
+    assert!(moved.outputs.contains_key("fence_lsn"), "{}", moved.detail);
     assert!(moved.owed.is_none());
     assert!(writes(&regions.west));
     assert_eq!(orders(&regions.west), "101", "nothing was lost");

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::postgres::{Pooler, Postgres};
+use crate::common::replicated::names;
 use crate::common::servers::Server;
 use crate::common::{ports, until, until_async};
 use crate::database::{PROMOTE, Pair, apply, gives_up_after, not_applied, nothing_changed};
@@ -137,9 +138,12 @@ async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
     let Some(pooler) = Pooler::before(&pair.east) else { return };
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port;
-    let description = format!("127.0.0.1:{} is a connection pooler that shares sessions", pooler.port);
-    assert!(found(&op).await.contains(&format!("! east: {description}")), "{}", found(&op).await);
-    not_applied(apply(PROMOTE, op).await, Retry::Backoff, &description);
+    let address = format!("127.0.0.1:{}", pooler.port);
+    let names_pooler = |text: &str| text.contains(&address) && text.contains("pool_mode");
+    let findings = look(&op).await;
+    assert!(findings.iter().any(|finding| finding.stops && names_pooler(&finding.what)), "{findings:?}");
+    let why = not_applied(apply(PROMOTE, op).await, Retry::Backoff, "east");
+    assert!(names_pooler(&why), "{why}");
     nothing_changed(&pair);
 }
 
@@ -225,12 +229,9 @@ stages:
         "{output}"
     );
     let output = until_logged(&["workflow", "ready"], "page  not ready");
-    assert!(output.out.contains("channel `on-call` does not answer: connection refused"), "{output}");
+    assert!(output.out.contains("`on-call`") && output.out.contains("connection refused"), "{output}");
     let status = daemon.cli(&["status"]).out;
-    assert!(
-        status.contains("move is not ready: promote: ") && status.contains(" workflow ready move`"),
-        "{status}"
-    );
+    assert!(names(&status, "promote") && status.contains(" workflow ready move`"), "{status}");
     let metric = |name: &str| daemon.metric(&format!("pointsman_workflow_ready{{workflow=\"{name}\"}}"));
     assert_eq!((metric("move"), metric("page")), (Some(0.0), Some(0.0)));
     assert!(!daemon.event("workflow.not_ready").is_null(), "{}", daemon.log());

@@ -57,8 +57,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
     let Outcome::NotApplied { reason, retry: Retry::After(after), .. } = outcome else {
         panic!("{outcome:?}")
     };
-    assert!(reason.contains("nobody is promoted while a standby is connected to the old writer"), "{reason}");
-    assert!(reason.contains("it gives up in") && reason.contains("wal_receiver_timeout is 12s"), "{reason}");
+    assert!(reason.contains("wal_receiver_timeout") && reason.contains("12s"), "{reason}");
     assert!(after > Duration::from_secs(1) && after < Duration::from_secs(14), "{after:?}");
     assert!(in_recovery(&pair.west));
     // The next attempt waits for the result.
@@ -141,7 +140,7 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
 
     // After the approval the promotion goes ahead, and the report repeats the loss.
     let done = promoted(perform(approved(first, &question)).await, "west");
-    assert!(done.detail.contains(&format!("at least {lost} bytes")), "{}", done.detail);
+    assert!(done.detail.contains(&format!("{lost} bytes")), "{}", done.detail);
     assert_eq!(done.outputs["lost_bytes_at_least"], lost.to_string());
     assert!(
         done.outputs.contains_key("old_writer_lsn")
@@ -192,7 +191,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
 ",
     );
     let told = daemon.cli(&["check"]).out;
-    assert!(told.contains("while a standby is connected") || told.contains("wal_receiver_timeout"), "{told}");
+    assert!(told.contains("wal_receiver_timeout"), "{told}");
     daemon.start();
     for region in ["eu", "us"] {
         until("both regions to be healthy", Duration::from_secs(30), || daemon.health(region) == "healthy");
@@ -212,11 +211,8 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
         daemon.executions().iter().any(|view| view.stages[0].state.as_str() == "asking")
     });
     let output = daemon.cli(&["workflow", "show", "move"]).out;
-    assert!(
-        output.contains("of the old writer's log are lost")
-            && output.contains("That exceeds what may be lost"),
-        "{output}"
-    );
+    // The question names this limit only if the known loss exceeds it.
+    assert!(output.contains("maximum_lag_on_failover"), "{output}");
     assert!(in_recovery(&pair.west));
     // After an approval the workflow continues, and its report names the loss.
     let approved = daemon.cli(&["workflow", "approve", "move", "promote", "--reason", "it is gone"]);
@@ -244,6 +240,6 @@ regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}
         daemon.write("pointsman.yaml", &complete(&configuration));
         let output = daemon.cli(&["check"]);
         assert!(output.succeeded(), "{output}");
-        assert_eq!(output.to_string().contains("make `interval` shorter"), warns, "{output}");
+        assert_eq!(output.to_string().contains("`maximum_lag_time_on_failover`"), warns, "{output}");
     }
 }

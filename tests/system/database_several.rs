@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use pointsman_agent::Agents;
-use pointsman_cluster::WriterLog;
+use pointsman_cluster::{Standing, WriterLog};
 use pointsman_io::Net;
 use pointsman_workflow::DatabaseRole::{Reader, Writer};
 use pointsman_workflow::{Call, DatabaseOp, ExecutionId, Hazard, Op, Outcome, Retry, State};
@@ -90,7 +90,8 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
     e1.wait_for(&w2);
     let done = applied(apply(PROMOTE, promote.clone()).await, "synchronous_commit = on is acknowledged");
     let left_over = |server: &Postgres| {
-        done.detail.contains(&format!("{}) does not replicate directly from the writer", server.port))
+        let name = format!(":{})", server.port);
+        done.detail.split("; ").any(|remark| remark.contains(&name) && remark.contains("primary_conninfo"))
     };
     assert!(left_over(&e2) && !left_over(&w2), "{}", done.detail);
     assert!(!in_recovery(&w1) && in_recovery(&w2) && notes(&w1).contains("last"));
@@ -289,7 +290,7 @@ fn writes_made_during_an_execution_count_as_lost() {
     // The second standby still streams, from the first one.
     until("the daemon to see the lag", PATIENCE, || {
         let group = daemon.status().groups.remove(0);
-        group.reason.contains("no standby follows")
+        group.standing == Some(Standing::Degraded)
             && group.evidence.and_then(|seen| seen.lag_max) > Some(2 << 20)
     });
     east.kill();

@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::common::postgres::Postgres;
+use crate::common::replicated::names;
 use crate::common::servers::Server;
 use crate::common::{Scratch, now, ports, until, until_async};
 use crate::database::{
@@ -19,6 +20,8 @@ use crate::database::{
     nothing_changed, observe, op, perform, promoted,
 };
 
+/// How an attempt assures the operator that applications were not disturbed.
+const NO_FENCE: &str = "has fenced no server";
 const ALL: &str = "app pointsman web";
 
 /// A proxy between primary and standby. It breaks once `word` appears in the log, and does not pass it on.
@@ -70,17 +73,16 @@ async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
     writer.until_acknowledged(WRITES).await;
     let short = Call { timeout: Duration::from_secs(6), ..call(PROMOTE, pair.writer("west")) };
     let why = not_applied(perform(short).await, Retry::Backoff, "and has not caught up");
-    assert!(why.contains("Applications were without a writer for"), "{why}");
-    assert!(why.contains("app, web can log in at east again, which is the writer as before"), "{why}");
-    assert!(!why.contains("has fenced no server"), "{why}");
+    assert!(why.contains("app, web"), "the roles that were locked out are named: {why}");
+    assert!(!why.contains(NO_FENCE), "{why}");
     assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true));
     let so_far = writer.acknowledged();
     writer.until_acknowledged(so_far + WRITES).await;
     writer.stop().await;
     // The next attempt knows beforehand that replication is broken, and locks nobody out.
     let again = Call { attempt: 2, timeout: Duration::from_secs(6), ..call(PROMOTE, pair.writer("west")) };
-    let why = not_applied(perform(again).await, Retry::Backoff, "has fenced no server");
-    assert!(!why.contains("without a writer"), "{why}");
+    let why = not_applied(perform(again).await, Retry::Backoff, NO_FENCE);
+    assert!(!names(&why, "web"), "{why}");
     assert_eq!(logins(&pair.east), ALL);
 }
 
@@ -94,7 +96,7 @@ async fn logins_are_restored_although_a_statement_has_used_up_the_attempts_time(
     pair.west.pause();
     std::thread::sleep(deadline - now() + Duration::from_secs(1));
     pair.west.resume();
-    let why = not_applied(attempt.await.unwrap(), Retry::Backoff, "can log in at east again");
+    let why = not_applied(attempt.await.unwrap(), Retry::Backoff, "app, web");
     assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true), "{why}");
 }
 
@@ -127,19 +129,21 @@ async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
     op.nodes.push(DatabaseNode { region: "south".to_owned(), target: third });
     let attempt = async |attempt: u32| {
         let call = Call { attempt, timeout: Duration::from_secs(6), ..call(PROMOTE, op.clone()) };
-        not_applied(perform(call).await, Retry::Backoff, "Applications are without a writer")
+        let outcome = perform(call).await;
+        assert_eq!(outcome.shut().and_then(|shut| shut.region.as_deref()), Some("east"), "{outcome:?}");
+        not_applied(outcome, Retry::Backoff, "app, web")
     };
     let why = attempt(1).await;
     let statement = format!(
         "on east (127.0.0.1:{}): ALTER ROLE \"app\" LOGIN; ALTER ROLE \"web\" LOGIN;",
         pair.east.port
     );
-    assert!(why.contains("app, web cannot log in at east") && why.contains(&statement), "{why}");
-    assert!(why.contains("They were not let in again: south does not answer"), "{why}");
+    assert!(why.contains(&statement), "{why}");
+    assert!(names(&why, "south"), "the member that prevents the undo is named: {why}");
     assert_eq!(logins(&pair.east), "pointsman");
     // The next attempt has changed nothing, and repeats what the first one did.
     let why = attempt(2).await;
-    assert!(why.contains(&statement) && !why.contains("has fenced no server"), "{why}");
+    assert!(why.contains(&statement) && !why.contains(NO_FENCE), "{why}");
     // The statements from the message restore the logins.
     pair.east.sql(statement.split_once(": ").unwrap().1);
     assert_eq!(logins(&pair.east), ALL);
@@ -151,7 +155,7 @@ async fn a_promotion_that_is_refused_gives_the_role_back() {
     pair.west.block_promotion(true);
     let why =
         not_applied(apply(PROMOTE, pair.writer("west")).await, Retry::Backoff, "west cannot be promoted");
-    assert!(why.contains("can log in at east again"), "{why}");
+    assert!(why.contains("app, web"), "{why}");
     assert_eq!((logins(&pair.east).as_str(), in_recovery(&pair.west)), (ALL, true));
     // Giving the role back to the old writer is a writer stage like any other.
     applied(apply("give-back", pair.writer("east")).await, "east was the writer already, on timeline 1");
@@ -174,8 +178,7 @@ async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
     // While the old writer lives, it is not fenced for a promotion that would leave nobody able to write.
     until_async("the setting to hold", Duration::from_secs(10), async || {
         let outcome = apply(PROMOTE, pair.writer("west")).await;
-        matches!(&outcome, Outcome::NotApplied { reason, .. } if reason.contains("its commits wait for ever")
-            && reason.contains("has fenced no server"))
+        matches!(&outcome, Outcome::NotApplied { reason, .. } if reason.contains("synchronous_standby_names"))
     })
     .await;
     nothing_changed(&pair);
@@ -230,7 +233,7 @@ async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
     set(&pair.west, "default_transaction_read_only = on");
     until_async("the setting to hold", Duration::from_secs(10), async || {
         let outcome = perform(approved()).await;
-        matches!(&outcome, Outcome::NotApplied { reason, .. } if reason.contains("get read-only transactions"))
+        matches!(&outcome, Outcome::NotApplied { reason, .. } if reason.contains("default_transaction_read_only"))
     })
     .await;
 }
@@ -269,6 +272,6 @@ async fn logins_are_also_restored_if_a_third_member_responds() {
     pair.west.block_promotion(true);
     let nodes = [("east", &pair.east), ("west", &pair.west), ("third", &third)];
     let op = op(&nodes, DatabaseRole::Writer, "west");
-    not_applied(apply(PROMOTE, op).await, Retry::Backoff, "can log in at east again");
+    not_applied(apply(PROMOTE, op).await, Retry::Backoff, "app, web");
     assert_eq!(logins(&pair.east), ALL);
 }

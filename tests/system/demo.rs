@@ -272,5 +272,5 @@ fn missing_programs_are_named() {
     let words = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{words}");
     assert!(words.contains("apt install etcd-server"), "{words}");
-    assert!(words.contains("plain `demo` needs nothing"), "{words}");
+    assert!(words.contains("`demo`"), "the alternative is named: {words}");
 }

@@ -4,6 +4,8 @@
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::common::daemon::{Daemon, complete};
 use crate::common::{Program, find, until};
 
@@ -48,9 +50,13 @@ services:
     let mut command = Command::new(capture);
     command.args(["-t", "protobuf:dnstap.Dnstap", "-u"]).arg(&socket).arg("-w").arg(&file);
     let capture = Program::start(&mut command, "fstrm_capture", &daemon.directory().join("capture.log"));
-    until("the daemon to find the receiver", PATIENCE, || {
-        daemon.log().contains("answers are copied to dnstap")
-    });
+    // The level of the newest log line about the socket.
+    let level = || {
+        let log = daemon.log();
+        let mut lines = log.lines().rev().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines.find(|line| line["path"] == socket.to_str().unwrap()).unwrap_or_default()["level"].clone()
+    };
+    until("the daemon to find the receiver", PATIENCE, || level() == "INFO");
     ask(6, "+notcp");
     ask(2, "+tcp");
     until("copies to be taken", PATIENCE, || counted("dnstap_taken") >= 3.0);
@@ -58,7 +64,7 @@ services:
     capture.signal(rustix::process::Signal::TERM);
     until("the daemon to miss the receiver", PATIENCE, || {
         ask(1, "+notcp");
-        daemon.log().contains("lost the connection to the dnstap receiver")
+        level() == "WARN"
     });
     let output = Command::new(read).arg("-y").arg(&file).output().unwrap();
     let copies = String::from_utf8(output.stdout).unwrap();

@@ -474,7 +474,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
     // A secret that cannot be read or is invalid replaces nothing.
     daemon.write("second", "not a secret");
     let output = daemon.cli(&["reload"]);
-    assert!(!output.succeeded() && output.err.contains("is not 32 hexadecimal digits"), "{output}");
+    assert!(!output.succeeded() && output.err.contains("openssl rand -hex 16"), "{output}");
     assert!(output.err.contains("pointsman.yaml:5:") && !output.err.contains("not a secret"), "{output}");
     std::fs::remove_file(daemon.directory().join("second")).unwrap();
     assert!(daemon.cli(&["reload"]).err.contains("No such file"));
@@ -630,8 +630,8 @@ fn errors_are_shown_with_their_locations() {
     assert!(binary().arg("--version").output().unwrap().status.success());
     configure(&daemon, "{rate_limit: {responses_per_second: 100, all_per_second: 99}}");
     let output = daemon.cli(&["check"]);
-    assert!(output.err.contains("99 is below `responses_per_second`, which is 100"), "{output}");
-    assert!(output.err.contains("1000 or so"), "{output}");
+    assert!(output.code == Some(1) && output.err.contains("`responses_per_second`"), "{output}");
+    assert!(output.err.contains(" 1000"), "a value is suggested: {output}");
 }
 
 /// `check` does not read secrets, and says so.
@@ -640,14 +640,20 @@ fn check_says_that_secrets_were_not_read() {
     let daemon = Daemon::prepare("secrets");
     configure(&daemon, "{cookies: {secrets: [{file: a}, {file: b}]}}");
     let output = daemon.cli(&["check"]);
-    assert!(output.succeeded() && output.out.contains("2 secrets named, and not read"), "{output}");
+    assert!(
+        output.succeeded() && output.out.contains("2 secrets") && output.out.contains("--secrets"),
+        "{output}"
+    );
     daemon.write("a", "0123456789abcdef0123456789abcdef");
     let output = daemon.cli(&["check", "--secrets"]);
-    assert!(output.code == Some(1) && output.err.contains("1 secret cannot be read"), "{output}");
-    assert!(output.err.contains(daemon.directory().join("b").to_str().unwrap()), "{output}");
+    let names = |file: &str| output.err.contains(daemon.directory().join(file).to_str().unwrap());
+    assert!(output.code == Some(1) && names("b") && !names("a"), "{output}");
     daemon.write("b", "0123456789abcdef0123456789abcdef");
     let output = daemon.cli(&["check", "--secrets"]);
-    assert!(output.succeeded() && output.out.contains("2 secrets can be read"), "{output}");
+    assert!(
+        output.succeeded() && output.out.contains("2 secrets") && !output.out.contains("--secrets"),
+        "{output}"
+    );
     assert!(!output.out.contains("0123456789abcdef"), "{output}");
 }
 

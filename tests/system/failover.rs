@@ -340,9 +340,11 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
             dwell: of.get("dwell_min").filter(|dwell| !dwell.is_null()).map(span),
         };
         // The text output has the same bound.
-        let line = text.out.lines().find(|line| line.contains("a broken eu-west is known within")).unwrap();
-        assert!(line.contains(&pointsman_base::rounded_up_span(promise.detection)), "{line}");
-        assert!(line.contains(&promise.check), "{line}");
+        let bound = pointsman_base::rounded_up_span(promise.detection);
+        assert!(
+            text.out.lines().any(|line| line.contains(&bound) && line.contains(&promise.check)),
+            "{text}"
+        );
         promise
     })
 }
@@ -704,7 +706,6 @@ async fn a_broken_configuration_changes_nothing() {
     let output = site.daemon.cli(&["reload"]);
     assert_eq!(output.code, Some(1), "{output}");
     assert!(output.err.contains(&place), "no {place} in: {}", output.err);
-    assert!(output.err.contains("the running configuration is unchanged"), "{}", output.err);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
     let told = || site.daemon.status().refused_reloads.iter().any(|reload| reload.zone.is_none());

@@ -157,9 +157,9 @@ fn a_file_that_is_cut_off_neither_ends_following_nor_removes_the_last_zone() {
         |address: u8| complete(&format!("follow: true\nreload_guard: {{enforce: true}}\n# {address}\n"));
     let daemon = start("follow-cut", &whole(1));
     swap(&daemon, &whole(1).replace("follow: true\n", ""));
-    until("the refusal", PATIENCE, || refusal(&daemon).contains("no longer have `follow: true`"));
+    until("the refusal", PATIENCE, || refusal(&daemon).contains("`follow: true`"));
     swap(&daemon, &whole(1).replace("zones:", "# zones:"));
-    until("the guard", PATIENCE, || refusal(&daemon).contains("removes 2 of"));
+    until("the guard", PATIENCE, || refusal(&daemon).contains("--accept"));
     swap(&daemon, &whole(2));
     until("the restored file", PATIENCE, || refusal(&daemon).is_empty());
     assert!(answers(&daemon, "ns1", 53));

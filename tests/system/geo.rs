@@ -114,13 +114,13 @@ fn databases_are_replaced_while_the_daemon_serves() {
     until("the broken file to be noticed", PATIENCE, || geo(&daemon).trouble.is_some());
     let view = geo(&daemon);
     let trouble = view.trouble.unwrap();
-    assert!(trouble.contains("not a MaxMind database, or truncated"), "{trouble}");
+    assert!(trouble.contains("/geo.mmdb"), "{trouble}");
     assert!(trouble.contains("pointsman.yaml:8:"), "{trouble}");
     assert_eq!(view.databases[0].kind, "GeoLite2-City");
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(0.0));
     daemon.until_problem("not_loaded", None);
     let checked = daemon.cli(&["check"]);
-    assert!(checked.code == Some(1) && checked.err.contains("or truncated"), "{checked}");
+    assert!(checked.code == Some(1) && checked.err.contains("pointsman.yaml:8:19"), "{checked}");
 
     // A list with an error is rejected in the same way.
     replace(&daemon, &asn);
@@ -172,7 +172,7 @@ fn the_geo_data_of_an_address_can_be_looked_up() {
     let output = daemon.cli(&["geo", "203.0.113.1"]);
     assert_eq!(output.code, Some(1));
     assert!(
-        output.err.contains("not a MaxMind database") && output.err.contains("a label is missing"),
+        output.err.contains("pointsman.yaml:8:19") && output.err.contains("networks.txt:1:1"),
         "{output}"
     );
     daemon.write(
@@ -180,7 +180,11 @@ fn the_geo_data_of_an_address_can_be_looked_up() {
         &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb, no.mmdb]"),
     );
     let output = daemon.cli(&["check"]);
-    assert!(output.err.contains("is listed twice"), "{output}");
+    // Only the second entry is an error: no file is read yet.
+    assert!(
+        output.err.contains("pointsman.yaml:8:28") && !output.err.contains("pointsman.yaml:8:19"),
+        "{output}"
+    );
     daemon.write("pointsman.yaml", &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb]"));
     let output = daemon.cli(&["check"]);
     assert!(output.err.contains("cannot read") && output.err.contains("no.mmdb"), "{output}");
@@ -230,12 +234,12 @@ services:
     ] {
         assert!(output.contains(description), "{description}: {output}");
     }
-    assert!(!output.contains("`XK` is") && !output.contains("there is no location data"), "{output}");
+    assert!(!output.contains("`XK`") && !output.contains("pointsman.yaml:20:"), "{output}");
     // There are no locations in country databases, nor without any database.
     for geo in ["databases: [country.mmdb]", "databases: []"] {
         std::fs::copy(database("GeoLite2-Country-Test"), daemon.directory().join("country.mmdb")).unwrap();
         let output = check(&CONFIG.replace("databases: [geo.mmdb]", geo));
-        assert!(output.contains("`nearest` sends all clients to the first fit region"), "{geo}: {output}");
+        assert!(output.contains("`nearest`"), "{geo}: {output}");
         assert!(output.contains("pointsman.yaml:20:"), "{output}");
     }
 }

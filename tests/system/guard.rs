@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use pointsman_agent::{Agents, Guard, GuardedServer, Guards, forget};
 use pointsman_config::{EtcdStore, HostPort};
 use pointsman_io::Clock;
-use pointsman_workflow::{Call, DatabaseOp, Retry, State};
+use pointsman_workflow::{Call, DatabaseOp, Retry, STOPPED_BY_GUARD, State};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common::daemon::{BINARY, Daemon, complete};
@@ -145,7 +145,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         daemon.executions().iter().any(|view| view.state == State::Succeeded)
     });
     let view = daemon.executions().remove(0);
-    assert!(view.stages[0].why.contains("its guard has stopped it"), "{view:#?}");
+    assert_eq!(view.stages[0].outputs.get(STOPPED_BY_GUARD).map(String::as_str), Some("eu"), "{view:#?}");
     until("the application to write there", PATIENCE, || commits(&new).len() > 5);
     let (last, first) = (commits(&old).into_iter().max().unwrap(), commits(&new).into_iter().min().unwrap());
     assert!(last < first, "two writers at once, for {} ms", (last - first) / 1_000_000);
@@ -156,11 +156,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
 
     // The region is back: its server may start as a standby, but not as a writer.
     net.heal_all();
-    until("the guard to know", PATIENCE, || {
-        systemd
-            .ctl(&["show", "--property=StatusText", "--value", GUARD])
-            .1
-            .contains("the writer has been in another region")
+    until("the guard to name the execution that has barred it", PATIENCE, || {
+        systemd.ctl(&["show", "--property=StatusText", "--value", GUARD]).1.contains(&view.id.to_string())
     });
     assert!(!runs());
     assert_eq!(commits(&old).into_iter().max().unwrap(), last, "nobody has written there since");
@@ -263,7 +260,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     until("the writer to move", PATIENCE, || writes(us));
     assert!(!writes(eu), "two writers at once");
     until("the execution to end", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
-    assert!(daemon.executions()[0].stages[0].why.contains("its guard has stopped it"));
+    assert_eq!(daemon.executions()[0].stages[0].outputs[STOPPED_BY_GUARD], "eu");
 
     // Without a lease the server keeps running as long as it is read-only.
     eu.until_up();

@@ -131,7 +131,8 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
         daemon.start();
         until(&format!("{event}: the old writer to be barred"), PATIENCE, || {
             assert!(!has_started(), "{event}: the old writer has started");
-            show("StatusText", &guard("eu")).contains("the writer has been in another region since move-")
+            // Only the status of a barred guard names an execution.
+            show("StatusText", &guard("eu")).contains("move-")
         });
         assert_eq!(etcd.ctl(0, &["get", &bar("us")]).1.trim(), "", "{event}");
         until(&format!("{event}: the writer's guard to have a lease"), PATIENCE, || {

@@ -261,7 +261,8 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
     let mut values = everything();
     // The cluster has no Prometheus Operator.
     (values["serviceMonitor"], values["prometheusRule"]) = (json!({}), json!({}));
-    assert!(apply(&values).contains("WARNING: config lacks `follow: true`"));
+    let notes = apply(&values);
+    assert!(notes.lines().any(|line| line.contains("WARNING") && line.contains("`follow: true`")), "{notes}");
     // A controller makes the pods, which are refused if they ask for more than the standard allows.
     until("the second pod", PATIENCE, || {
         kubernetes.get("/api/v1/namespaces/edge/pods")["items"][1]["metadata"]["name"] == "dns-1"

@@ -198,7 +198,7 @@ fn relative_paths_start_at_the_included_file() {
     assert_eq!(secrets, ["conf.d/token", "url"].map(|name| format!("file {}", at(name).display())));
     let output = daemon.cli(&["workflow", "lint"]);
     assert!(
-        output.out.contains("/main.yaml is valid") && output.out.contains("/team.yaml is valid"),
+        output.succeeded() && output.out.contains("/main.yaml") && output.out.contains("/team.yaml"),
         "{output}"
     );
 }

@@ -21,6 +21,8 @@ use serde_json::Value;
 /// Each wait of a rollover takes only a second or two here; the rest is for slow machines.
 const PATIENCE: Duration = Duration::from_secs(60);
 const ZONE: &str = "gtm.example.com";
+/// The directory of the zone's keys, which a message about lost keys must name.
+const KEY_DIRECTORY: &str = "state/keys/gtm.example.com";
 const CHILD: &str = "\
 $ORIGIN gtm.example.com.
 $TTL 1
@@ -210,20 +212,18 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     // The whole directory is lost, then only the state file.
     std::fs::rename(&directory, &away).unwrap();
     until("the loss to be told", PATIENCE, || {
-        trouble(&daemon).is_some_and(|why| why.contains("put that directory back"))
+        trouble(&daemon).is_some_and(|why| why.contains(KEY_DIRECTORY))
     });
-    refused(&daemon, &["reload"], "put that directory back");
+    refused(&daemon, &["reload"], KEY_DIRECTORY);
     same(&daemon);
     assert!(!directory.exists(), "nothing is made in its place");
     std::fs::rename(&away, &directory).unwrap();
     until("it to be well", PATIENCE, || trouble(&daemon).is_none());
     let (state, kept) = (directory.join("keys.json"), directory.join("kept"));
     std::fs::rename(&state, &kept).unwrap();
-    until("that loss to be told", PATIENCE, || {
-        trouble(&daemon).is_some_and(|why| why.contains("restore keys.json from a backup"))
-    });
-    refused(&daemon, &["reload"], "restore keys.json from a backup");
-    refused(&daemon, &["check"], "restore keys.json from a backup");
+    until("that loss to be told", PATIENCE, || trouble(&daemon).is_some_and(|why| why.contains("keys.json")));
+    refused(&daemon, &["reload"], "keys.json");
+    refused(&daemon, &["check"], "keys.json");
     same(&daemon);
     std::fs::write(&state, "{\"keys\": []}").unwrap();
     refused(&daemon, &["reload"], "put that directory back");
@@ -256,7 +256,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
     daemon.stop();
     std::fs::rename(&directory, &away).unwrap();
     let output = daemon.cli(&["serve"]);
-    assert!(output.code == Some(1) && output.err.contains("put that directory back"), "{output}");
+    assert!(output.code == Some(1) && output.err.contains(KEY_DIRECTORY), "{output}");
     assert!(output.err.contains(ZONE) && !output.err.contains("keys generate"), "{output}");
     assert!(!directory.exists(), "nothing is made in its place");
     std::fs::rename(&away, &directory).unwrap();
@@ -328,7 +328,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     for (text, description) in [(&unsigned, forged), (&config, "put that directory back")] {
         daemon.write("pointsman.yaml", text);
         let output = daemon.cli(&["upgrade"]);
-        assert!(!output.succeeded() && output.err.contains("the current daemon keeps running"), "{output}");
+        assert_eq!(output.code, Some(1), "{output}");
         assert!(daemon.log().contains(description), "{}", daemon.log());
         assert_eq!(answered(daemon.dns(), RecordType::DNSKEY), served);
     }
@@ -345,7 +345,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         is_dark(&daemon);
         assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.1"]);
         until("the log to tell", PATIENCE, || {
-            daemon.event("zone.refused").to_string().contains("put that directory back")
+            daemon.event("zone.refused").to_string().contains(KEY_DIRECTORY)
         });
         let zone = format!("{ZONE}.");
         assert!(daemon.status().zones.iter().any(|it| it.name == zone && it.vacant));
@@ -357,7 +357,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     daemon.write("other.zone", &other("192.0.2.2"));
     for order in [&["reload"][..], &["reload", "--zone", ZONE]] {
         let output = daemon.cli(order);
-        assert!(!output.succeeded() && output.err.contains("put that directory back"), "{output}");
+        assert!(!output.succeeded() && output.err.contains(KEY_DIRECTORY), "{output}");
         assert!(output.err.contains("SERVFAIL"), "{output}");
     }
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.2"]);
@@ -374,7 +374,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     assert_eq!(answered(daemon.dns(), RecordType::SOA).len(), 1);
     daemon.write("pointsman.yaml", &config);
     let output = daemon.cli(&["reload"]);
-    assert!(!output.succeeded() && output.err.contains("put that directory back"), "{output}");
+    assert!(!output.succeeded() && output.err.contains(KEY_DIRECTORY), "{output}");
 
     std::fs::rename(&away, &directory).unwrap();
     let output = daemon.cli(&["reload"]);
@@ -601,7 +601,7 @@ fn with_several_sites_keys_come_from_an_operator() {
     assert!(output.err.contains(ZONE) && !output.err.contains("keys generate"), "{output}");
     assert_eq!(output.code, Some(1));
     let output = daemon.cli(&["keys", "generate", ZONE]);
-    assert!(output.succeeded() && output.out.contains("to all sites"), "{output}");
+    assert!(output.succeeded() && output.out.contains(KEY_DIRECTORY), "what to copy is named: {output}");
     daemon.start();
     let file = daemon.directory().join("state/keys").join(ZONE).join("keys.json");
     let before = std::fs::read(&file).unwrap();
@@ -616,7 +616,7 @@ fn with_several_sites_keys_come_from_an_operator() {
     let shown = || daemon.status().signed_zones.first().map(|zone| zone.keys[0].state);
     until("the daemon to follow the files", PATIENCE, || shown() == Some(KeyState::Ready));
     let output = daemon.cli(&["keys", "ds-seen", ZONE, "1"]);
-    assert!(output.code == Some(1) && output.err.contains("there is no key 1"), "{output}");
+    assert!(output.code == Some(1) && output.err.split_whitespace().any(|word| word == "1"), "{output}");
 }
 
 // ── rollovers ──
@@ -651,8 +651,10 @@ fn a_key_is_rolled_while_everything_validates() {
     let output = daemon.cli(&["keys", "roll", ZONE]);
     assert!(output.succeeded(), "{output}");
     let output = daemon.cli(&["keys", "roll", ZONE]);
-    assert!(output.code == Some(1) && output.err.contains("only one rollover can run at a time"), "{output}");
+    assert_eq!(output.code, Some(1), "{output}");
     until_states(&daemon, &["active", "ready"]);
+    let new_tag = keys(&daemon.cli_json(&["keys", "status", ZONE]))[1].0.to_string();
+    assert!(output.err.contains(&new_tag), "the key of the running rollover is named: {output}");
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY).len(), 2);
     let new = daemon.cli(&["keys", "ds", ZONE]);
     assert_ne!(new.out, ds.out);
@@ -675,7 +677,8 @@ fn a_key_is_rolled_while_everything_validates() {
     until("a few looks more", PATIENCE, || eye.seen() > seen + 3);
     eye.close();
     let text = daemon.cli(&["status"]).out;
-    assert!(text.contains("removed") && text.contains("the parent pointed at"), "{text}");
+    assert!(text.contains("removed"), "{text}");
+    assert_eq!(daemon.get("/v1/status")["signed_zones"][0]["parent"]["says"], "agrees");
 
     // A wrong DS at the parent is reported, and stops nothing.
     parent.delegate(&ds.out);
@@ -712,7 +715,7 @@ fn a_zone_signing_key_is_rolled() {
     until_states(&daemon, &["ready", "removed", "active"]);
     assert_ne!(signer(&daemon), old);
     let output = daemon.cli(&["keys", "roll", ZONE, "--role", "ksk"]);
-    assert!(output.code == Some(1) && output.err.contains("no active ksk"), "{output}");
+    assert!(output.code == Some(1) && output.err.contains("active ksk"), "{output}");
 }
 
 // ── the setup ──

@@ -39,7 +39,7 @@ async fn a_list_of_nodes_that_is_too_large_is_read_in_pages() {
     let region = "{kubernetes: {kubeconfig: {file: kubeconfig}}, layers: {service: [{kubernetes: {}}]}}";
     daemon.write("pointsman.yaml", &complete(&format!("regions: {{eu: {region}}}\n")));
     daemon.start();
-    until("all nodes", PATIENCE, || daemon.region("eu").to_string().contains("3 of 3 nodes are ready"));
+    until("all nodes", PATIENCE, || daemon.region("eu").to_string().contains("3 of 3"));
 }
 
 #[test]
@@ -73,10 +73,8 @@ fn a_region_follows_its_nodes_and_zones() {
     turn(["healthy", "healthy"]);
     set("eu-b", "Unknown");
     until("eu to fail", PATIENCE, || {
-        daemon
-            .region("eu")
-            .to_string()
-            .contains("1 of 2 nodes are ready (eu-a: 1 of 1, eu-b: 0 of 1); 2 zones")
+        let region = daemon.region("eu").to_string();
+        ["eu-a: 1 of 1", "eu-b: 0 of 1", "2 zones"].iter().all(|count| region.contains(count))
     });
     turn(["unreachable", "healthy"]);
     set("eu-b", "True");
@@ -156,7 +154,7 @@ fn answers_follow_load_balancers() {
     follows(&daemon, "ingress", "192.0.2.1");
     follows(&daemon, "service", "192.0.2.2");
     follows(&daemon, "gateway", "192.0.2.3");
-    assert!(daemon.cli(&["status"]).out.contains("ingress shop/web in eu"), "{}", daemon.cli(&["status"]));
+    assert!(daemon.cli(&["status"]).out.contains("ingress shop/web"), "{}", daemon.cli(&["status"]));
     kubernetes.expose(&format!("{ingresses}/web"), &balancer("192.0.2.9"));
     follows(&daemon, "ingress", "192.0.2.9");
     // Neither an empty status nor an unreachable API server removes an address.

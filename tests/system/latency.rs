@@ -70,7 +70,7 @@ fn the_daemon_follows_the_map_and_survives_a_bad_one() {
     let mut daemon = prepare("latency-follow", "");
     let explain = |daemon: &Daemon| daemon.cli(&["explain", NAME, "--client", "127.0.0.1"]);
     let checked = daemon.cli(&["check"]);
-    assert!(checked.succeeded() && checked.err.contains("`fastest` works like `nearest`"), "{checked}");
+    assert!(checked.succeeded() && checked.err.contains("pointsman latency build"), "{checked}");
     daemon.start();
     assert_eq!(daemon.addresses(NAME), [EU]);
     assert_says(&daemon.cli(&["status"]), "without a latency map");
@@ -93,7 +93,7 @@ fn the_daemon_follows_the_map_and_survives_a_bad_one() {
     daemon.write("networks.txt", "10.0.0.0/8 office\n172.16.0.0/12 lab\n");
     until("the list to be loaded", PATIENCE, || daemon.status().geo.unwrap().databases[0].networks == 2);
     assert!(daemon.cli(&["reload"]).succeeded());
-    assert!(trouble(&daemon).contains("keeps the previous latency map"), "{}", trouble(&daemon));
+    assert!(trouble(&daemon).contains("latency.map"), "{}", trouble(&daemon));
     assert_eq!(daemon.addresses(NAME), [US]);
 
     let built = good.lines().nth(1).unwrap();
@@ -146,7 +146,9 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     daemon.write("old.map", &map(&daemon));
     daemon.start();
     assert!(build(&daemon, &samples(8, 35, 80), &[]).succeeded());
-    until("the map to be refused", PATIENCE, || trouble(&daemon).contains("removes 2 and moves 8 of"));
+    until("the map to be refused", PATIENCE, || trouble(&daemon).contains("--accept"));
+    // It removes 2 groups of clients and moves 8.
+    assert!([" 2 ", " 8 "].iter().all(|count| trouble(&daemon).contains(count)), "{}", trouble(&daemon));
     assert_eq!(daemon.addresses(NAME), [US]);
     let (old, new) = (daemon.directory().join("old.yaml"), daemon.config());
     daemon.write("old.yaml", &fs::read_to_string(&new).unwrap().replace("latency.map", "old.map"));

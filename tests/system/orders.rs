@@ -6,7 +6,7 @@ use pointsman_workflow::State;
 
 use crate::common::daemon::{BINARY, CommandOutput, Daemon, paste};
 use crate::common::deployment::{Deployment, SHOP};
-use crate::common::replicated::{Replicated, Setup, postgres};
+use crate::common::replicated::{Replicated, Setup, names, postgres};
 use crate::common::{PATIENCE, until};
 
 const CHANNELS: &str = r#"
@@ -130,7 +130,7 @@ fn writing_clients_are_not_sent_to_a_standby() {
     assert_eq!(ams.times_promoted(), 1);
     until("the daemon to see the new writer", PATIENCE, || {
         let output = daemon.cli(&["dial", "shop", "fra=100", "--reason", "back"]);
-        output.code == Some(1) && output.err.contains("`db` in fra is fenced; its writer is in ams")
+        output.code == Some(1) && ["db", "fenced", "ams"].iter().all(|it| names(&output.err, it))
     });
 }
 
@@ -142,25 +142,22 @@ const TRIGGERS: &str = ", when: [\
 fn a_failback_needs_approval() {
     let mut site = prepare("orders-cooldown", DIAL, TRIGGERS);
     let output = site.daemon.cli(&["check"]);
-    assert!(output.out.contains("left less than 1h ago needs an operator"), "{output}");
+    assert!(output.out.lines().any(|line| names(line, "cooldown") && names(line, "1h")), "{output}");
     site.start();
     site.target("fra").set_healthy(false);
     until("the shop to be in ams", PATIENCE, || site.answer() == "ams");
     until("people to hear of it", PATIENCE, || {
-        site.target("fra").messages().concat().contains("has ended, succeeded")
+        site.target("fra").messages().concat().contains(State::Succeeded.describe())
     });
     site.recover("fra");
     site.daemon.kill();
     site.start();
     site.target("ams").set_healthy(false);
     // The command in the notification can be pasted.
-    let asked = || site.target("fra").messages().into_iter().find(|text| !text.contains("has ended, "));
+    let asked = || site.target("fra").messages().into_iter().find(|text| text.contains("workflow run"));
     until("people to be asked", PATIENCE, || asked().is_some());
     let asked = asked().unwrap();
-    assert!(
-        asked.starts_with("failover cannot start automatically: ams is unreachable, and fra was left"),
-        "{asked}"
-    );
+    assert!(["unreachable", "cooldown"].iter().all(|it| names(&asked, it)), "{asked}");
     let (_, command) = asked.split_once("`pointsman ").unwrap();
     let command = format!("{BINARY} {}", command.trim_end_matches('`'));
     assert_eq!(site.daemon.metric("pointsman_trigger{workflow=\"failover\",state=\"blocked\"}"), Some(1.0));
@@ -191,25 +188,24 @@ fn maintenance_is_one_command() {
     // If only this region is drained, its writer stays there, and the output says so.
     let output = site.daemon.cli(&drain);
     let command = "workflow run failover --from fra --to ams --reason 'switch upgrade'";
-    assert!(
-        output.succeeded() && output.out.contains("still there until you move it: shop and the writer of db"),
-        "{output}"
-    );
+    assert!(output.succeeded() && names(&output.out, "shop") && names(&output.out, "db"), "{output}");
     assert!(output.out.trim_end().ends_with(command), "{output}");
-    let output = site.daemon.cli(&["status"]);
-    assert!(output.out.contains("still there: shop, the writer of db"), "{output}");
+    let region = site.daemon.status().regions.into_iter().find(|region| region.name == "fra").unwrap();
+    let why = region.duty_why.unwrap();
+    assert!(names(&why, "shop") && names(&why, "db"), "{why}");
     site.daemon.run(&["region", "release", "fra", "--reason", "not yet"]);
 
     let output = site.daemon.cli(&[&drain[..], &["--move"]].concat());
     assert!(output.succeeded() && output.err.contains("dial: applied"), "{output}");
-    assert!(output.out.starts_with("fra: drain by") && output.out.lines().count() == 1, "{output}");
+    assert!(names(&output.out, "fra") && output.out.lines().count() == 1, "{output}");
+    assert_eq!(site.daemon.region("fra")["duty"], "drained");
     assert_eq!((ams.times_promoted(), site.answer()), (1, "ams"));
     // The server restarts, and no workflow starts.
     fra.shut_down();
     site.fail("fra");
     until("the trigger to say why it rests", PATIENCE, || {
-        let output = site.daemon.cli(&["workflow", "list"]);
-        output.out.contains("nothing to move out of fra")
+        let workflow = site.daemon.status().workflows.remove(0);
+        workflow.state == "idle" && names(&workflow.description, "fra")
     });
     assert_eq!(site.daemon.executions().len(), 1);
     assert!(site.target("fra").told().is_empty(), "{:?}", site.target("fra").told());

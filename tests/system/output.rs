@@ -8,6 +8,7 @@ use pointsman_decide::view::Status;
 use serde_json::{Value, json};
 
 use crate::common::daemon::{Daemon, complete};
+use crate::common::replicated::names;
 use crate::common::{ports, until};
 
 /// The regions `eu` and `us`, which check these ports, and the services `s0`, `s1` and so on. `s0` has a lower TTL.
@@ -59,13 +60,16 @@ fn status_puts_problems_first_and_takes_a_filter() {
         let regions = daemon.cli_json::<Status>(&["status"]).regions;
         regions.iter().map(|region| region.health.to_string()).eq(["healthy", "unreachable"])
     });
+    let begins_with_problem =
+        |text: &str| text.lines().nth(1).is_some_and(|line| names(line, "us") && names(line, "unreachable"));
     let output = daemon.cli(&["status"]);
-    assert!(output.out.lines().nth(1).unwrap().starts_with("us has been unreachable for "), "{output}");
+    assert!(begins_with_problem(&output.out), "{output}");
     for heading in ["REGION", "CHECK"] {
         let first_row = output.out.lines().skip_while(|line| !line.starts_with(heading)).nth(1).unwrap();
         assert!(first_row.starts_with("us"), "{output}");
     }
-    assert!(output.out.contains("and 10 more without a problem"), "{output}");
+    let counts_the_rest = |line: &str| names(line, "10") && line.contains("--output json");
+    assert!(output.out.lines().any(counts_the_rest), "{output}");
 
     let output = daemon.cli(&["status", "--problems"]);
     assert!(
@@ -77,13 +81,15 @@ fn status_puts_problems_first_and_takes_a_filter() {
         output.out.contains("\ns59 ") && !output.out.contains("\ns5 ") && !output.out.contains("REGION"),
         "{output}"
     );
-    assert!(output.code == Some(1) && output.out.contains("us has been unreachable"), "{output}");
-    assert!(daemon.cli(&["status", "nothing"]).out.contains("no entry matches nothing"));
+    assert!(output.code == Some(1) && begins_with_problem(&output.out), "{output}");
+    let output = daemon.cli(&["status", "zebra"]);
+    assert!(output.out.contains("zebra") && !output.out.contains("SERVICE"), "{output}");
     assert_eq!(daemon.cli_json::<Status>(&["status", "s59"]).services.len(), 1);
     assert_eq!(daemon.cli_json::<Status>(&["status"]).services.len(), 60);
 
     let output = daemon.cli(&["explain", "s1"]);
-    assert!(output.out.starts_with("s1 answers eu with TTL "), "{output}");
+    let first = output.out.lines().next().unwrap();
+    assert!(["s1", "eu", "TTL"].iter().all(|it| names(first, it)), "{output}");
 }
 
 #[test]
@@ -96,10 +102,7 @@ fn starting_and_steering_say_what_happens_next() {
     let id = run.out.trim();
     assert!(daemon.cli(&["workflow", "show", id]).succeeded(), "standard output has only the ID: {run}");
     let follow = format!(" workflow show {id}\n");
-    assert!(
-        run.err.contains("from eu to us") && run.err.contains("Stages: rest") && run.err.ends_with(&follow),
-        "{run}"
-    );
+    assert!(["eu", "us", "rest"].iter().all(|it| names(&run.err, it)) && run.err.ends_with(&follow), "{run}");
     for (command, next) in
         [("pause", "no other stage starts"), ("resume", "continues"), ("cancel", "next safe point")]
     {
@@ -107,7 +110,7 @@ fn starting_and_steering_say_what_happens_next() {
         assert!(output.succeeded() && output.err.contains(next) && output.err.contains(&follow), "{output}");
     }
     let drill = daemon.cli(&["workflow", "drill", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
-    assert!(drill.err.contains("moves 1 % of the clients, and moves them back after 15 min"), "{drill}");
+    assert!(drill.err.contains(" 1 %") && drill.err.contains(" 15 min"), "{drill}");
 }
 
 #[test]

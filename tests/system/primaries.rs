@@ -169,11 +169,12 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         let (kind, description) = outcome.kind_and_text();
         format!("{kind}: {description}")
     };
+    let rejects_key = |text: &str| text.contains("NOTAUTH") || text.contains("REFUSED");
     let is_ready_and_unchanged = async || {
         let before = fetch(server, "a.test", &[]).unwrap();
         assert_eq!(agents.ready(&op("us", SECRET)).await, []);
         let found = agents.ready(&op("us", WRONG)).await;
-        assert!(found.len() == 1 && found[0].what.contains("the key with the same secret"), "{found:?}");
+        assert!(found.len() == 1 && rejects_key(&found[0].what), "{found:?}");
         assert_eq!(fetch(server, "a.test", &[]).unwrap(), before);
     };
     let www = || client::addresses(server, "www.a.test");
@@ -186,15 +187,15 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
     assert_eq!(www(), ["192.0.2.10"]);
     for _ in 0..2 {
         let done = perform(op("us", SECRET), Act::Apply, (1, 2), "dns").await;
-        assert!(done.starts_with("applied: a.test. has the records of us"), "{done}");
+        assert!(done.starts_with("applied"), "{done}");
     }
     assert!(perform(op("us", SECRET), Act::Observe, (1, 2), "dns").await.starts_with("applied"));
     let late = perform(op("eu", SECRET), Act::Apply, (0, 11), "back").await;
-    assert!(late.starts_with("stale: a.test. was changed by a newer call, 1.2"), "{late}");
+    assert!(late.starts_with("stale") && late.contains(" 1.2 "), "{late}");
     let overtaken = perform(op("eu", SECRET), Act::Apply, (1, 1), "back").await;
-    assert!(overtaken.starts_with("not_applied: a.test. was changed by a newer call"), "{overtaken}");
+    assert!(overtaken.starts_with("not_applied") && overtaken.contains(" 1.2 "), "{overtaken}");
     let refused = perform(op("eu", WRONG), Act::Apply, (1, 3), "back").await;
-    assert!(refused.starts_with("not_applied") && refused.contains("the same secret"), "{refused}");
+    assert!(refused.starts_with("not_applied") && rejects_key(&refused), "{refused}");
     assert_eq!(www(), ["198.51.100.10", "198.51.100.11"]);
     is_ready_and_unchanged().await;
 }

@@ -172,12 +172,9 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
     let description = |finding: &Finding| format!("{}: {}", finding.as_str(), finding.describe());
 
     let up = ask("query: 'up{job=\"itself\"}'\nbelow: 1").await;
-    assert_eq!(description(&up), "pass: 1 is not below 1");
+    assert!(matches!(up, Finding::Pass(_)), "{up:?}");
     let any = ask("query: up\nbelow: 1").await;
-    assert!(
-        description(&any).starts_with("fail: 0 is below 1 (1 of 2 series are below; the worst: {"),
-        "{any:?}"
-    );
+    assert!(matches!(&any, Finding::Fail(why) if why.contains("1 of 2")), "{any:?}");
     assert!(description(&any).contains("job=gone"), "{any:?}");
     let all = ask("query: up\nbelow: 1\nseries: all").await;
     assert!(matches!(all, Finding::Pass(_)), "{all:?}");
@@ -187,20 +184,20 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
             .await;
     assert!(matches!(rate, Finding::Pass(_)), "{rate:?}");
     let scalar = ask("query: scalar(sum(up))\nabove: 0.5").await;
-    assert_eq!(description(&scalar), "fail: 1 is above 0.5");
+    assert!(matches!(scalar, Finding::Fail(_)), "{scalar:?}");
     let none = ask("query: absent_metric\nabove: 1").await;
-    assert_eq!(description(&none), "unknown: the query has no result");
+    assert!(matches!(none, Finding::Unknown(_)), "{none:?}");
     let none = ask("query: absent_metric\nabove: 1\nno_data: fail").await;
-    assert_eq!(description(&none), "fail: the query has no result");
+    assert!(matches!(none, Finding::Fail(_)), "{none:?}");
     let bad = ask("query: 'sum('\nabove: 1").await;
-    assert!(description(&bad).starts_with("unknown: Prometheus refuses the query (status 400)"), "{bad:?}");
+    assert!(matches!(&bad, Finding::Unknown(why) if why.contains(" 400")), "{bad:?}");
     let range = ask("query: 'up[1m]'\nabove: 1").await;
     assert_eq!(description(&range), "unknown: the query gives ranges, not values");
 
     // Refused credentials say nothing about the target, and neither does a Prometheus that is down.
     let wrong = format!("basic: {{user: probe, password: {{file: {}}}}}", at("wrong").display());
     let denied = run(port, scratch.path(), &format!("{wrong}\nquery: up\nbelow: 1")).await;
-    assert!(description(&denied).starts_with("unknown: status 401"), "{denied:?}");
+    assert!(matches!(&denied, Finding::Unknown(why) if why.contains(" 401")), "{denied:?}");
     let nobody = run_as(port, scratch.path(), "", &format!("{basic}\nquery: up\nbelow: 1")).await;
     assert!(description(&nobody).contains("does not accept our certificate"), "{nobody:?}");
     let gone = run(ports::free(), scratch.path(), "query: up\nbelow: 1").await;

@@ -87,11 +87,11 @@ fn answers_follow_pushed_reports() {
 
     report(&site, &json!({"status": "fail", "reason": "disk full"}));
     site.daemon.until_health("west", "unreachable");
-    assert!(why(&site).ends_with("says fail: disk full"), "{}", why(&site));
+    assert!(why(&site).contains("disk full"), "{}", why(&site));
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
     let probed = site.daemon.cli(&["probe", "west/service/orders"]);
     assert_eq!(probed.code, Some(1), "{probed}");
-    assert!(probed.out.contains("fail: says fail: disk full"), "{probed}");
+    assert!(probed.out.contains("disk full"), "{probed}");
     assert!(probed.out.contains("POST /v1/push/orders"), "{probed}");
 
     // Missing reports change nothing, and the reason is shown.
@@ -171,7 +171,7 @@ fn missing_reports_withdraw_the_region_if_silence_is_fail() {
     site.daemon.until_health("west", "healthy");
     // The other region still answers, so the missing reports are not caused by the site's own network.
     site.daemon.until_health("west", "unreachable");
-    assert!(why(&site).contains("no report for "), "{}", why(&site));
+    assert!(why(&site).contains(" 1s"), "the ttl is named: {}", why(&site));
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
@@ -188,10 +188,7 @@ fn a_sequence_number_that_was_too_high_does_not_fail_the_region() {
         std::thread::sleep(Duration::from_millis(300));
         let report = json!({"status": "pass", "sequence": refused});
         let (status, description) = send(&site, "orders", "hunter2", &report.to_string());
-        assert!(
-            status == 200 || status == 409 && description.contains("has grown for 2s"),
-            "{status} {description}"
-        );
+        assert!(status == 200 || status == 409 && description.contains(" 2s"), "{status} {description}");
         status == 200
     });
     assert!(refused > 3, "a replay is refused");
@@ -208,7 +205,7 @@ fn reports_missed_while_the_daemon_was_frozen_do_not_fail_the_region() {
     std::thread::sleep(Duration::from_secs(1));
     report(&site, &pass());
     let log = site.daemon.log();
-    assert!(log.contains("this process stood still for ") && !log.contains("unreachable"), "{log}");
+    assert!(log.contains("`push`") && !log.contains("unreachable"), "{log}");
     // From then on reports count as usual.
     site.daemon.until_health("west", "unreachable");
 }

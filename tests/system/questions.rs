@@ -7,7 +7,7 @@ use std::process::Command;
 use pointsman_workflow::{Hazard, State};
 
 use crate::common::daemon::paste;
-use crate::common::replicated::{Replicated, Setup, postgres};
+use crate::common::replicated::{Replicated, Setup, names, postgres};
 use crate::common::{PATIENCE, until};
 
 const CONFIG: &str = r#"
@@ -61,7 +61,8 @@ fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
     // The writer is back, and no operator has answered the question.
     fra.start();
     let over = site.daemon.until_execution(State::Cancelled);
-    assert!(over.why.as_ref().unwrap().contains("fra has been serving again since"), "{over:?}");
+    let why = over.why.as_deref().unwrap();
+    assert!(names(why, "fra"), "{over:?}");
     until("the channel to hear of the end", PATIENCE, || site.messages().len() == 2);
     assert!(
         site.messages()[1].contains(&over.id.0) && site.messages()[1].contains("cancelled"),
@@ -69,7 +70,7 @@ fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
         site.messages()
     );
     let late = paste(command(&message, "workflow approve"));
-    assert!(late.code == Some(1) && late.err.contains("fra has been serving again since"), "{late}");
+    assert!(late.code == Some(1) && late.err.contains(why), "{late}");
     assert_eq!(fra.sql("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'"), "t");
     assert_eq!(ams.times_promoted(), 0);
 
@@ -116,7 +117,7 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     fra.kill();
     site.daemon.until_execution(State::Paused);
     site.daemon.run(&["workflow", "approve", "failover", "--reason", "fra is gone"]);
-    site.daemon.until_execution(State::Succeeded);
+    let moved = site.daemon.until_execution(State::Succeeded);
     site.daemon.kill();
     std::fs::remove_dir_all(&state).unwrap();
     std::fs::rename(&kept, &state).unwrap();
@@ -128,11 +129,13 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     let adopted =
         paste(&format!("pointsman -c {} store adopt --reason restored", site.daemon.config().display()));
     assert!(adopted.succeeded(), "{adopted}");
-    assert!(
-        adopted.out.contains("made ams the writer") && adopted.out.contains("fra cannot be asked"),
-        "{adopted}"
-    );
-    assert!(adopted.out.contains("`failover` will not start for the current health of fra"), "{adopted}");
+    // The reply names the promotion that ams remembers, the silent server, and the workflow that will not start.
+    for (fact, region) in [(moved.id.0.as_str(), "ams"), ("`db`", "fra"), ("workflow run", "fra")] {
+        assert!(
+            adopted.out.lines().any(|line| line.contains(fact) && names(line, region)),
+            "{fact}: {adopted}"
+        );
+    }
     until("the trigger to have run", PATIENCE, || site.daemon.status().workflows[0].state == "ran");
     assert!(
         site.daemon.executions().pop().is_none_or(|view| view.state.is_over()),

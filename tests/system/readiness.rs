@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
+use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -51,8 +52,8 @@ async fn ready_and_plan_test_at_once_even_while_another_workflow_runs() {
     let ready = daemon.cli(&["workflow", "ready", "check"]);
     assert!(ready.code == Some(1) && ready.out.contains("check  not ready"), "{ready}");
     std::os::unix::fs::symlink("/bin/true", &hook).unwrap();
-    let plan = daemon.cli(&["workflow", "plan", "check", "--from", "eu", "--to", "us"]);
-    assert!(plan.out.contains("It could start now"), "{plan}");
+    let plan: Value = daemon.cli_json(&["workflow", "plan", "check", "--from", "eu", "--to", "us"]);
+    assert_eq!(plan["obstacles"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -168,7 +168,8 @@ fn a_non_loopback_listener_needs_a_certificate() {
         ["agent", "run", "--listen", "0.0.0.0:0", "--token", "/etc/hostname", "--state", "/nowhere"];
     let output = command.args(arguments).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8(output.stderr).unwrap().contains("add `--certificate` and `--key`"));
+    let refusal = String::from_utf8(output.stderr).unwrap();
+    assert!(refusal.contains("--certificate") && refusal.contains("--key"), "{refusal}");
 }
 
 /// A workflow runs a program in the source region. The agent is killed while the program runs, and again before it can
@@ -229,10 +230,8 @@ fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
         assert!(asked.starts_with("unresolved") && asked.ends_with(" 3"), "{asked}");
         assert_eq!(std::fs::read_to_string(done).unwrap(), "ran\n");
         let output = daemon.cli(&["workflow", "cancel", "--reason", "enough"]);
-        assert!(
-            output.succeeded() && output.err.contains("is not over") && output.err.contains("resolve"),
-            "{output}"
-        );
+        assert!(output.succeeded() && output.err.contains("resolve"), "{output}");
+        assert!(!daemon.executions()[0].state.is_over());
     }
 }
 

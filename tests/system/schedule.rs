@@ -93,10 +93,7 @@ async fn one_probe_of_a_target_at_a_time_each_at_its_interval() {
     let started = now();
     for _ in 0..10 {
         let (_, finding) = sample(&mut reports).await;
-        assert!(
-            matches!(&finding, Finding::Fail(why) if why.contains("no answer within 400ms")),
-            "{finding:?}"
-        );
+        assert!(matches!(&finding, Finding::Fail(why) if why.contains("400ms")), "{finding:?}");
     }
     assert_eq!(target.most.load(Ordering::SeqCst), 1, "never two at once");
     let times = target.times();
@@ -120,7 +117,7 @@ async fn no_more_probes_at_once_than_the_site_allows() {
     let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
     let (config, warnings) = pointsman_config::parse(&SourceText::new("c.yaml", text), &around).unwrap();
     let warnings = warnings.render(false);
-    assert!(warnings.contains("60 probes are under way at once, and `probes_max` allows 7"), "{warnings}");
+    assert!(warnings.contains("`probes_max`") && warnings.contains(" 60 "), "{warnings}");
     let (probes, mut reports) = Probes::start(&Net::new(), &Arc::new(config));
     let mut seen = BTreeSet::new();
     // Waiting probes get their turn before others get their next.

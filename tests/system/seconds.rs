@@ -3,8 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman_base::parse_span;
 use rustix::process::Signal;
+use serde_json::Value;
 
 use crate::common::daemon::{BINARY, Daemon, complete};
 use crate::common::net::Net;
@@ -51,13 +51,13 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
         until("all to be well", Duration::from_secs(20), || daemon.health(&format!("r{host}")) == "healthy");
     }
 
-    let output = daemon.cli(&["check"]).out.replace(" s ", "s ");
-    let promised = |host: usize, which: usize| {
-        let line = output.lines().find(|line| line.contains(&format!("a broken r{host} is known within")));
-        let spans = line.unwrap_or_else(|| panic!("{output}")).split_whitespace();
-        spans.filter_map(|word| parse_span(word).ok()).nth(which).unwrap()
+    let output: Value = daemon.cli_json(&["check"]);
+    let promised = |host: usize, bound: &str| -> Duration {
+        let mut regions = output[0]["detection"].as_array().unwrap().iter();
+        let region = regions.find(|region| region[0] == format!("r{host}")).unwrap();
+        serde_json::from_value(region[1][bound].clone()).unwrap()
     };
-    let (refused, silent) = (promised(REFUSES, 1), promised(SILENT, 0));
+    let (refused, silent) = (promised(REFUSES, "refused"), promised(SILENT, "within"));
     assert!(refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10), "{output}");
 
     servers[0].kill();
@@ -89,7 +89,7 @@ services:
         );
         daemon.write("pointsman.yaml", &complete(&text));
         let output = daemon.cli(&["check"]);
-        (output.succeeded(), output.to_string().contains("promises an rto"))
+        (output.succeeded(), output.err.contains("`rto`"))
     };
     assert_eq!(check("1m"), (false, true));
     assert_eq!(check("2m"), (true, true));

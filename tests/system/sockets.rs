@@ -345,7 +345,7 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
     assert!(why.contains(&format!("{taken} (UDP): ")) && why.contains("ss -lnup"), "{why}");
     let why = Sockets::bind(&["192.0.2.1:0".parse().unwrap()], 1).unwrap_err().to_string();
-    assert!(why.contains("no interface has this address"), "{why}");
+    assert!(why.contains("`ip address`"), "{why}");
 }
 
 // ── TCP ──

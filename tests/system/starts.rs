@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use pointsman_workflow::{Cause, State};
+use serde_json::{Value, json};
 
 use crate::common::daemon::{BINARY, at_time, binary};
 use crate::common::deployment::Deployment;
@@ -152,17 +153,15 @@ fn a_schedule_starts_a_drill() {
 #[test]
 fn a_plan_lists_obstacles_and_changes_nothing() {
     let site = start("start-plan", "", binary());
-    let plan = || site.daemon.cli(&["workflow", "plan", "move", "--from", "west"]).out;
-    until("the agents to be tested", PATIENCE, || plan().contains("It could start now"));
+    let plan = ["workflow", "plan", "move", "--from", "west"];
+    let obstacles = || site.daemon.cli_json::<Value>(&plan)["obstacles"].clone();
+    until("the agents to be tested", PATIENCE, || obstacles() == json!([]));
     for order in [&["automation", "off"][..], &["region", "drain", "east"]] {
         assert!(site.daemon.cli(&[order, &["--expires", "1h", "--reason", "work"]].concat()).succeeded());
     }
-    let output = plan();
-    let (_, obstacles) = output.split_once("It could not be carried out now").expect(&output);
-    assert!(
-        obstacles.contains("automation") && obstacles.contains("east is not fit to take over"),
-        "{output}"
-    );
+    for text in [obstacles().to_string(), site.daemon.run(&plan).out] {
+        assert!(["automation", "east", "drained"].iter().all(|it| text.contains(it)), "{text}");
+    }
     assert!(site.daemon.executions().is_empty() && !site.daemon.directory().join("nobody").exists());
 }
 

@@ -975,15 +975,10 @@ tls: {{certificate: {}, key: {}}}
     // A certificate and a key that do not match are reported like any other configuration error, and change nothing.
     std::fs::write(pki.path("server.key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let output = daemon.cli(&["check"]);
-    assert!(
-        !output.succeeded() && output.to_string().contains("is not the key of the certificate"),
-        "{output}"
-    );
-    assert!(output.to_string().contains("pointsman.yaml:13:"), "{output}");
+    assert!(!output.succeeded() && output.to_string().contains("pointsman.yaml:13:"), "{output}");
     daemon.hang_up();
-    until("the reload to be refused", PATIENCE, || {
-        daemon.log().contains("is not the key of the certificate")
-    });
+    let refusal = daemon.until_event("daemon.reload_failed").to_string();
+    assert!(refusal.contains("pointsman.yaml:13:"), "{refusal}");
     assert_eq!(daemon.metric(expiry), Some(year(2041)));
     assert!(works(&mut pki.secure(connect(tls), "dot")));
     daemon.stop();

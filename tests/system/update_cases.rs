@@ -139,7 +139,9 @@ fn a_later_conflict_withholds_one_set_and_is_named() {
     daemon.write("a.zone", &format!("{HEAD}app CNAME new.example.net.\n"));
     configure(&daemon, BY_KEY, SERVICES);
     let names_both = |text: &str| {
-        text.contains("app.a.example. A is stored") && text.contains("shop.a.example. A is stored")
+        ["app", "shop"]
+            .iter()
+            .all(|name| text.contains(&format!("zone reset a.example. {name}.a.example. A")))
     };
     let check = daemon.cli(&["check"]);
     assert!(check.succeeded() && names_both(&check.to_string()), "{check}");
@@ -254,7 +256,7 @@ fn check_refuses_a_key_file_that_serve_would_refuse() {
     assert!(daemon.cli(&["check", "--secrets"]).succeeded());
     daemon.write("transfer.key", &format!("key \"k\" {{\n\tsecret \"{SECRET}\";\n}};\n"));
     let output = daemon.cli(&["check", "--secrets"]);
-    assert!(!output.succeeded() && output.to_string().contains("not base 64"), "{output}");
+    assert!(!output.succeeded() && output.err.contains("/transfer.key"), "{output}");
 }
 
 #[test]

@@ -120,16 +120,14 @@ fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
     let reloaded = daemon.cli(&["reload"]);
     assert!(reloaded.succeeded(), "{reloaded}");
     assert!(token(&daemon) && records(daemon.dns()).iter().any(|record| record.contains("192.0.2.7")));
+    let fix = "zone reset a.test. _acme-challenge.www.a.test. TXT";
     assert!(
-        daemon.log().contains("was changed by an update with the key transfer-key., and is not"),
+        daemon.log().lines().any(|line| line.contains(fix) && line.contains("transfer-key.")),
         "{}",
         daemon.log()
     );
     let export = daemon.cli(&["zone", "export", "a.test"]);
-    assert!(
-        export.out.contains("\"token\"") && export.out.contains("was set by the key transfer-key."),
-        "{export}"
-    );
+    assert!(export.out.contains("\"token\"") && export.out.contains("transfer-key."), "{export}");
     let reset = daemon.cli(&["zone", "reset", "a.test", "--reason", "the file has it"]);
     assert!(reset.succeeded(), "{reset}");
     until("the file's record to be served", Duration::from_secs(5), || {

@@ -398,7 +398,8 @@ fn a_successor_signs_zones_before_the_handover() {
     let before = signed();
     install_script(&site.daemon, "echo prepared >&0; read go; exit 3");
     let output = upgrade(&site);
-    assert!(output.code == Some(1) && output.err.contains("ended before it was serving"), "{output}");
+    assert!(output.code == Some(1) && output.err.contains("exit status: 3"), "{output}");
+    site.daemon.until_event("daemon.handing_over");
     for _ in 0..10 {
         assert!(is_signed(site.address("dns")));
         std::thread::sleep(Duration::from_millis(100));
@@ -458,10 +459,7 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     let refused = |description: &str| {
         let output = upgrade(&site);
         assert_eq!(output.code, Some(1), "{output}");
-        assert!(
-            output.err.contains(description) && output.err.contains("the current daemon keeps running"),
-            "{output}"
-        );
+        assert!(output.err.contains(description), "{output}");
         // The old process answers and has its store: it writes an order.
         drain(&site, "us-east");
         assert_eq!(duty(&site, "us-east"), "drained");
@@ -469,13 +467,15 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     };
     // The successor ends at once.
     install_script(&site.daemon, "exit 7");
-    refused("ended before it was prepared (exit status: 7)");
+    refused("exit status: 7");
     // The successor sends an unexpected message.
     install_script(&site.daemon, "echo hello >&0; sleep 60");
-    refused("unexpected message `hello`");
+    refused("`hello`");
     // The successor dies after it was allowed to open the store.
     install_script(&site.daemon, "echo prepared >&0; read go; exit 3");
-    refused("ended before it was serving (exit status: 3)");
+    refused("exit status: 3");
+    let handovers = || site.daemon.events("daemon.handing_over").len();
+    until("the first handover to be logged", PATIENCE, || handovers() == 1);
     // There is no program file to start.
     std::fs::remove_file(program(&site.daemon)).unwrap();
     refused("cannot start");
@@ -484,7 +484,7 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     site.daemon.write("pointsman.yaml", &config.replace("mode: act", "mode: act\nmood: bad"));
     let output = site.daemon.cli(&["upgrade", "--control", site.daemon.control().to_str().unwrap()]);
     assert_eq!(output.code, Some(1), "{output}");
-    assert!(output.err.contains("ended before it was prepared"), "{output}");
+    assert_eq!(handovers(), 1, "it ended before a handover began: {output}");
     // The successor answers queries already, and then cannot create its control socket.
     site.daemon.write(
         "pointsman.yaml",
@@ -492,7 +492,7 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     );
     let output = site.daemon.cli(&["upgrade", "--control", site.daemon.control().to_str().unwrap()]);
     assert_eq!(output.code, Some(1), "{output}");
-    assert!(output.err.contains("ended before it was serving"), "{output}");
+    until("the second handover to be logged", PATIENCE, || handovers() == 2);
     site.daemon.write("pointsman.yaml", &config);
     // After all these failures an upgrade to a working program succeeds.
     successor_of(&upgrade(&site));

@@ -248,7 +248,8 @@ fn sites_need_evidence_a_leader_and_their_store() {
         );
     }
     let output = site.daemon.cli(&["what-if", "--lose", "fra", "--lose", "ams", "--lose", "site:lon1"]);
-    assert!(output.code == Some(1) && output.err.contains("no site would be left"), "{output}");
+    let names_all_sites = ["fra1", "ams1", "lon1"].iter().all(|site| output.err.contains(site));
+    assert!(output.code == Some(1) && names_all_sites, "{output}");
     assert_eq!(etcd.connections(), 0);
 }
 

@@ -49,7 +49,7 @@ async fn cassandra_by_roles_over_tls() {
     right.shown();
     house.write("password", crate::logins::RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that needs a quorum passes"));
+    right.shows_passed_quorum_probe();
 
     // A role that may only log in sees the ring, but cannot run the quorum probe.
     let asked = at(&address, &login("blind")).ask().await;

@@ -56,7 +56,7 @@ async fn galera_users_over_tls() {
     right.shown();
     house.write("password", RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that needs a quorum passes"));
+    right.shows_passed_quorum_probe();
 
     door(&login("shown").replace("{CA}", "{CA, IDENTITY}")).until_well().await;
     door(&login("shown")).ask().await.is_unknown("Access denied for user 'shown'");

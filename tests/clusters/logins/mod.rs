@@ -170,6 +170,13 @@ impl<'a> Door<'a> {
         keeps_secrets(&all);
         all
     }
+
+    /// The JSON output has only a sentence for the quorum probe, so this has to match a phrase.
+    #[track_caller]
+    fn shows_passed_quorum_probe(&self) {
+        let shown = self.shown();
+        assert!(shown.contains("a request that needs a quorum passes"), "{shown}");
+    }
 }
 
 async fn asked(config: Arc<Config>, net: Net) -> Asked {

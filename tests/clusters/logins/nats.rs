@@ -116,7 +116,7 @@ async fn nats_users_over_tls() {
     assert!(right.shown().contains("Authorization Violation"));
     house.write("password", RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that needs a quorum passes"));
+    right.shows_passed_quorum_probe();
 
     door(&publish("mute")).ask().await.is_unproven("Permissions Violation for Publish");
     door(&publish("deaf")).ask().await.is_unproven("Permissions Violation for Subscription");

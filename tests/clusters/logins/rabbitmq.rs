@@ -131,7 +131,7 @@ async fn rabbitmq_users_over_tls() {
     right.shown();
     house.write("password", RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that needs a quorum passes"));
+    right.shows_passed_quorum_probe();
 
     door(&login("mute")).ask().await.is_unproven("to exchange 'amq.default' in vhost '/' refused");
     door(&login("outside")).ask().await.is_unproven("access to vhost '/' refused");

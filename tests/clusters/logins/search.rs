@@ -114,7 +114,7 @@ async fn opensearch_users_over_tls() {
     right.shown();
     house.write("password", RIGHT);
     right.well(&right.ask().await);
-    assert!(right.shown().contains("a request that needs a quorum passes"));
+    right.shows_passed_quorum_probe();
 
     door(&login("halfway")).ask().await.is_unproven("no permissions for [indices:admin/mapping/put]");
     door(&login("newcomer")).ask().await.is_unknown("no permissions for [cluster:monitor/");

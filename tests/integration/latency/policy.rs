@@ -107,6 +107,7 @@ fn classes_are_bounded_and_scopes_hold_for_any_map() {
 #[test]
 fn a_service_that_a_workflow_switches_cannot_follow_a_map() {
     config("nearest", &REGIONS, ", switched_by: workflow").unwrap();
+    config("fastest", &REGIONS, "").unwrap();
     let refusal = config("fastest", &REGIONS, ", switched_by: workflow").unwrap_err();
-    assert!(refusal.contains("a service switched by a workflow cannot use `fastest`"), "{refusal}");
+    assert!(refusal.contains("`fastest`"), "{refusal}");
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use pointsman_decide::{AcceptedKind, RefusedKind};
 use serde_json::json;
 
-use super::sites::{ALICE, BOB, Sites, dial, release, request, run};
+use super::sites::{ALICE, BOB, Sites, assert_refused, dial, release, request, run};
 
 const KEY: Option<&str> = Some("k1");
 
@@ -26,9 +27,7 @@ fn a_repeated_order_returns_the_first_answer_and_does_nothing() {
         assert_eq!(sites.regions(0)["www"], "eu");
     }
     for other in [sites.overriding("drain", "eu", 2), sites.overriding("drain", "us", 1), run()] {
-        assert!(
-            sites.give(0, ALICE, KEY, &other).unwrap_err().contains("`k1` was used for a different order")
-        );
+        assert_refused(&sites.reply(0, ALICE, KEY, &other), RefusedKind::KeyReused, "k1");
     }
 }
 
@@ -133,7 +132,7 @@ fn the_limit_on_a_shared_write_never_separates_a_key_from_its_effect() {
     }
     assert_eq!(found, 40);
     (0..200).for_each(|nth| sites.submit(0, request(BOB, Some(&format!("b{nth}")), &dial("www", "us"))));
-    assert!(sites.answers()[199].as_ref().is_err_and(|why| why.contains("too many orders")));
+    assert_eq!(sites.replies().remove(199).unwrap_err().kind, RefusedKind::Unavailable);
     assert!(sites.shared_writes.iter().all(|write| write.len() <= 128), "the limit of etcd");
 }
 
@@ -144,9 +143,9 @@ fn an_isolated_site_says_that_it_is_alone_and_its_repetition_is_undone() {
     sites.give(0, ALICE, KEY, &dial("www", "us")).unwrap();
     sites.give(0, BOB, None, &dial("www", "eu")).unwrap();
     sites.pass(5);
-    let alone = sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap();
-    assert!(alone.contains("the other sites do not know its idempotency key"), "{alone}");
-    assert_eq!(sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap(), alone);
+    let alone = sites.reply(1, ALICE, KEY, &dial("www", "us")).unwrap();
+    assert!(alone.kind == AcceptedKind::Local && alone.message.contains("idempotency key"), "{alone:?}");
+    assert_eq!(sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap(), alone.message);
     sites.give(1, ALICE, Some("k2"), &dial("shop", "us")).unwrap();
     sites.reconnect();
     for site in [0, 1] {
@@ -160,16 +159,17 @@ fn an_isolated_site_says_that_it_is_alone_and_its_repetition_is_undone() {
 #[test]
 fn a_key_that_cannot_be_honoured_is_refused() {
     let mut sites = Sites::single("sites: [a, b]\n", 0);
-    assert!(sites.give(0, ALICE, KEY, &run()).unwrap_err().contains("share no store"));
-    assert!(sites.give(0, ALICE, KEY, &json!("adopt")).unwrap_err().contains("takes no idempotency key"));
+    for what in [run(), json!("adopt")] {
+        assert_refused(&sites.reply(0, ALICE, KEY, &what), RefusedKind::Invalid, "idempotency key");
+    }
 
     let mut sites = Sites::pair(0);
     sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap();
     sites.age_reports();
     // An earlier release needs the field `order`, so it refuses this even if the sender misjudges the leader.
     assert!(sites.handed[0].starts_with(r#"{"strict":"#), "{:?}", sites.handed);
-    let refusal = sites.give(1, ALICE, Some("k2"), &dial("www", "eu")).unwrap_err();
-    assert!(refusal.contains("too old to check idempotency keys"), "{refusal}");
+    let reply = sites.reply(1, ALICE, Some("k2"), &dial("www", "eu"));
+    assert_refused(&reply, RefusedKind::Unavailable, "idempotency key");
     sites.give(1, ALICE, KEY, &dial("www", "us")).expect("the site's copy has the answer");
     sites.give(1, ALICE, None, &dial("www", "eu")).unwrap();
     assert!(sites.handed[1].starts_with(r#"{"order":"#), "{:?}", sites.handed);

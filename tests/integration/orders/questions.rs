@@ -1,8 +1,9 @@
 //! Who counts as a person, and which question an approval answers.
 
+use pointsman_decide::RefusedKind;
 use pointsman_workflow::State;
 
-use super::sites::{ALICE, BOB, Sites, request, run};
+use super::sites::{ALICE, BOB, Sites, assert_refused, request, run};
 
 fn asking(mut sites: Sites) -> Sites {
     sites.give(0, BOB, None, &run()).unwrap();
@@ -37,7 +38,7 @@ fn one_person_counts_once_also_in_two_orders_that_arrive_together() {
     for owner in [ALICE, "alice (uid 1000)"] {
         sites.submit(0, request(owner, None, &sites.answering("approve", None)));
     }
-    assert!(sites.answers()[1].as_ref().is_err_and(|why| why.contains("has approved `ask` already")));
+    assert_refused(&sites.replies()[1], RefusedKind::Conflict, "alice");
     assert_eq!(state(&sites), State::Paused);
 }
 
@@ -57,8 +58,8 @@ fn an_old_leader_gets_no_second_approval_of_one_person() {
     let mut sites = asking(Sites::pair(0));
     sites.give(1, ALICE, None, &sites.answering("approve", None)).unwrap();
     sites.age_reports();
-    let refusal = sites.give(1, "alice (uid 1000)", None, &sites.answering("approve", None)).unwrap_err();
-    assert!(refusal.contains("has approved `ask` already"), "{refusal}");
+    let reply = sites.reply(1, "alice (uid 1000)", None, &sites.answering("approve", None));
+    assert_refused(&reply, RefusedKind::Conflict, "alice");
     assert_eq!(sites.handed.len(), 1, "an old leader would accept it");
 }
 
@@ -97,7 +98,8 @@ fn a_declined_stage_shows_its_question() {
     let mut sites = asking(Sites::single("", 0));
     sites.give(0, ALICE, None, &sites.answering("decline", None)).unwrap();
     assert_eq!(sites.decision(0).declined_question.as_deref(), Some("Move the shop? 2 persons must approve"));
-    assert!(sites.messages[1].contains("\nIts question: Move the shop?"), "{:?}", sites.messages);
+    let message = &sites.messages[1];
+    assert!(message.contains("alice") && message.contains("Move the shop?"), "{message}");
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn an_answer_to_an_earlier_question_does_not_count() {
     assert_ne!(second, first, "the same text was asked again");
     for (site, word) in [(0, "approve"), (1, "approve"), (1, "decline")] {
         let refusal = sites.give(site, BOB, None, &sites.answering(word, Some(&first))).unwrap_err();
-        assert!(refusal.contains("now asks: Move the shop?"), "{refusal}");
+        assert!(refusal.contains("Move the shop?"), "{refusal}");
         assert!(refusal.contains(&format!(" --question {second} ")), "{refusal}");
     }
     sites.give(1, BOB, None, &sites.answering("approve", Some(&second))).unwrap();
@@ -127,9 +129,9 @@ fn an_approval_does_not_override_a_decline_that_was_just_before_it() {
     let question = sites.question(0);
     sites.submit(0, request(ALICE, None, &sites.answering("decline", Some(&question))));
     sites.submit(0, request(BOB, None, &sites.answering("approve", Some(&question))));
-    let answers = sites.answers();
-    assert!(answers[0].is_ok(), "{answers:?}");
-    assert!(answers[1].as_ref().is_err_and(|why| why.contains("was declined by alice")), "{answers:?}");
+    let replies = sites.replies();
+    assert!(replies[0].is_ok(), "{replies:?}");
+    assert_refused(&replies[1], RefusedKind::Conflict, "alice");
 }
 
 #[test]
@@ -138,9 +140,10 @@ fn an_old_leader_gets_no_order_that_it_would_check_too_little() {
     sites.age_reports();
     let question = sites.question(1);
     for (owner, question) in [(BOB, Some(&*question)), (ALICE, None)] {
-        let refusal = sites.give(1, owner, None, &sites.answering("approve", question)).unwrap_err();
-        assert!(refusal.contains("a runs a release that is too old"), "{refusal}");
+        let refusal = sites.reply(1, owner, None, &sites.answering("approve", question)).unwrap_err();
+        assert_eq!(refusal.kind, RefusedKind::Unavailable, "{refusal}");
     }
+    assert!(sites.handed.is_empty(), "{:?}", sites.handed);
     sites.give(1, BOB, None, &sites.answering("approve", None)).unwrap();
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_decide::{Daemon, OrderId, OrderRequest, Refused, Reply, Restored, Setup, Write};
+use pointsman_decide::{Daemon, OrderId, OrderRequest, Refused, RefusedKind, Reply, Restored, Setup, Write};
 use pointsman_sim::World;
 use pointsman_stored::{Changes, SharedEvent};
 use pointsman_workflow::{Call, Decision, Engine, Op, Record, Replayed, Stamp, Token};
@@ -105,6 +105,12 @@ fn aged(report: &str) -> String {
 pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {
     serde_json::from_value(json!({"owner": owner, "reason": "test", "idempotency_key": key, "what": what}))
         .unwrap()
+}
+
+/// The order must be refused with this kind, and the message must contain `name`.
+#[track_caller]
+pub fn assert_refused(reply: &Reply, kind: RefusedKind, name: &str) {
+    assert!(reply.as_ref().is_err_and(|why| why.kind == kind && why.message.contains(name)), "{reply:?}");
 }
 
 pub fn run() -> Value {
@@ -365,9 +371,15 @@ impl Sites {
         self.replies().into_iter().map(|reply| Ok(reply?.message)).collect()
     }
 
-    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> CommandOutput {
+    /// Gives an order, and lets the daemons conclude.
+    pub fn reply(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> Reply {
         self.submit(site, request(owner, key, what));
-        self.answers().remove(0)
+        self.replies().remove(0)
+    }
+
+    /// Like [`Self::reply`], but returns only the message.
+    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> CommandOutput {
+        Ok(self.reply(site, owner, key, what)?.message)
     }
 
     /// The order that drains, forces or holds a region for some hours.

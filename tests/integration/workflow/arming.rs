@@ -148,7 +148,7 @@ fn a_new_state_arms_automatically_once_every_node_reports_no_fence() {
     assert!(site.daemon.arming().disarmed().is_none(), "what is known in a moment is not worth a word");
     assert!(!site.remembered(&[Ok(None), silent()]) && site.daemon.wants_fences());
     let why = site.daemon.arming().disarmed().unwrap();
-    assert!(why.contains("`petstore` in region-b cannot be asked: no answer"), "{why}");
+    assert!(["petstore", "region-b", "no answer"].iter().all(|name| why.contains(name)), "{why}");
     assert!(why.ends_with("pointsman store adopt --reason \"…\""), "{why}");
     // The daemon stays disarmed over restarts, until every node has answered.
     site.restart();
@@ -184,15 +184,13 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
         site.restart();
         assert!(!site.remembered(&[silent(), silent()]));
     }
-    let description = site.adopt(&[fence(9, 900), silent()]).unwrap();
-    assert!(
-        description.starts_with("role changes are armed; fencing tokens continue at epoch 10"),
-        "{description}"
-    );
+    site.adopt(&[fence(9, 900), silent()]).unwrap();
+    assert!(site.daemon.arming().disarmed().is_none());
+    assert_eq!(site.epoch + Ahead::read(&site.state).by, 10, "tokens continue above the fence's epoch");
     // The adopted token is known from now on, after a restart too, although its index is beyond the journal's.
     site.restart();
     assert!(site.remembered(&[fence(9, 900), silent()]));
-    assert!(site.adopt(&[fence(9, 900), silent()]).unwrap_err().contains("role changes are armed"));
+    assert!(site.adopt(&[fence(9, 900), silent()]).is_err());
     // Another loss of state is noticed again.
     assert!(!site.remembered(&[fence(12, 1), silent()]));
 }
@@ -211,11 +209,7 @@ fn after_state_loss_only_a_new_flip_starts_the_workflow() {
         }
         assert_eq!(site.minute(false), [""; 0], "no role is changed");
         let words = site.adopt(&[fence(7, 900), Ok(None)]).unwrap();
-        assert_eq!(
-            words.contains("`flow` will not start for the current health of region-b"),
-            !served_since,
-            "{words}"
-        );
+        assert_eq!(words.contains("pointsman workflow run"), !served_since, "{words}");
         let expected: &[&str] = if served_since { &["promote"] } else { &[] };
         assert_eq!(site.minute(false), expected, "{words}");
     }

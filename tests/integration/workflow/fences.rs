@@ -95,7 +95,7 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
         let call = run.calls.remove(0);
         run.answer(call, outcome);
         settle(&mut run);
-        let is_shut = view(&run).headline.starts_with("Applications were shut out");
+        let is_shut = view(&run).headline.contains("region-b");
         match view(&run).decisions.is_empty() {
             true => run.sleep_till_woken(),
             false => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_workflow::{Act, Call, OrderVerb, Outcome, Retry, State, Subject};
 
 use crate::workflow::flows::{by, flip, plan, plan_to};
-use crate::workflow::rules::{begun, perform, refused, say, settle, state, view, whole};
+use crate::workflow::rules::{assert_names, begun, perform, refused, say, settle, state, view, whole};
 use crate::workflow::run::Run;
 use crate::workflow::world::Fate;
 
@@ -170,7 +170,7 @@ fn finally_stages_run_whatever_the_outcome() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "tidy");
     let of = whole(&run);
-    assert!(refused(&mut run, of, OrderVerb::Cancel).contains("has finished its main stages"));
+    refused(&mut run, of, OrderVerb::Cancel);
     perform(&mut run, "tidy", Fate::Honest);
     assert_eq!(over(&run), (State::Succeeded, String::new()));
     let last = run.engine.settled().next().unwrap().stages.last().unwrap().clone();
@@ -264,7 +264,8 @@ fn killed_at_every_point_everything_is_undone() {
         assert!(run.world.has(&id, "tidy") && run.world.has(&id, "page"), "killed after {after}");
         assert!(!run.world.has(&id, "announce"), "killed after {after}");
         let (state, why) = over(&run);
-        assert!(state == State::Failed && why.contains("undone: `freeze`, `queue`, `dial`"), "{why}");
+        assert_eq!(state, State::Failed, "{why}");
+        assert_names(&why, &["`freeze`", "`queue`", "`dial`"]);
         run.sleep(Duration::from_secs(1));
         if !killed {
             assert!(after > 30, "{after} points are too few");
@@ -278,5 +279,6 @@ fn orders_name_only_stages_that_matter() {
     let mut run = begun(THERE_AND_BACK);
     let of = Subject::Stage { execution: view(&run).id, stage: "freeze.rollback".into() };
     let why = refused(&mut run, of, OrderVerb::Skip);
-    assert!(why.contains("has no stage `freeze.rollback`, only freeze, warm,"), "{why}");
+    assert_names(&why, &["freeze.rollback", "warm"]);
+    assert_eq!(why.matches(".rollback").count(), 1, "no undo stage is offered: {why}");
 }

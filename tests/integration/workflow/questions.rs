@@ -9,7 +9,7 @@ use pointsman_workflow::{
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan};
-use crate::workflow::rules::{begun, of, perform, refused, say, settle, state, view, whole};
+use crate::workflow::rules::{assert_names, begun, of, perform, refused, say, settle, state, view, whole};
 use crate::workflow::run::Run;
 use crate::workflow::world::Fate;
 
@@ -143,11 +143,9 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
             settle(&mut run);
         }
         ended(&run, "region-b has been serving again since");
-        let late = refused(&mut run, pointsman_workflow::Subject::Execution(id), OrderVerb::Approve);
-        assert!(
-            late.contains("has been over since") && late.contains("region-b has been serving again"),
-            "{waits}: {late}"
-        );
+        let why = run.engine.settled().next_back().unwrap().why.clone().unwrap();
+        let late = run.order(pointsman_workflow::Subject::Execution(id), OrderVerb::Approve);
+        assert!(matches!(&late, Err(Refusal::Over(end)) if end.contains(&why)), "{waits}: {late:?}");
         assert!(run.world.done.keys().all(|key| key.ends_with("/prescale")), "{waits}: {:?}", run.world.done);
         // The next outage can be handled, on the same database too.
         run.start(&plan(RIVAL), flip(3)).unwrap();
@@ -205,11 +203,8 @@ fn an_execution_stays_open_until_its_changes_are_undone() {
     look(&mut run, &fenced);
     assert_eq!((run.engine.len(), state(&run, "promote").as_str()), (1, "failed"));
     let stays = view(&run).stays_because.unwrap();
-    assert!(stays.starts_with("region-b has been serving again since "), "{stays}");
-    assert!(
-        stays.ends_with("it stays open, because `demote`, `promote` may have changed something"),
-        "{stays}"
-    );
+    assert_names(&stays, &["region-b", "demote", "promote"]);
+    assert!(!stays.contains("prescale"), "added capacity is harmless: {stays}");
     // The application roles can log in again: the old writer must take writes for a while.
     fenced.databases = sight(&run, Health::Healthy, AS_BEFORE).databases;
     look(&mut run, &fenced);
@@ -274,11 +269,7 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     // While the execution waits to end, the promotion can no longer be approved.
     let of_promote = of(&run, "promote");
     let refusal = refused(&mut run, of_promote, OrderVerb::Approve);
-    assert!(
-        refusal.starts_with("the database in region-b has been reachable again since 2026-11-21T"),
-        "{refusal}"
-    );
-    assert!(refusal.contains("pointsman workflow retry rival-0-"), "{refusal}");
+    assert_names(&refusal, &["region-b", "2026-11-21T", "pointsman workflow retry rival-0-"]);
     run.sleep(9 * SECOND);
     look(&mut run, &back);
     assert_eq!(run.engine.len(), 1, "it may be gone again in a moment");

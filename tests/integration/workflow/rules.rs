@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pointsman_workflow::{
-    Cause, Engine, EngineAction, ExecutionView, Gate, ObligationId, Op, OrderVerb, Outcome, OutcomeReceipt,
-    Plan, Refusal, Retry, State, Subject,
+    Cause, Claimed, Engine, EngineAction, ExecutionView, Gate, ObligationId, Op, OrderVerb, Outcome,
+    OutcomeReceipt, Plan, Refusal, Retry, State, Subject,
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan, plan_to};
@@ -68,8 +68,23 @@ pub fn say(run: &mut Run, of: Subject, word: OrderVerb) {
     settle(run);
 }
 
+/// Gives an order that must not fit the present state. Returns the reason.
+#[track_caller]
 pub fn refused(run: &mut Run, of: Subject, word: OrderVerb) -> String {
-    run.order(of, word).unwrap_err().to_string()
+    match run.order(of, word) {
+        Err(Refusal::Unfit(why)) => why,
+        other => panic!("`{word}` is not refused as unfit: {other:?}"),
+    }
+}
+
+#[track_caller]
+pub fn assert_names(message: &str, names: &[&str]) {
+    assert!(names.iter().all(|name| message.contains(name)), "{names:?} are not all in: {message}");
+}
+
+/// The refusal of a start while the running execution holds `what`.
+fn busy(run: &Run, what: Claimed) -> Refusal {
+    Refusal::Busy { what, execution: view(run).id.to_string(), waits: false }
 }
 
 #[test]
@@ -93,10 +108,11 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
     settle(&mut run);
     for generation in [4, 3] {
         let refusal = run.start(&plan, flip(generation)).unwrap_err();
-        assert_eq!(refusal.to_string(), "`eventful` has run for generation 4 of region-b already");
+        let (workflow, region) = ("eventful".to_owned(), "region-b".to_owned());
+        assert_eq!(refusal, Refusal::AlreadyRan { workflow, region, generation: 4 });
     }
-    let refusal = run.start(&plan, flip(5)).unwrap_err().to_string();
-    assert!(refusal.starts_with("workflow `eventful` is in use by `eventful-0-"), "{refusal}");
+    let refusal = run.start(&plan, flip(5)).unwrap_err();
+    assert_eq!(refusal, busy(&run, Claimed::Workflow("eventful".into())));
     run.calm();
     run.crash(0, |_| Fate::Honest);
     assert!(matches!(run.start(&plan, flip(4)), Err(Refusal::AlreadyRan { generation: 4, .. })));
@@ -114,8 +130,8 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
 #[test]
 fn one_execution_at_a_time_for_each_workflow_and_each_cluster() {
     let mut run = begun(EVENTFUL);
-    let refusal = run.start(&plan(RIVAL), flip(1)).unwrap_err().to_string();
-    assert!(refusal.starts_with("cluster `petstore` is in use by `eventful-0-"), "{refusal}");
+    let refusal = run.start(&plan(RIVAL), flip(1)).unwrap_err();
+    assert_eq!(refusal, busy(&run, Claimed::Cluster("petstore".into())));
     run.start(&plan(APART), flip(1)).unwrap();
     settle(&mut run);
     assert_eq!(run.engine.len(), 2);
@@ -225,10 +241,10 @@ fn pause_lets_running_calls_finish_and_starts_no_new_ones() {
     say(&mut run, of.clone(), OrderVerb::Pause);
     perform(&mut run, "promote", Fate::Honest);
     assert!(!stages(&run).contains(&"warm"));
-    assert!(refused(&mut run, of.clone(), OrderVerb::Pause).contains("is paused already (ada: because)"));
+    assert_names(&refused(&mut run, of.clone(), OrderVerb::Pause), &["ada", "because"]);
     say(&mut run, of.clone(), OrderVerb::Resume);
     assert!(stages(&run).contains(&"warm"));
-    assert!(refused(&mut run, of, OrderVerb::Resume).contains("is not paused"));
+    refused(&mut run, of, OrderVerb::Resume);
 }
 
 #[test]
@@ -239,7 +255,7 @@ fn cancel_waits_for_running_calls_and_unknown_outcomes() {
     assert_eq!(view(&run).state, State::Cancelling);
     perform(&mut run, "prescale", Fate::Refused(Retry::Backoff));
     perform(&mut run, "demote", Fate::Honest);
-    assert!(refused(&mut run, of, OrderVerb::Cancel).contains("is being cancelled (ada: because)"));
+    assert_names(&refused(&mut run, of, OrderVerb::Cancel), &["ada", "because"]);
     // The stage may have taken effect, which must be found out before the cancellation ends.
     perform(&mut run, "promote", Fate::DoneUnknown);
     assert_eq!((view(&run).state, stages(&run)), (State::Cancelling, vec!["promote"]));
@@ -279,9 +295,7 @@ fn on_failure_pauses_aborts_or_continues() {
     let refusal = refused(&mut run, of_whole, OrderVerb::Resume);
     let id = view(&run).id;
     let commands = ["retry", "skip"].map(|word| format!("\n  pointsman workflow {word} {id} --reason \"…\""));
-    let expected =
-        format!("waits for an operator's decision on stage `promote`, which is failed:{}", commands.concat());
-    assert!(refusal.ends_with(&expected), "{refusal}");
+    assert!(refusal.contains("`promote`") && refusal.ends_with(&commands.concat()), "{refusal}");
     let of_promote = of(&run, "promote");
     say(&mut run, of_promote, OrderVerb::Retry);
     assert_eq!(run.calls.last().map(|call| (call.stage.as_str(), call.attempt)), Some(("promote", 2)));
@@ -365,9 +379,7 @@ fn an_approval_is_for_the_stage_that_asked() {
     perform(&mut run, "prescale", Fate::Honest);
     assert_eq!(stages(&run), ["demote"]);
     let asking = of(&run, "promote");
-    assert!(
-        refused(&mut run, asking.clone(), OrderVerb::Applied).contains("takes `approve`, `decline`, `skip`")
-    );
+    assert_names(&refused(&mut run, asking.clone(), OrderVerb::Applied), &["approve", "decline", "skip"]);
     say(&mut run, asking.clone(), OrderVerb::Decline);
     assert_eq!((state(&run, "promote").as_str(), view(&run).state), ("declined", State::Paused));
     assert_eq!(view(&run).decisions[0].choices, [OrderVerb::Approve, OrderVerb::Skip, OrderVerb::Cancel]);
@@ -389,10 +401,8 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     perform(&mut run, "promote", Fate::DoneUnknown);
     assert_eq!(state(&run, "promote"), "looking");
     let looking = of(&run, "promote");
-    assert!(
-        refused(&mut run, looking.clone(), OrderVerb::Skip)
-            .contains("takes `resolve applied`, `resolve not-applied`")
-    );
+    let refusal = refused(&mut run, looking.clone(), OrderVerb::Skip);
+    assert_names(&refusal, &["resolve applied", "resolve not-applied"]);
     for _ in 0..2000 {
         if stages(&run).contains(&"promote") {
             perform(&mut run, "promote", Fate::IdleUnknown);
@@ -536,8 +546,8 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
             None => run.sleep_till_woken(),
         }
     }
-    let refusal = run.start(&forth, flip(2)).unwrap_err().to_string();
-    assert!(refusal.starts_with("region-a has an open obligation ("), "{refusal}");
+    let refusal = run.start(&forth, flip(2)).unwrap_err();
+    assert!(matches!(&refusal, Refusal::Owes { region, .. } if region == "region-a"), "{refusal}");
     // The region is down for an hour, restarts included: the intervals between attempts grow up to a minute.
     let (mut tries, began) = (0, run.now.wall);
     let mut longest = Duration::ZERO;
@@ -584,18 +594,17 @@ fn an_operator_may_write_an_obligation_off() {
     perform(&mut run, "promote", Fate::Owes);
     let id = run.engine.obligations(run.now).next().unwrap().id;
     let of = Subject::Obligation(id);
-    let refusal = refused(&mut run, of.clone(), OrderVerb::Applied);
-    assert!(refusal.contains("is being tried right now"), "{refusal}");
+    // It cannot be written off while an attempt runs.
+    refused(&mut run, of.clone(), OrderVerb::Applied);
     let stage = format!("promote/owed-{id}");
     perform(&mut run, &stage, Fate::Unreachable);
-    assert!(refused(&mut run, of.clone(), OrderVerb::Skip).contains("takes `retry` or `resolve applied`"));
-    say(&mut run, of.clone(), OrderVerb::Applied);
+    assert_names(&refused(&mut run, of.clone(), OrderVerb::Skip), &["retry", "resolve applied"]);
+    say(&mut run, of, OrderVerb::Applied);
     assert!(!run.engine.owes("region-b"));
-    assert_eq!(refused(&mut run, of, OrderVerb::Retry), format!("there is no obligation {id}"));
-    assert_eq!(
-        refused(&mut run, Subject::Obligation(ObligationId(77)), OrderVerb::Retry),
-        "there is no obligation 77"
-    );
+    for id in [id, ObligationId(77)] {
+        let refusal = run.order(Subject::Obligation(id), OrderVerb::Retry).unwrap_err();
+        assert_eq!(refusal, Refusal::NoSuchObligation(id));
+    }
 }
 
 #[test]
@@ -603,21 +612,16 @@ fn an_invalid_decision_is_refused_with_the_valid_ones() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
-    assert!(
-        refused(&mut run, unknown, OrderVerb::Pause).contains("there is no open execution `eventful-7-xxxx`")
-    );
+    let refusal = run.order(unknown, OrderVerb::Pause).unwrap_err();
+    assert_eq!(refusal, Refusal::NoSuchExecution("eventful-7-xxxx".into()));
     let nowhere = Subject::Stage { execution: id.clone(), stage: "promot".into() };
-    assert!(
-        refused(&mut run, nowhere, OrderVerb::Skip).contains("has no stage `promot`, only prescale, demote")
-    );
+    assert_names(&refused(&mut run, nowhere, OrderVerb::Skip), &["`promot`", "prescale", "demote"]);
     let running = of(&run, "promote");
-    assert_eq!(
-        refused(&mut run, running.clone(), OrderVerb::Retry),
-        "stage `promote` is running: there is nothing to retry"
-    );
-    assert!(refused(&mut run, running, OrderVerb::Pause).contains("is an order for an execution"));
+    assert_names(&refused(&mut run, running.clone(), OrderVerb::Retry), &["promote", "running"]);
+    // An order for an execution is given to a stage, and the reverse.
+    refused(&mut run, running, OrderVerb::Pause);
     let of_whole = whole(&run);
-    assert!(refused(&mut run, of_whole, OrderVerb::Approve).contains("is an order for a stage"));
+    refused(&mut run, of_whole, OrderVerb::Approve);
     // Two orders at the same time: the second is checked against the state after the first.
     let dial = of(&run, "dial");
     let first = run.order(dial.clone(), OrderVerb::Skip).unwrap();
@@ -625,7 +629,7 @@ fn an_invalid_decision_is_refused_with_the_valid_ones() {
     settle(&mut run);
     assert_eq!(run.refused.len(), 1);
     assert!(first < second && run.refused[0].0 == second);
-    assert!(run.refused[0].1.to_string().contains("is skipped"), "{:?}", run.refused);
+    assert_names(&run.refused[0].1.to_string(), &["dial", "skipped"]);
 }
 
 #[test]
@@ -659,8 +663,9 @@ fn an_inconsistent_journal_is_refused_with_its_index() {
         let fault = Engine::restore(2, [], replay(gone), run.now.mono).unwrap_err();
         assert_eq!(fault.index, named, "{fault}");
     }
+    // The epoch of a process must be above that of every record.
     let fault = Engine::restore(1, [], replay(usize::MAX), run.now.mono).unwrap_err();
-    assert!(fault.to_string().contains("it is of epoch 1, and this process is 1"), "{fault}");
+    assert_eq!(fault.index, 0, "{fault}");
 }
 
 /// The engine's part of the requirement "5 000 executions on one flip admitted within 5 s".

@@ -3,6 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
+use pointsman_decide::anycast::Cause;
 use rustix::process::Signal;
 
 use super::site::{PATIENCE, Successor, advice, assert_says, drain, prepare, release, signal, until_advice};
@@ -48,8 +49,8 @@ async fn a_stopping_daemon_is_not_ready_and_works_until_a_second_signal() {
         shop.set_healthy(false);
         until("the checks to notice a failure", PATIENCE, || site.health("eu") != "healthy");
         assert_eq!(site.addresses("ns1.gtm.example.com"), ["192.0.2.53"]);
-        assert!(site.cli(&["status"]).out.contains("this site is stopping"));
-        assert!(site.cli(&["upgrade"]).err.contains("the daemon is stopping"));
+        site.until_problem("anycast", None);
+        assert_says(&site.cli(&["upgrade"]), 1, "stopping");
         signal(site.pid(), second);
         assert!(site.ends_well(), "{}", site.log());
         assert_eq!(advice(&site), "withdraw unreachable");
@@ -93,7 +94,8 @@ fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counte
     );
     net.host(0).run(|| site.start());
     until_advice(&site, "announce serving");
-    assert!(!site.log().contains("own DNS query"), "{}", site.log());
+    let logged_failures = || site.log().matches(Cause::SocketFails.describe()).count();
+    assert_eq!(logged_failures(), 0, "{}", site.log());
     let metrics = site.metrics();
     let counters: Vec<_> = metrics.lines().filter(|line| line.starts_with("pointsman_quer")).collect();
     assert!(!counters.is_empty() && counters.iter().all(|line| line.ends_with(" 0")), "{counters:?}");
@@ -109,7 +111,7 @@ fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counte
     // As in a flood, the daemon's own queries are lost while many others arrive.
     let client = net.host(0).run(|| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
     let port = client.local_addr().unwrap().port().to_string();
-    let failures = site.log().matches("own DNS query").count();
+    let failures = logged_failures();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for _ in 0..400 {
@@ -120,7 +122,7 @@ fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counte
         let drop = ["-A", "INPUT", "-p", "udp", "--dport", "53", "!", "--sport", &port, "-j", "DROP"];
         assert!(net.on(0, "iptables").args(drop).status().unwrap().success());
         std::thread::sleep(Duration::from_secs(2));
-        assert_eq!(site.log().matches("own DNS query").count(), failures, "{}", site.log());
+        assert_eq!(logged_failures(), failures, "{}", site.log());
     });
     until_advice(&site, "withdraw socket_fails");
 }
@@ -143,8 +145,8 @@ fn without_a_shared_store_a_drain_needs_the_flag_and_survives_a_restart() {
     assert_eq!(site.request("GET", "/readyz", "").unwrap().0, 200);
     assert_eq!(site.metric("pointsman_site_drained"), Some(1.0));
     assert_eq!(site.metric("pointsman_anycast_state{state=\"withdraw\"}"), Some(1.0));
-    assert!(site.cli(&["status"]).out.contains("site fra1 is drained: kernel"));
-    assert!(site.get("/v1/page/overview").to_string().contains("site fra1 is drained"));
+    assert!(site.cli(&["status"]).out.contains("kernel"));
+    site.until_problem("anycast", Some("fra1"));
     let brief = ["site", "drain", "fra1", "--expires", "1s", "--reason", "short", "--even-if-last"];
     assert_says(&site.cli(&brief), 0, "is drained");
     until_advice(&site, "announce serving");

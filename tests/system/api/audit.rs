@@ -8,7 +8,7 @@ use super::site::{SHOP, Site};
 #[test]
 fn only_a_trusted_proxy_names_the_client() {
     let site = Site::start("audit-proxy", &[("alice", "{allow: [reload]}")], "trusted_proxies: [127.0.0.2]");
-    site.edit("127.0.0.2", "127.0.0.1");
+    site.daemon.edit("127.0.0.2", "127.0.0.1");
     let headers = site.bearer("alice") + "x-forwarded-for: 192.0.2.66, 192.0.2.7\r\n";
     let page = format!("{headers}x-forwarded-host: gtm.test\r\norigin: https://gtm.test\r\n");
     for (headers, status) in [(&page, 403), (&headers, 200), (&page, 200)] {

@@ -44,8 +44,8 @@ pub fn configure(site: &Site, issuer: &str, subject: &str) {
         "issuer": issuer, "client_id": "pointsman", "client_secret": {"file": "secret"}, "ca": "ca.pem",
         "groups": {"sre": ["alice"]}, "persons": {"alice": subject},
     });
-    site.edit("  roles:\n", &format!("  oidc: {oidc}\n  roles:\n"));
-    site.reload();
+    site.daemon.edit("  roles:\n", &format!("  oidc: {oidc}\n  roles:\n"));
+    site.daemon.run(&["reload"]);
 }
 
 fn query(url: &str) -> BTreeMap<String, String> {

@@ -32,8 +32,8 @@ fn doctor_examines_the_configuration_of_the_remote_site() {
 #[test]
 fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     let site = Site::start("api-remote", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
-    site.edit("person: phone", "person: alice");
-    site.reload();
+    site.daemon.edit("person: phone", "person: alice");
+    site.daemon.run(&["reload"]);
     let servers = format!("127.0.0.1:{},{}", ports::free(), site.api);
     let run = |role: &str, arguments: &[&str]| site.remote(&servers, role, arguments);
     let started =
@@ -53,40 +53,44 @@ fn two_persons_approve_without_a_configuration_while_a_site_is_down() {
     run("phone", &approve);
     assert_eq!(run("phone", &[&approve[..], &["--owner", "bob"]].concat()).code, Some(1));
     assert!(!site.daemon.executions()[0].decisions.is_empty(), "one person counts once");
-    let skip = site.daemon.cli(&["workflow", "skip", "--reason", "test"]);
-    assert!(skip.code == Some(1) && skip.err.contains("one person cannot skip it"), "{skip}");
+    site.daemon.expect_kind(&["workflow", "skip", "--reason", "test"], "conflict");
+    let progress = site.daemon.executions().remove(0).stages.remove(0).why;
+    assert!(progress.contains("alice"), "{progress}");
     let report = run("alice", &["workflow", "report"]);
-    assert!(report.out.contains("1 more must approve") && report.out.contains(&question), "{report}");
+    assert!(report.out.contains(&progress) && report.out.contains(&question), "{report}");
     assert!(run("alice", &["workflow", "report", "--html", &site.path("report.html")]).succeeded());
-    assert!(std::fs::read_to_string(site.path("report.html")).unwrap().contains("1 more must approve"));
+    assert!(site.daemon.read("report.html").contains(&progress));
     let second = run("bob", &approve);
     assert!(second.succeeded(), "{second}");
     until("the move", PATIENCE, || site.daemon.addresses(SHOP) == ["192.0.2.2"]);
 
     let several = run("alice", &["reload"]);
-    assert!(several.code == Some(1) && several.to_string().contains("one site only"), "{several}");
+    assert!(several.code == Some(1) && several.err.contains("--server"), "{several}");
     assert!(site.remote(&site.api, "alice", &["reload"]).succeeded());
     let denied = run("alice", &["automation", "on", "--reason", "test", "-o", "json"]);
-    assert!(denied.code == Some(1) && denied.out.contains("no role that allows `automation`"), "{denied}");
+    assert!(denied.code == Some(1) && denied.out.contains("`automation`"), "{denied}");
 }
 
 #[test]
 fn a_drain_is_awaited_over_the_api() {
     let site = Site::start("api-drain", &[("alice", OPERATOR)], "");
-    site.edit("regions: {eu: {", "regions: {eu: {capacity: 9, load: {push: {token: {file: alice.token}}}, ");
-    site.reload();
+    site.daemon
+        .edit("regions: {eu: {", "regions: {eu: {capacity: 9, load: {push: {token: {file: alice.token}}}, ");
+    site.daemon.run(&["reload"]);
     let push = |body: &str| {
         let is_accepted =
             || site.connect().ask("POST /v1/load/eu", &site.bearer("alice"), body).status == 200;
         until("the report to be accepted", PATIENCE, is_accepted);
     };
     let drain = ["region", "drain", "eu", "--expires", "1h", "--reason", "test", "--wait", "--timeout"];
-    let drain = |timeout| site.remote(&site.api, "alice", &[&drain[..], &[timeout]].concat());
+    let drain = |timeout| site.remote(&site.api, "alice", &[&drain[..], &[timeout, "-o", "json"]].concat());
     push(r#"{"load": 8}"#);
     assert_eq!(drain("1s").code, Some(4));
     push(r#"{"load": 0}"#);
     let done = drain("30s");
-    assert!(done.succeeded() && done.out.contains("100 % of the load of 8 has left"), "{done}");
+    assert!(done.succeeded(), "{done}");
+    let result: serde_json::Value = serde_json::from_str(&done.out).unwrap();
+    assert!(result["load"]["drain"]["baseline"] == 8.0 && result["load"]["value"] == 0.0, "{done}");
 }
 
 #[test]
@@ -169,7 +173,7 @@ fn the_certificate_from_the_manual_works() {
         .output()
         .unwrap();
     assert!(made.status.success(), "{made:?}");
-    site.edit("key: api.pem", "key: api.key");
+    site.daemon.edit("key: api.pem", "key: api.key");
     site.daemon.start();
     let output = site.remote(&site.api, "alice", &["api", "whoami"]);
     assert!(output.succeeded(), "{output}");

@@ -250,8 +250,8 @@ fn limits_apply_to_everything_that_an_order_reaches() {
         ("both", "{allow: [read]}"),
     ];
     let site = Site::start("api-limited", &roles, "");
-    site.edit("roles: [both]", "roles: [west, east, mover]");
-    site.reload();
+    site.daemon.edit("roles: [both]", "roles: [west, east, mover]");
+    site.daemon.run(&["reload"]);
     let dial = |service: &str| json!({"dial": {"service": service, "shares": {"eu": 1}}});
     let drain = |region: &str| json!({"override": {"region": region, "kind": "hold", "expires": soon()}});
     let run = |workflow: &str, to: Value| json!({"run": {"workflow": workflow, "deactivate": "eu", "activate": to}});
@@ -331,9 +331,9 @@ fn a_role_for_a_workflow_steers_its_drill() {
         ("namesake", "{allow: [steer], workflows: [other]}"),
     ];
     let mut site = Site::prepare("api-drill", &roles, "");
-    let other = std::fs::read_to_string(site.path("other.yaml")).unwrap();
+    let other = site.daemon.read("other.yaml");
     site.daemon.write("real.yaml", &other.replace("other", "other-drill"));
-    site.edit("{file: other.yaml}", "{file: other.yaml}, {file: real.yaml}");
+    site.daemon.edit("{file: other.yaml}", "{file: other.yaml}, {file: real.yaml}");
     site.daemon.start();
     until("the checks to pass", PATIENCE, || {
         ["eu", "us"].iter().all(|it| site.daemon.health(it) == "healthy")

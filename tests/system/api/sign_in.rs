@@ -39,8 +39,8 @@ fn a_session_is_limited_in_time_and_to_its_own_page() {
     let [other, oldest] = ["bob", "alice"].map(|role| site.session(role));
     (0..16).for_each(|_| drop(site.session("alice")));
     assert_eq!([site.access(&other), site.access(&oldest)], [200, 401]);
-    site.edit("sign_in_for: 1h", "sign_in_for: 1s");
-    site.reload();
+    site.daemon.edit("sign_in_for: 1h", "sign_in_for: 1s");
+    site.daemon.run(&["reload"]);
     until("the session to end", PATIENCE, || site.access(&other) == 401);
 }
 
@@ -71,8 +71,8 @@ async fn only_a_valid_id_token_with_a_known_group_signs_in() {
         );
     }
     let session = provider.sign_in(&site, json!({})).cookie();
-    site.edit("\"groups\":", "\"groups_claim\": \"realm.roles\", \"groups\":");
-    site.reload();
+    site.daemon.edit("\"groups\":", "\"groups_claim\": \"realm.roles\", \"groups\":");
+    site.daemon.run(&["reload"]);
     assert_eq!([site.access(&session), provider.sign_in(&site, json!({})).status], [401, 403]);
     assert_eq!(provider.sign_in(&site, json!({"realm": {"roles": ["sre"]}})).status, 200);
 
@@ -133,8 +133,8 @@ async fn the_subject_identifies_a_person() {
     assert_eq!(sessions.each_ref().map(|it| site.access(it)), [401, 200]);
     site.daemon.order(&["api", "revoke", "--credential", "sso:idp|2"]);
     assert_eq!(site.access(&sessions[1]), 401);
-    site.edit("\"alice\":\"1\"", "");
-    site.reload();
+    site.daemon.edit("\"alice\":\"1\"", "");
+    site.daemon.run(&["reload"]);
     assert_eq!(provider.sign_in(&site, json!({})).status, 401, "removing the link restores no access");
 }
 

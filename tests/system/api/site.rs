@@ -1,8 +1,9 @@
-//! A daemon with an API listener, and a client for it.
+//! A deployment with an API listener, and a client for it.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::common::daemon::{CommandOutput, Daemon, binary, complete};
-use crate::common::{ports, until};
+use crate::common::daemon::{CommandOutput, binary};
+use crate::common::deployment::Deployment;
+pub use crate::common::deployment::SHOP;
 
 pub const PATIENCE: Duration = Duration::from_secs(30);
-pub const SHOP: &str = "shop.gtm.example.com";
 
 const WORKFLOW: &str = "\
 version: 1
@@ -29,13 +30,27 @@ stages:
 
 pub type Ca = CertifiedIssuer<'static, KeyPair>;
 
+/// A [`Deployment`] in `eu`, `us` and `ap` with an API listener, its CA, and a token for each role.
 pub struct Site {
-    pub daemon: Daemon,
+    deployment: Deployment,
     pub api: String,
     pub http: String,
     pub ca: Ca,
     tokens: BTreeMap<String, String>,
-    _regions: TcpListener,
+}
+
+impl Deref for Site {
+    type Target = Deployment;
+
+    fn deref(&self) -> &Deployment {
+        &self.deployment
+    }
+}
+
+impl DerefMut for Site {
+    fn deref_mut(&mut self) -> &mut Deployment {
+        &mut self.deployment
+    }
 }
 
 pub fn new_ca() -> Ca {
@@ -58,18 +73,16 @@ impl Site {
     /// Each of the `roles` gets a person, a credential and a token file of the same name. `more`: further keys of `api`.
     pub fn start(name: &str, roles: &[(&str, &str)], more: &str) -> Self {
         let mut site = Self::prepare(name, roles, more);
-        site.daemon.start();
-        until("the checks to pass", PATIENCE, || {
-            ["eu", "us", "ap"].iter().all(|region| site.daemon.health(region) == "healthy")
-        });
+        site.deployment.start();
         site
     }
 
     pub fn prepare(name: &str, roles: &[(&str, &str)], more: &str) -> Self {
-        let (daemon, ca) = (Daemon::prepare(name), new_ca());
-        let [api, http] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::free()));
-        let regions = TcpListener::bind("127.0.0.1:0").unwrap();
-        let region = format!("{{layers: {{reach: [{{tcp: \"{}\"}}]}}}}", regions.local_addr().unwrap());
+        let deployment = Deployment::new(name, &["eu", "us", "ap"]).with_port("api").with_port("http");
+        let (daemon, ca) = (&deployment.daemon, new_ca());
+        let [api, http] = ["api", "http"].map(|port| deployment.address(port).to_string());
+        let [eu, us, ap] =
+            ["eu", "us", "ap"].map(|it| format!("{{layers: {{reach: [{{tcp: \"<{it}>\"}}]}}}}"));
         daemon.write("ca.pem", &ca.pem());
         daemon.write("clients.pem", &ca.pem());
         daemon.write("api.pem", &issue(&ca, &["127.0.0.1", "api.example.com"], 2090));
@@ -90,10 +103,9 @@ impl Site {
         }
         let config = format!(
             "\
-mode: act
 listen: {{dns: [\"127.0.0.1:0\"], control: control.sock, api: \"{api}\", http: \"{http}\"}}
 defaults: {{check: {{interval: 10s, rise: 1}}}}
-regions: {{eu: {region}, us: {region}, ap: {region}}}
+regions: {{eu: {eu}, us: {us}, ap: {ap}}}
 services:
   shop: {{names: [{SHOP}], policy: {{failover: [eu, us]}}, answers: {{eu: 192.0.2.1, us: 192.0.2.2}}}}
   blog:
@@ -109,8 +121,8 @@ api:
 {entries}  credentials:
 {credentials}"
         );
-        daemon.write("pointsman.yaml", &complete(&config));
-        Self { daemon, api, http, ca, tokens, _regions: regions }
+        deployment.configure(&config);
+        Self { deployment, api, http, ca, tokens }
     }
 
     pub fn path(&self, file: &str) -> String {
@@ -118,13 +130,12 @@ api:
     }
 
     pub fn config(&self) -> String {
-        std::fs::read_to_string(self.daemon.config()).unwrap()
+        self.daemon.read("pointsman.yaml")
     }
 
     #[track_caller]
     pub fn edit(&self, from: &str, to: &str) {
-        assert!(self.config().contains(from), "{}", self.config());
-        self.daemon.write("pointsman.yaml", &self.config().replace(from, to));
+        self.daemon.edit(from, to);
     }
 
     pub fn add_credential(&self, entry: &str) {
@@ -133,8 +144,7 @@ api:
 
     #[track_caller]
     pub fn reload(&self) {
-        let output = self.daemon.cli(&["reload"]);
-        assert!(output.succeeded(), "{output}");
+        self.daemon.run(&["reload"]);
     }
 
     /// The header with the token of a role.

@@ -37,7 +37,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     assert_eq!(kubernetes.pods("deployments/web"), 2, "looking changes nothing");
     let outcome = perform(op(&admin, 100, &[]), Act::Apply, 7);
     let Outcome::NotApplied { reason, retry: Retry::Backoff, .. } = &outcome else { panic!("{outcome:?}") };
-    assert!(reason.contains("deployment/web: 0 of 6 pods are available (6 × pending)"), "{reason}");
+    assert!(reason.contains("deployment/web: 0 of 6") && reason.contains("6 × pending"), "{reason}");
 
     // Pods that run a moment later.
     let (kubernetes, over) = (Arc::new(kubernetes), Arc::new(AtomicBool::new(false)));

@@ -102,7 +102,7 @@ fn the_biggest_set_goes_over_tcp_and_one_more_record_is_refused() {
     assert!((63_900..=65_535).contains(&octets), "{octets}");
     let (cut, octets) = reply(&zone(most), &qname, RecordType::TXT, false);
     assert!(cut.flags.contains("tc") && cut.sections[ANSWER].is_empty() && octets < 512, "{cut:?}");
-    assert!(wrong(&zone(most + 1)).contains("fit in a message"));
+    assert!(wrong(&zone(most + 1)).contains("64000"));
     // Reached through a CNAME the same set still fits; the compression pointers to its owner come from far behind.
     let alias = format!("{}c CNAME {owner}\n", zone(most));
     let (chained, _) = reply(&alias, &name("c.a"), RecordType::TXT, true);

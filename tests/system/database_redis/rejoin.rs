@@ -152,7 +152,7 @@ async fn a_primary_without_masterauth_is_not_ready_and_is_not_said_to_follow() {
     let servers: [Server; 2] = Server::cluster(&program, KEEPS_FILES);
     servers[0].run("CONFIG SET masterauth \"\"");
     let found = Agents::new(Net::new()).ready(&rejoin(reader(&servers, "east"), LostCommits::Ask).op).await;
-    assert!(found[0].stops && found[0].what.contains("set `masterauth` on east"), "{found:?}");
+    assert!(found[0].stops && found[0].what.contains("`masterauth`"), "{found:?}");
     applied(
         apply(PROMOTE, writer(&servers, "west")).await,
         "east is set to follow west, and is not connected",

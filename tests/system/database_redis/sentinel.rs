@@ -296,7 +296,7 @@ async fn a_move_that_fails_leaves_the_writer_monitored() {
     let regions = Regions::start(&program, NEVER);
     let [east, _, west, _] = &regions.servers;
     regions.sentinels[0][1].run("SENTINEL REMOVE carts");
-    assert!(obstacles(regions.writer(1)).await.contains("does not monitor the writer"));
+    assert!(obstacles(regions.writer(1)).await.contains("`role: writer`"));
     applied(apply("start", regions.writer(0)).await, "the Sentinels of east monitor");
     regions.is_master(0);
 

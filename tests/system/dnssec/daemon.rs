@@ -118,12 +118,8 @@ zones: [{{name: gtm.example.com, file: gtm.example.com.zone{dnssec}}}]
     };
     daemon.write("pointsman.yaml", &config(", dnssec: {}"));
     let output = daemon.cli(&["check"]);
-    assert!(
-        !output.succeeded()
-            && output.to_string().contains("a record of type DNSKEY in a zone that is signed here"),
-        "{output}"
-    );
+    assert!(!output.succeeded() && output.err.contains("gtm.example.com.zone:5:1"), "{output}");
     daemon.write("pointsman.yaml", &config(""));
     let output = daemon.cli(&["check"]);
-    assert!(!output.to_string().contains("signed here"), "{output}");
+    assert!(output.succeeded() && !output.err.contains("gtm.example.com.zone:5:1"), "{output}");
 }

@@ -59,8 +59,8 @@ const ASKED: [(&str, u16, usize); 7] = [
     ("x.corp", 48, 0),
 ];
 
-/// The zone, its parent, and the server of both.
-struct World {
+/// A signed zone, its parent, a server of both in this process, and an Unbound that validates them.
+struct ValidatedZone {
     ring: KeyRing,
     policy: KeyPolicy,
     keys: BTreeMap<u16, Arc<SigningKey>>,
@@ -77,7 +77,7 @@ struct World {
     _server: Server,
 }
 
-impl World {
+impl ValidatedZone {
     fn start(layout: Layout, algorithm: Algorithm) -> Self {
         let timing = Timing {
             dnskey_ttl: SECOND,
@@ -96,7 +96,7 @@ impl World {
         let anchors = crate::dnssec::resolvers::anchors(&parent_keys);
         let unbound = Unbound::validating_below(&["corp", "x.corp"], address, &anchors).unwrap();
         let (ring, keys) = (KeyRing::new(), BTreeMap::new());
-        let mut world = Self {
+        let mut zone = Self {
             ring,
             policy,
             keys,
@@ -109,9 +109,9 @@ impl World {
             _server: server,
         };
         for role in layout.roles() {
-            world.generate(*role);
+            zone.generate(*role);
         }
-        world
+        zone
     }
 
     fn time(&self) -> Timestamp {
@@ -206,9 +206,9 @@ impl World {
     }
 }
 
-fn key_of(ds: &[u8], world: &World) -> u16 {
+fn key_of(ds: &[u8], zone: &ValidatedZone) -> u16 {
     let apex: Name = name("x.corp");
-    *world.keys.iter().find(|(_, key)| key.is_named_by(&apex, ds)).expect("it names one").0
+    *zone.keys.iter().find(|(_, key)| key.is_named_by(&apex, ds)).expect("it names one").0
 }
 
 /// Phases: only the old key; both published; the new one signs; the old one removed.
@@ -218,28 +218,28 @@ fn an_unbound_follows_a_combined_key() {
     if !Unbound::is_installed() {
         return;
     }
-    let mut world = World::start(Layout::Csk, Algorithm::default());
-    world.becomes(&[Published]);
-    world.at += 1;
-    world.becomes(&[Ready]);
-    world.parent_follows();
-    world.becomes(&[Active]);
-    world.ages();
-    let old = key_of(&world.ds[0], &world);
-    world.generate(Role::Csk);
-    world.becomes(&[Active, Published]);
-    world.ages();
-    world.becomes(&[Active, Ready]);
-    world.parent_follows();
-    assert_ne!(key_of(&world.ds[0], &world), old);
-    world.becomes(&[Retired, Active]);
-    world.ages();
-    world.becomes(&[Removed, Active]);
+    let mut zone = ValidatedZone::start(Layout::Csk, Algorithm::default());
+    zone.becomes(&[Published]);
+    zone.at += 1;
+    zone.becomes(&[Ready]);
+    zone.parent_follows();
+    zone.becomes(&[Active]);
+    zone.ages();
+    let old = key_of(&zone.ds[0], &zone);
+    zone.generate(Role::Csk);
+    zone.becomes(&[Active, Published]);
+    zone.ages();
+    zone.becomes(&[Active, Ready]);
+    zone.parent_follows();
+    assert_ne!(key_of(&zone.ds[0], &zone), old);
+    zone.becomes(&[Retired, Active]);
+    zone.ages();
+    zone.becomes(&[Removed, Active]);
     // With the old DS nothing would validate by now, which shows that the checks above can fail.
-    world.ds = vec![world.keys[&old].ds_rdata(&name("x.corp"))];
-    world.serve();
+    zone.ds = vec![zone.keys[&old].ds_rdata(&name("x.corp"))];
+    zone.serve();
     std::thread::sleep(EXPIRED);
-    assert_eq!(resolve(world.unbound.address, "host.x.corp", RecordType::A).rcode(), Rcode::SERVFAIL);
+    assert_eq!(resolve(zone.unbound.address, "host.x.corp", RecordType::A).rcode(), Rcode::SERVFAIL);
 }
 
 #[test]
@@ -248,26 +248,26 @@ fn an_unbound_follows_a_pair_of_keys() {
     if !Unbound::is_installed() {
         return;
     }
-    let mut world = World::start(Layout::KskZsk, Algorithm::Ed25519);
-    world.becomes(&[Published, Active]);
-    world.at += 1;
-    world.becomes(&[Ready, Active]);
-    world.parent_follows();
-    world.becomes(&[Active, Active]);
-    world.ages();
+    let mut zone = ValidatedZone::start(Layout::KskZsk, Algorithm::Ed25519);
+    zone.becomes(&[Published, Active]);
+    zone.at += 1;
+    zone.becomes(&[Ready, Active]);
+    zone.parent_follows();
+    zone.becomes(&[Active, Active]);
+    zone.ages();
     // The zone-signing key is published before it signs, and removed after its signatures have expired.
-    world.generate(Role::Zsk);
-    world.becomes(&[Active, Active, Published]);
-    world.ages();
-    world.becomes(&[Active, Retired, Active]);
-    world.ages();
+    zone.generate(Role::Zsk);
+    zone.becomes(&[Active, Active, Published]);
+    zone.ages();
+    zone.becomes(&[Active, Retired, Active]);
+    zone.ages();
     // The key-signing key signs the DNSKEY set together with its predecessor.
-    world.generate(Role::Ksk);
-    world.becomes(&[Active, Removed, Active, Published]);
-    world.ages();
-    world.becomes(&[Active, Removed, Active, Ready]);
-    world.parent_follows();
-    world.becomes(&[Retired, Removed, Active, Active]);
-    world.ages();
-    world.becomes(&[Removed, Removed, Active, Active]);
+    zone.generate(Role::Ksk);
+    zone.becomes(&[Active, Removed, Active, Published]);
+    zone.ages();
+    zone.becomes(&[Active, Removed, Active, Ready]);
+    zone.parent_follows();
+    zone.becomes(&[Retired, Removed, Active, Active]);
+    zone.ages();
+    zone.becomes(&[Removed, Removed, Active, Active]);
 }

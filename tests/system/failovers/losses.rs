@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use pointsman_workflow::Hazard;
+
 use crate::common::daemon::tested;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
@@ -58,7 +60,8 @@ fn a_standby_that_never_followed_the_last_writer_needs_approval() {
 
     world.settled_after(&planned);
     let question = world.asks();
-    assert!(!question.contains("nothing is lost"), "{question}");
+    let mut decisions = world.daemon.executions().into_iter().flat_map(|view| view.decisions);
+    assert!(decisions.any(|decision| decision.hazards.contains(&Hazard::UnknownLoss)), "{question}");
     assert!(is_standby(&lon) && is_fenced(&fra));
     assert_eq!(orders(&lon), 0);
 }
@@ -166,7 +169,10 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     fra.start();
     until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
     let report = world.describe("report");
-    assert!(report.contains(" 25 transactions") && !report.contains("at least 25 transactions"), "{report}");
+    assert!(report.contains(" 25 transactions"), "{report}");
+    let counts = || world.daemon.executions().into_iter().flat_map(|view| view.losses);
+    until("the count to be stored", PATIENCE, || counts().next().is_some());
+    assert!(counts().all(|loss| loss.transactions == 25 && !loss.at_least), "{report}");
 }
 
 #[test]

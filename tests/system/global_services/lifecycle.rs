@@ -52,7 +52,7 @@ fn a_server_that_refuses_or_has_lost_its_objects_changes_no_answer() {
     assert_eq!(answer(&daemon, "n0"), US);
     let status = daemon.cli(&["status"]).out;
     let hash = status.split_once("--accept ").unwrap().1.split_whitespace().next().unwrap();
-    assert!(daemon.cli(&["reload", "--accept", "000000000000"]).out.contains(&format!("its hash is {hash}")));
+    assert!(daemon.cli(&["reload", "--accept", "000000000000"]).out.contains(hash));
     let removal = "removes GlobalService objects in us";
     assert!(daemon.cli(&["reload", "--dry-run", "--accept", hash]).out.contains(removal));
     assert!(daemon.cli(&["reload", "--accept", hash]).out.contains(removal));
@@ -111,7 +111,9 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
     let _successor =
         Successor(Pid::from_raw(output.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
     eu.put("globalservices", object("a"));
-    until("the successor's watch", PATIENCE, || daemon.log().contains("a.shop answers eu"));
+    until("the successor's watch", PATIENCE, || {
+        daemon.events("service.answers").iter().any(|it| it["service"] == "a.shop" && it["regions"] == "eu")
+    });
 }
 
 #[test]

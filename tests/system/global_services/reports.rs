@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use pointsman_decide::view::ServiceView;
 use serde_json::{Value, json};
 
 use super::mock::{Mock, slice};
@@ -36,9 +37,11 @@ fn a_region_without_an_address_is_not_reported_as_answered() {
     output(&daemon, &["region", "drain", "eu", "--expires", "1h", "--reason", "test", "--even-if-empty"]);
     until_answer(&daemon, "n0", US);
     assert_eq!(answer(&daemon, "a"), EU);
-    assert!(explained(&daemon).contains("a.shop answers eu with"), "{}", explained(&daemon));
-    let service = daemon.status().services.into_iter().find(|it| it.name == "a.shop").unwrap();
-    assert_eq!(service.answers.iter().map(|it| &*it.0).collect::<Vec<_>>(), ["eu"]);
+    let in_status = daemon.status().services.into_iter().find(|it| it.name == "a.shop").unwrap();
+    let in_explain: ServiceView = daemon.cli_json(&["explain", "a.apps.gtm.example.com"]);
+    for service in [in_status, in_explain] {
+        assert_eq!(service.answers.iter().map(|it| &*it.0).collect::<Vec<_>>(), ["eu"]);
+    }
 }
 
 #[test]
@@ -59,8 +62,11 @@ fn a_diff_moves_no_client_to_a_region_without_an_address() {
     let service = "services: {own: {names: [a.apps.gtm.example.com], policy: {failover: [eu, us]}, \
                    answers: {eu: 192.0.2.9, us: 198.51.100.9}}}\n";
     daemon.write("pointsman.yaml", &format!("{config}{service}"));
+    let reload: Value = daemon.cli_json(&["reload", "--dry-run"]);
+    let changes = reload["changes"]["answers"].as_array().unwrap();
+    assert!(changes.iter().any(|change| change["if_lost"] == "eu"), "{reload:#}");
     let text = output(&daemon, &["reload", "--dry-run"]);
-    assert!(text.contains("if eu is lost") && !text.contains("us ()"), "{text}");
+    assert!(!text.contains("us ()"), "{text}");
 }
 
 #[test]

@@ -42,7 +42,8 @@ fn files_dials_and_signatures_work_with_objects() {
     assert!(predicted.contains("a.shop"), "{predicted}");
 
     write(config.split_once("global_services").unwrap().0);
-    assert!(daemon.cli(&["reload"]).err.contains("removes 13 of"));
+    let refused = daemon.cli(&["reload"]);
+    assert!(!refused.succeeded() && refused.err.contains(" 13 "), "the number of removed names: {refused}");
 
     let service =
         "services: {own: {names: [n0.apps.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.9]}}}}\n";

@@ -50,7 +50,7 @@ fn lists_what_happened_and_filters_by_facts() {
 
     let text = daemon.cli(&["history"]).out;
     assert!(!text.contains('\x1b') && text.lines().count() == all.entries.len() + 3, "{text}");
-    assert!(daemon.cli(&["history", "--limit", "2"]).out.contains("the newest 2 of"));
+    assert!(!text.contains("--limit") && daemon.cli(&["history", "--limit", "2"]).out.contains("--limit"));
     for (options, code) in
         [("--since 14:05", 2), ("--kind flop", 2), ("--limit 0", 1), ("--since 1h --until 2h", 1)]
     {

@@ -54,8 +54,8 @@ fn a_link_survives_the_sign_in_and_never_acts() {
     browser.open_api(&site, "#/regions/eu");
     browser.sign_in(&site, "alice");
     browser.tap(".offers button", "Drain eu");
-    site.edit("2090-01-01, roles: [alice]", "2020-01-01, roles: [alice]");
-    site.reload();
+    site.daemon.edit("2090-01-01, roles: [alice]", "2020-01-01, roles: [alice]");
+    site.daemon.run(&["reload"]);
     browser.wait_for("#signin .callout", "expired at 2020");
     assert!(browser.texts("dialog").is_empty());
     assert_eq!(browser.evaluate("[sessionStorage.length, location.hash]"), json!([0, "#/regions/eu"]));
@@ -120,7 +120,7 @@ fn a_client_certificate_signs_in_without_a_form() {
     let Some(mut browser) = Browser::start("page-certificate") else { return };
     let site = Site::start("page-certificate", &[("alice", OPERATOR)], "");
     site.add_credential("card: {person: carol, certificate_name: carol.test, roles: [alice]}");
-    site.reload();
+    site.daemon.run(&["reload"]);
     let (pem, relay) = (issue(&site.ca, &["carol.test"], 2090), TcpListener::bind("127.0.0.1:0").unwrap());
     relay.set_nonblocking(true).unwrap();
     let url = format!("http://{}/#/regions/eu", relay.local_addr().unwrap());

@@ -28,7 +28,7 @@ pub fn orders(site: &Site) -> Vec<String> {
 }
 
 pub fn token(site: &Site, credential: &str) -> String {
-    std::fs::read_to_string(site.path(&format!("{credential}.token"))).unwrap()
+    site.daemon.read(&format!("{credential}.token"))
 }
 
 impl Browser {

@@ -36,8 +36,8 @@ fn wait_for_shop(site: &Site, address: &str) {
 fn two_persons_approve_and_two_credentials_of_one_count_once() {
     let Some(mut browser) = Browser::start("page-two") else { return };
     let site = Site::start("page-two", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
-    site.edit("person: phone", "person: alice");
-    site.reload();
+    site.daemon.edit("person: phone", "person: alice");
+    site.daemon.run(&["reload"]);
     ask(&site);
     browser.open_api(&site, "");
     browser.sign_in(&site, "alice");

@@ -99,7 +99,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     alice.wait_for(".problems > li:first-child:has(.critical)", "Approved by alice");
     assert_eq!(alice.texts(".waits button"), ["Decline…", "Cancel execution…"]);
     alice.shoot_all("incident-overview");
-    assert!(site.daemon.cli(&["status"]).out.lines().nth(1).unwrap().contains("waits for an operator"));
+    assert!(site.daemon.cli(&["status"]).out.lines().nth(1).unwrap().contains("workflow show"));
 
     let Some(mut bob) = phone(&site, "bob", &link) else { return };
     give(&mut bob, "Approve", "these stages run");
@@ -176,8 +176,8 @@ fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
     browser.open_api(&site, "");
     give(&mut browser, "Switch automation on", "executions continue");
 
-    site.edit("\"region\":\"eu\"", "\"region\":\"us\"");
-    site.reload();
+    site.daemon.edit("\"region\":\"eu\"", "\"region\":\"us\"");
+    site.daemon.run(&["reload"]);
     browser.wait_for(".waits", "No failover will start without an operator");
     browser.tap(".waits button", "Run failover");
     browser.tap("dialog summary", "Parameters");

@@ -258,5 +258,5 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
     // The readiness test reports weights that would send traffic to no region, or to all regions.
     zone.lock().unwrap().sets.retain(|set| part(set, "SetIdentifier") != "us");
     let found = ready(&to("us")).await;
-    assert!(found.contains("shop.example.org. has no weighted record set `us`; it has eu"), "{found}");
+    assert!(found.contains("shop.example.org.") && found.contains("`us`"), "{found}");
 }

@@ -39,7 +39,8 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     let follower = (leader + 1) % 3;
     let output =
         world.sites[follower].cli(&["region", "drain", "eu", "--expires", "1h", "--reason", "works"]);
-    assert!(output.out.contains("in force at ams1, fra1, nyc1"), "{output}");
+    let all_sites = SITES[..3].join(", ");
+    assert!(output.out.contains(&all_sites), "{output}");
     assert_eq!(world.answers("shop"), ["us"; 3], "in force when it is answered");
     let explain = |name: &str| world.sites[follower].cli(&["explain", name]).out;
     assert!(explain("shop").contains("by its own checks"), "{}", explain("shop"));
@@ -49,7 +50,7 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
     world.sites[away].kill();
     until("the site to be missed", PATIENCE, || !world.sites[leader].status().sites[away].connected);
     let output = world.sites[leader].cli(&["region", "release", "eu", "--reason", "done"]);
-    assert!(output.out.contains(&format!("{} is disconnected", SITES[away])), "{output}");
+    assert!(output.out.contains(SITES[away]) && !output.out.contains(&all_sites), "{output}");
     world.start(away);
     assert_ne!(world.sites[away].region("eu")["duty"], "drained");
     until("all sites to answer eu", PATIENCE, || world.answers("shop") == ["eu"; 3]);

@@ -37,7 +37,7 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
         let each = trio.sites.iter().cycle().take(6).map(|site| scope.spawn(move || try_order(site, run)));
         each.collect::<Vec<_>>().into_iter().map(|it| it.join().unwrap()).collect()
     });
-    assert_eq!(output.iter().filter(|it| it.err.contains("was given before")).count(), 5);
+    assert_eq!(output.iter().filter(|it| it.err.contains("idempotency key")).count(), 5);
     let output: Vec<String> = output.into_iter().map(|it| it.out).collect();
     assert!(output[0].starts_with("move-") && output.iter().all(|it| *it == output[0]), "{output:?}");
     trio.until_succeeded(1);
@@ -53,7 +53,8 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     assert!(trio.order(0, &format!("{drain} -o json")).out.contains("\"repeated\": true"));
     trio.until_answer("www", EU);
     assert_eq!(trio.program_runs(), 1);
-    assert_fails(&try_order(&trio.sites[1], &drain.replace("eu", "us")), 1, "used for a different order");
+    let other = format!("{} --reason test", drain.replace("eu", "us"));
+    trio.sites[1].expect_kind(&other.split(' ').collect::<Vec<_>>(), "key_reused");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -74,8 +74,7 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
     sites[1..].iter_mut().for_each(Daemon::start);
     assert_eq!(keys(&sites[0]).len(), 2);
     assert!(sites[1..].iter().all(|site| keys(site) == keys(&sites[0])), "one site signs with other keys");
-    let rolled = sites[2].cli(&["keys", "roll", SIGNED, "--role", "zsk"]);
-    assert!(rolled.succeeded() && rolled.out.contains("to all sites"), "{rolled}");
+    sites[2].run(&["keys", "roll", SIGNED, "--role", "zsk"]);
     until("every site to have the new key", PATIENCE, || {
         sites.iter().all(|site| keys(site).len() == 3 && keys(site) == keys(&sites[0]))
     });

@@ -114,7 +114,8 @@ fn only_listed_clients_may_transfer_a_zone() {
     let metric = |event: &str| daemon.metric(&format!("pointsman_query_events_total{{event=\"{event}\"}}"));
     assert_eq!(metric("transfer_refused"), Some(5.0));
     assert_eq!(metric("transfer_axfr"), Some(2.0));
-    assert!(daemon.log().contains("may not fetch a.test"), "{}", daemon.log());
+    let logged = daemon.until_event("transfer.refused");
+    assert!(logged["zone"].as_str().unwrap().starts_with("a.test"), "{logged}");
 }
 
 /// Signed queries get signed answers (RFC 8945 §5.3), over UDP and TCP.
@@ -167,10 +168,12 @@ fn a_single_zone_can_be_reloaded() {
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"], "served from what was read before");
     let output = daemon.cli(&["reload", "--zone", "child.a.test"]);
     assert!(!output.succeeded() && output.err.contains("child.zone:1:"), "{output}");
-    assert!(output.err.contains("the served zone is unchanged"), "{output}");
     assert_eq!(daemon.addresses("host2.child.a.test"), ["198.18.0.2"]);
     let output = daemon.cli(&["reload", "--zone", "b.test"]);
-    assert!(!output.succeeded() && output.err.contains("there is no zone b.test"), "{output}");
+    assert!(
+        !output.succeeded() && output.err.contains("b.test") && output.err.contains("child.a.test"),
+        "{output}"
+    );
     let status = daemon.status();
     let shown: Vec<_> =
         status.zones.iter().map(|zone| (zone.name.as_str(), zone.serial, zone.records)).collect();

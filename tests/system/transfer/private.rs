@@ -104,7 +104,7 @@ fn zones_go_out_over_tls() {
         let first = hear(&mut stream);
         assert_eq!((first.rcode(), first.sections[0].is_empty()), (rcode, rcode == Rcode::REFUSED));
     }
-    assert!(daemon.log().contains("zone transfers over TLS require TLS 1.3"), "{}", daemon.log());
+    assert!(daemon.log().contains("TLS 1.3"), "{}", daemon.log());
 }
 
 #[test]
