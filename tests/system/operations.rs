@@ -385,6 +385,14 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(1.0), "the first has noticed nothing");
 }
 
+#[test]
+fn does_without_huge_pages() {
+    let mut site = prepare("huge-pages");
+    site.daemon.start();
+    let status = std::fs::read_to_string(format!("/proc/{}/status", site.daemon.pid())).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}
+
 /// A shell's default limit is 1024 open files, and clients alone may need more.
 #[test]
 fn raises_the_open_file_limit_and_warns_if_it_is_low() {
