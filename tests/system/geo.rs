@@ -95,6 +95,17 @@ impl Querier {
 }
 
 #[test]
+fn a_shorter_interval_takes_effect_with_the_reload() {
+    let mut daemon = prepare("geo-interval", "GeoLite2-Country-Test");
+    daemon.edit("100ms", "1h");
+    daemon.start();
+    daemon.edit("1h", "100ms");
+    daemon.run(&["reload"]);
+    replace(&daemon, &std::fs::read(database("GeoLite2-City-Test")).unwrap());
+    until("the City database to be taken over", PATIENCE, || kinds(&daemon)[0] == "GeoLite2-City");
+}
+
+#[test]
 fn databases_are_replaced_while_the_daemon_serves() {
     let mut daemon = prepare("geo-live", "GeoLite2-Country-Test");
     daemon.start();

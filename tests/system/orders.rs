@@ -210,3 +210,18 @@ fn maintenance_is_one_command() {
     assert_eq!(site.daemon.executions().len(), 1);
     assert!(site.target("fra").told().is_empty(), "{:?}", site.target("fra").told());
 }
+
+#[test]
+fn the_preview_of_a_service_that_returns_shows_its_earlier_dial() {
+    let mut site = Deployment::new("returning-dial", &["fra", "ams"]);
+    site.configure("");
+    site.start();
+    site.daemon.order(&["dial", "shop", "ams=100"]);
+    site.configure("services: {}\n");
+    site.daemon.run(&["reload"]);
+    site.configure("");
+    let preview: serde_json::Value = site.daemon.cli_json(&["reload", "--dry-run"]);
+    assert_eq!(preview["changes"]["answers"][0]["after"]["variants"][0]["regions"][0], "ams", "{preview:#}");
+    site.daemon.run(&["reload"]);
+    assert_eq!(site.answer(), "ams");
+}

@@ -1,8 +1,10 @@
 //! Reloads the geo databases, which locate clients, when their files change.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_decide::Setup;
+use pointsman_io::Clock;
 use pointsman_log::warn;
 use pointsman_sys as sys;
 use tokio::time::sleep;
@@ -10,6 +12,9 @@ use tokio::time::sleep;
 use super::file_change::{FileAction, FileChange};
 use super::handle::DaemonStopped;
 use super::reload::{Reloader, keep_config};
+
+/// How soon a shorter `check_every` takes effect after a reload.
+const INTERVAL_READ_EVERY: Duration = Duration::from_secs(1);
 
 impl Reloader {
     /// Watches the files until the daemon ends.
@@ -19,8 +24,11 @@ impl Reloader {
     }
 
     async fn poll_geo(&self, state: &mut FileChange) -> Result<(), DaemonStopped> {
-        let base = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
-        sleep(base.config.geo.check_every).await;
+        let began = Clock.mono();
+        let left = || self.handle.config().geo.check_every.checked_sub(Clock.mono().since(began));
+        while let Some(left) = left() {
+            sleep(left.min(INTERVAL_READ_EVERY)).await;
+        }
         // A reload reads the same files: wait until it is done.
         let _turn = self.turn.lock().await;
         let base = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;

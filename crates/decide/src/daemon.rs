@@ -83,7 +83,7 @@ use super::watch::Triggers;
 use super::writer::Writers;
 use crate::declared::{apply_readiness, setup_to_resume};
 use crate::forecast::Forecast;
-use crate::parked::{dials_in_force, forget_deleted, park};
+use crate::parked::{add_parked_dials, dials_in_force, forget_deleted, park};
 use crate::parked::{is_unknown_to, local_dials};
 use crate::planner::Planner;
 use crate::retention::Retention;
@@ -473,7 +473,9 @@ impl Daemon {
 
     /// The present conditions, for `pointsman diff` and the reload guard.
     pub fn conditions(&self) -> TrafficConditions {
-        self.situation().conditions(&self.homes)
+        let mut conditions = self.situation().conditions(&self.homes);
+        add_parked_dials(&mut conditions, &self.traffic, &self.parked);
+        conditions
     }
 
     /// The configuration with everything that it names.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use pointsman_config::Config;
-use pointsman_routing::{DialBook, HealthTracker, ServiceMemory, Setup, StoredDial, Traffic, place_name};
+use pointsman_routing::{
+    DialBook, HealthTracker, ServiceMemory, Setup, StoredDial, Traffic, TrafficConditions, place_name,
+};
 use pointsman_stored::StateKey;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -22,6 +24,24 @@ pub(crate) fn forget_deleted(
         let name = old.services.name(id);
         if new.services.id(name).is_none() && parked.remove(&StateKey::Service(name).to_string()).is_some() {
             storage.outbox.remove(StateKey::Service(name));
+        }
+    }
+}
+
+/// Adds the dials of parked services, so that the preview of a reload that brings one back shows where it will point.
+pub(crate) fn add_parked_dials(
+    conditions: &mut TrafficConditions,
+    traffic: &Traffic,
+    parked: &BTreeMap<String, Value>,
+) {
+    let Some(now) = traffic.stepped() else { return };
+    for (key, value) in parked {
+        if let StateKey::Service(service) = StateKey::parse(key)
+            && let Ok(StoredDial { dial: Some(mut dial), .. }) = StoredDial::deserialize(value)
+            && !dial.shares.is_empty()
+            && !dial.expires.as_mut().is_some_and(|expires| expires.is_over(now))
+        {
+            conditions.services.entry(service.to_owned()).or_default().dial = dial.shares;
         }
     }
 }
