@@ -326,7 +326,7 @@ fn reported_changes_are_those_that_queries_show() {
 }
 
 #[test]
-fn a_reload_decides_anew_only_what_it_may_have_changed() {
+fn a_reload_reports_only_the_services_that_it_may_have_changed() {
     let home = Home::new("unchanged");
     let load = |rest: &str| valid(sys::load_for_analysis(&home.write(rest, ""))).0;
     let service = |name: &str, host: u8| {

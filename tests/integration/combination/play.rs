@@ -121,8 +121,11 @@ impl<'a> Run<'a> {
             Some(kind) => *kind == OverrideKind::Force,
             None => matches!(state, State::Healthy | State::Degraded | State::WebDead),
         };
+        let is_drained = |nth: u8| nth == DRAINED && self.drained_addresses.contains(&first);
+        let usable = MEMBERS.into_iter().filter(|nth| !is_drained(*nth) && !state.fails(*nth));
+        let has_addresses = !self.layout.has_pools() || usable.count() >= 2;
         let home = self.db_home.filter(|_| agree && state != State::Unknown);
-        self.db_home = home.map(|home| if is_fit { first } else { home });
+        self.db_home = home.map(|home| if is_fit && has_addresses { first } else { home });
     }
 
     fn spills(&self) -> bool {
