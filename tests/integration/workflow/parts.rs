@@ -265,7 +265,7 @@ fn killed_at_every_point_everything_is_undone() {
         assert!(!run.world.has(&id, "announce"), "killed after {after}");
         let (state, why) = over(&run);
         assert_eq!(state, State::Failed, "{why}");
-        assert_names(&why, &["`freeze`", "`queue`", "`dial`"]);
+        assert!(why.contains("undone: `freeze`, `queue`, `dial`") && !why.contains("not undone"), "{why}");
         run.sleep(Duration::from_secs(1));
         if !killed {
             assert!(after > 30, "{after} points are too few");

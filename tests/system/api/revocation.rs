@@ -125,7 +125,10 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     sites[0].daemon.order(&["api", "revoke", "--person", "bob"]);
     assert_eq!(sites[1].order("bob", &dial).json()["kind"], "local");
     let reply = order(&sites[1], "revoke");
-    assert!(reply["kind"] == "local" && reply["said"].as_str().unwrap().contains("s0"), "{reply}");
+    assert!(
+        reply["kind"] == "local" && reply["said"].as_str().unwrap().contains("not applied at s0"),
+        "{reply}"
+    );
     order(&sites[0], "revoke");
     order(&sites[0], "reinstate");
     assert_eq!(sites.each_ref().map(is_admitted), [true, false]);
