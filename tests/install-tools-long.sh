@@ -104,20 +104,22 @@ if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
         rm -rf "$cache/octodns"
     }
 fi
-# The released versions, from this repository's history: later versions must be compatible with them.
+# The released versions, from this repository's history: later versions must be compatible with them. They share a target
+# directory, so that common dependencies are built once.
+build=$(mktemp -d)
 for released in 90f9a3a fe94a44 c53c162f; do
     if [ -x "$cache/bin/pointsman-$released" ]; then
         continue
     fi
     echo "tests: building pointsman $released; this takes some minutes"
-    build=$(mktemp -d)
     (
-        cd "$(dirname "$0")/.." && git archive "$released" | tar x -C "$build" && cd "$build" &&
-            CARGO_TARGET_DIR=$build/target cargo build --locked --bin pointsman &&
-            mv target/debug/pointsman "$cache/bin/pointsman-$released"
+        git -C "$here/.." archive --prefix="$released/" "$released" | tar x -C "$build" && cd "$build/$released" &&
+            CARGO_TARGET_DIR=$build/target CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+                cargo build --locked --bin pointsman &&
+            cp "$build/target/debug/pointsman" "$cache/bin/pointsman-$released"
     ) || echo "tests: pointsman $released could not be built (a shallow clone lacks it); its tests will fail"
-    rm -rf "$build"
 done
+rm -rf "$build"
 if ! command -v apt-get >/dev/null 2>&1 || ! command -v dpkg >/dev/null 2>&1; then
     echo "tests: this is no Debian; put the programs into $cache/bin yourself, or the tests that need them will fail"
     exit 0
