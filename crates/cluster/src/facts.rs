@@ -169,6 +169,8 @@ pub struct RaftFacts {
     pub applied: u64,
     /// It has no vote.
     pub learner: bool,
+    /// In its present state it does not report whether it has a vote, so its earlier report holds.
+    pub vote_unknown: bool,
     /// Names of the voters, as the system last decided. The list counts only once a majority of it confirms
     /// it. Empty where the system does not report it.
     pub electorate: BTreeSet<String>,

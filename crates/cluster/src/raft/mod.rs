@@ -197,16 +197,14 @@ fn answered<'a>(case: &Case<'a>, notes: &mut RaftHistory) -> Vec<Voter<'a>> {
         Facts::Raft(facts) => Some(facts),
         _ => None,
     });
-    answers.retain(|(position, facts)| match facts.learner {
-        true => {
+    for (position, facts) in &answers {
+        if facts.learner {
             notes.learners.insert(*position);
-            false
-        }
-        false => {
+        } else if !facts.vote_unknown {
             notes.learners.remove(position);
-            true
         }
-    });
+    }
+    answers.retain(|(position, _)| !notes.learners.contains(position));
     of_one_cluster(&mut answers, |(_, facts)| &facts.cluster);
     answers
 }

@@ -36,7 +36,7 @@ impl Bench {
     /// One round; each letter is a voter: `L`eads, `f`ollows, knows of `n`o leader, follows an `o`ld leader
     /// of a lower term, is such an `O`ld leader, `x` refused, `-` silent, `?` denied, `!` rubbish, `l`earner,
     /// learner that is `c`ut off, `r`efuses writes and follows, follows without reporting a `t`erm, follows a
-    /// `T`hird leader without reporting a term.
+    /// `T`hird leader without reporting a term, knows of no leader and leaves its vote `u`nknown.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let leads = (states.find('L').unwrap_or(9) + 1).to_string();
@@ -51,6 +51,7 @@ impl Bench {
                     index: if term > 0 { 50 } else { 0 },
                     applied: if term > 0 { 50 } else { 0 },
                     learner: "lc".contains(state),
+                    vote_unknown: state == 'u',
                     refuses_writes: state == 'r',
                     errors: if state == 'r' { vec!["alarm:NOSPACE".to_owned()] } else { Vec::new() },
                     electorate: self.electorate.clone(),
@@ -61,7 +62,7 @@ impl Bench {
                 'L' | 'f' | 'l' | 'r' => facts(Some(&leads), 5),
                 't' => facts(Some(&leads), 0),
                 'T' => facts(Some("77"), 0),
-                'n' | 'c' => facts(None, 5),
+                'n' | 'c' | 'u' => facts(None, 5),
                 'o' => facts(Some("88"), 4),
                 'O' => facts(Some(&member), 4),
                 'x' => NodeView::Refused("refused".into()),
@@ -412,6 +413,18 @@ fn learners_have_no_vote() {
     assert_eq!(bench.settled("nxxl"), Standing::NoQuorum);
     // It stays known as a learner while it is silent.
     assert_eq!(bench.settled("Lfx-"), Standing::Degraded);
+}
+
+#[test]
+fn a_learner_that_stops_reporting_its_role_gains_no_vote() {
+    let mut bench = Bench::new(&[0, 0, 0, 0, 0], true);
+    assert_eq!(bench.settled("Lffll"), Standing::Quorum);
+    // Two of three voters are a majority; two of five would not be.
+    assert_eq!(bench.settled("Lfxuu"), Standing::Degraded);
+    assert_eq!(bench.round("Lxxll").verdict, Standing::NoQuorum);
+    assert_eq!(bench.round("uxxuu").verdict, Standing::NoQuorum);
+    // A learner that is promoted reports so.
+    assert_eq!(bench.round("Lfffl").evidence.voters, 4);
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
     let member = place.to_owned();
     if answer.starts_with("This ZooKeeper instance is not currently serving requests") {
         let errors = vec!["not currently serving requests".to_owned()];
-        return Ok(RaftFacts { member, errors, ..RaftFacts::default() });
+        return Ok(RaftFacts { member, errors, vote_unknown: true, ..RaftFacts::default() });
     }
     if answer.starts_with("srvr is not executed") {
         return Err(Failure::denied(format!(
@@ -76,8 +76,9 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
     let value = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
     let zxid =
         value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok()).ok_or_else(invalid_response)?;
+    let mode = value("Mode:").ok_or_else(invalid_response)?;
     // Followers and observers do not report which server they follow.
-    let leader = match value("Mode:").ok_or_else(invalid_response)? {
+    let leader = match mode {
         "leader" | "standalone" => Some(member.clone()),
         "follower" | "observer" => Some(String::new()),
         "read-only" => None,
@@ -89,7 +90,8 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
         term: zxid >> 32,
         index: zxid & 0xffff_ffff,
         applied: zxid & 0xffff_ffff,
-        learner: value("Mode:") == Some("observer"),
+        learner: mode == "observer",
+        vote_unknown: mode == "read-only",
         ..RaftFacts::default()
     })
 }
@@ -179,13 +181,14 @@ mod tests {
     #[test]
     fn only_srvr_reveals_a_server_without_a_quorum() {
         let lost = read("This ZooKeeper instance is not currently serving requests\n").unwrap();
-        assert_eq!((lost.leader, lost.errors.len()), (None, 1));
+        assert_eq!((lost.leader, lost.errors.len(), lost.vote_unknown), (None, 1, true));
         // With read-only mode enabled an isolated server keeps serving, and its `ruok` reports no error.
         let read_only = "Zookeeper version: 3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC\n\
              READ-ONLY mode; serving only read-only clients\nLatency min/avg/max: 0/0.0/0\n\
              Received: 276\nSent: 206\nConnections: 1\nOutstanding: 0\nZxid: 0x100000028\n\
              Mode: read-only\nNode count: 5\n";
-        assert_eq!(read(read_only).unwrap().leader, None);
+        let isolated = read(read_only).unwrap();
+        assert_eq!((isolated.leader, isolated.vote_unknown), (None, true));
         // These answers show that a process is there, and nothing more.
         for no_answer in ["imok", "rw", "null", "", "HTTP/1.1 200 OK", "Zookeeper version: 3\nMode: leader\n"]
         {
