@@ -133,8 +133,7 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
 /// the side of the majority, on that of the minority, and reaching both.
 fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     let mut watch = Watch::start(&fleet.net, fleet.checker(), config);
-    let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
-    assert_eq!((judgement.evidence.voters, judgement.evidence.margin), (5, 2), "{judgement:?}");
+    let (round, _) = until_all_vote(&mut watch, 5);
     let leader = leader_of(&round);
     let rest = others(fleet, leader);
 
@@ -306,6 +305,8 @@ pub mod nats {
     const PORT: &str = "http://HOST:8222";
     /// A meta leader that is cut off notices this after 10 s.
     const KEYS: &str = "      time_to_truth: 15s\n";
+    /// In later versions a round of an election takes up to 9 s, and a split vote needs further rounds.
+    const SLOW_ELECTIONS: &str = "      time_to_truth: 45s\n";
 
     pub fn start(size: usize, program: Option<PathBuf>) -> Option<Fleet> {
         let program = program?;
@@ -383,7 +384,7 @@ pub mod nats {
     fn nats_of_debian_13_three_servers_in_every_state() {
         let program = find_foreign("nats-server-2.10", "nats-server 2.10 of Debian 13");
         let Some(mut fleet) = start(3, program) else { return };
-        let config = inside(&fleet, "nats", PORT, KEYS);
+        let config = inside(&fleet, "nats", PORT, SLOW_ELECTIONS);
         three_voters_in_every_state(&mut fleet, &config);
     }
 
@@ -393,7 +394,7 @@ pub mod nats {
     fn nats_with_terms_three_servers_in_every_state() {
         let program = find_foreign("nats-server-new", "a nats-server of 2.11 or later");
         let Some(mut fleet) = start(3, program) else { return };
-        let config = inside(&fleet, "nats", PORT, KEYS);
+        let config = inside(&fleet, "nats", PORT, SLOW_ELECTIONS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let (round, _) = watch.until(Standing::Quorum, LOST, PATIENCE);
         assert!(facts(&round.views[0]).term > 0 && facts(&round.views[0]).index > 0, "{round:?}");

@@ -68,9 +68,12 @@ impl Rabbitmq {
         for n in 0..size {
             rabbitmq.start_node(net, n);
         }
-        until("RabbitMQ to be one cluster", START, || {
-            rabbitmq.api(net, 0, "GET", "nodes?columns=running", "").matches("true").count() == size
-        });
+        // The others report a node as running before it has started its own listeners.
+        for n in 0..size {
+            until("RabbitMQ to be one cluster", START, || {
+                rabbitmq.api(net, n, "GET", "nodes?columns=running", "").matches("true").count() == size
+            });
+        }
         // Without this the queue would have three members, however many nodes there are.
         let group = format!(r#""x-queue-type":"quorum","x-quorum-initial-group-size":{size}"#);
         let queue = format!(r#"{{"durable":true,"arguments":{{{group},"x-max-length":1}}}}"#);

@@ -136,6 +136,12 @@ fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
     execution["stages"][0]["outputs"][name].as_str().unwrap_or_default()
 }
 
+/// The copies that a rejoin has kept, oldest first.
+#[track_caller]
+fn saved(execution: &Value) -> Vec<&Path> {
+    output(execution, "saved").split(", ").map(Path::new).collect()
+}
+
 /// An application that writes to every server that lets it.
 struct Load {
     /// The number of acknowledged commits. The application ends when it has the only reference.
@@ -203,8 +209,8 @@ fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
     regions.clusters[0].start_member(0);
     let execution = regions.settled("rejoin");
     assert_eq!(output(&execution, "method"), "copy");
-    let saved = regions.hosts[0].read_saved(Path::new(output(&execution, "saved")), NOTES);
-    assert_eq!(saved.matches("late").count(), 3);
+    let notes = regions.hosts[0].read_saved(saved(&execution)[0], NOTES);
+    assert_eq!(notes.matches("late").count(), 3);
     regions.assert_identical(1);
 }
 
@@ -254,7 +260,7 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
             acknowledged.iter().filter(|note| !live.contains(note.as_str())).collect();
         if crashes {
             // An interrupted attempt may leave a further copy. The first one has the lost commits.
-            let saved: Vec<_> = output(&execution, "saved").split(", ").map(Path::new).collect();
+            let saved = saved(&execution);
             let notes = host.read_saved(saved[0], NOTES);
             assert!(
                 !missing.is_empty() && missing.iter().all(|note| notes.lines().any(|line| line == *note))
@@ -331,7 +337,7 @@ fn patroni_rewinds_only_after_lost_commits_are_approved_and_saved() {
     let execution = regions.world.execution();
     assert_eq!([output(&execution, "method"), output(&execution, "saved_transactions")], ["rewind", "3"]);
     regions.assert_identical(1);
-    assert_eq!(regions.hosts[0].kept(), [Path::new(output(&execution, "saved"))]);
+    assert_eq!(regions.hosts[0].kept(), saved(&execution));
     assert_eq!(regions.hosts[0].read_saved(&regions.hosts[0].kept()[0], NOTES), "late\nlate\nlate");
 }
 
@@ -345,10 +351,9 @@ fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
     let execution = regions.settled("rejoin");
     assert_eq!(output(&execution, "method"), "copy");
     regions.assert_identical(1);
-    assert_eq!(
-        regions.hosts[0].read_saved(Path::new(output(&execution, "saved")), NOTES),
-        "late\nlate\nlate"
-    );
+    // One copy was made for the rewind, and the other is the replaced directory.
+    let notes = saved(&execution).into_iter().map(|copy| regions.hosts[0].read_saved(copy, NOTES));
+    assert_eq!(notes.collect::<Vec<_>>(), ["late\nlate\nlate"; 2]);
 }
 
 #[test]
@@ -380,5 +385,5 @@ fn a_member_of_a_cluster_across_regions_is_saved_and_reinitialised() {
     let execution = world.execution();
     assert_eq!(output(&execution, "method"), "copy");
     assert_identical(&cluster, &servers);
-    assert_eq!(hosts[0].read_saved(Path::new(output(&execution, "saved")), NOTES), "probe\nlate");
+    assert_eq!(hosts[0].read_saved(saved(&execution)[0], NOTES), "probe\nlate");
 }

@@ -157,11 +157,13 @@ impl World {
         let regions =
             regions.map(|region| (region.name, region.duty_why.filter(|_| region.duty != Duty::Held)));
         let dials = status.services.into_iter().filter(|service| service.name != "shop");
+        // The text before the dial depends on the site's own checks.
+        let dial = |rule: &str| rule.rsplit_once("; ").map_or(rule, |(_, dial)| dial).to_owned();
         let executions = site.executions().into_iter().map(|view| (view.id, view.state, view.owner));
         status.sites.iter().all(|site| site.connected).then(|| Agreed {
             leader,
             regions: regions.collect(),
-            dials: dials.map(|service| (service.name, service.rule)).collect(),
+            dials: dials.map(|service| (service.name, dial(&service.rule))).collect(),
             executions: executions.collect(),
         })
     }
