@@ -144,8 +144,10 @@ impl<S: System> Site<S> {
             self.daemon.health(REGIONS[to]) == "healthy" && self.daemon.status().disarmed.is_none()
         });
         // A test of readiness follows each start and each execution. If its requests counted as points, the daemon could
-        // be killed before it has stored the next execution. This command waits for that test, whatever its result.
-        self.daemon.cli(&["workflow", "ready"]);
+        // be killed before it has stored the next execution. The command waits for that test, but only for 30 s.
+        until("the test of readiness to end", PATIENCE, || {
+            !self.daemon.cli(&["workflow", "ready"]).err.contains("has not ended in time")
+        });
         let pid = match victim {
             Victim::Daemon => self.daemon.pid(),
             Victim::Agent => self.agents[way as usize].as_ref().unwrap().pid(),
