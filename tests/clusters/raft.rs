@@ -133,7 +133,9 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
 /// the side of the majority, on that of the minority, and reaching both.
 fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     let mut watch = Watch::start(&fleet.net, fleet.checker(), config);
-    let (round, _) = until_all_vote(&mut watch, 5);
+    let (round, _) = watch.until_so(Standing::Quorum, LOST, PATIENCE, |_, judgement| {
+        (judgement.evidence.voters, judgement.evidence.margin) == (5, 2)
+    });
     let leader = leader_of(&round);
     let rest = others(fleet, leader);
 
