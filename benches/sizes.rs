@@ -27,10 +27,11 @@ struct Part {
     command: &'static str,
 }
 
-const PARTS: [Part; 9] = [
+const PARTS: [Part; 10] = [
     Part { name: "services", size: 1000, write: services, command: "check" },
     Part { name: "services with checks of their own", size: 1000, write: own_checks, command: "check" },
     Part { name: "regions of one service", size: 20, write: regions, command: "check" },
+    Part { name: "workflows", size: 500, write: workflows, command: "check" },
     Part { name: "zones", size: 100, write: zones, command: "check" },
     Part { name: "records", size: 100_000, write: records, command: "check" },
     Part { name: "networks", size: 10_000, write: networks, command: "check" },
@@ -184,6 +185,16 @@ fn regions(home: &Path, size: usize) {
         "regions:\n{regions}services:\n  s:\n    names: [s.x.test]\n    policy: {{weighted: {{{policy}}}}}\n    answers:\n{answers}"
     );
     configure(home, X, &rest);
+}
+
+/// Each in a file of its own.
+fn workflows(home: &Path, size: usize) {
+    let stages = "stages: {call: {agent: http, spec: {url: 'http://127.0.0.1:9/', idempotent: true}}}";
+    for nth in 0..size {
+        fs::write(home.join(format!("w{nth}.yaml")), format!("version: 1\n{stages}\n")).unwrap();
+    }
+    let each: String = (0..size).map(|nth| format!("  - {{file: w{nth}.yaml}}\n")).collect();
+    configure(home, X, &format!("{TWO}workflows:\n{each}"));
 }
 
 fn zones(home: &Path, size: usize) {

@@ -56,6 +56,17 @@ fn assert_one_error(daemon: &Daemon, begin: &str) {
 }
 
 #[test]
+fn two_workflow_files_cannot_have_one_name() {
+    let daemon = prepare("include-names", "");
+    daemon.write("a.yaml", WORKFLOW);
+    daemon.write("b.yaml", WORKFLOW);
+    daemon.write("conf.d/team.yaml", "workflows:\n  - {file: ../a.yaml}\n  - {file: ../b.yaml}\n");
+    assert!(daemon.cli(&["check"]).succeeded());
+    daemon.write("b.yaml", &format!("{WORKFLOW}name: a\n"));
+    assert_one_error(&daemon, "conf.d/team.yaml:3:");
+}
+
+#[test]
 fn reloads_follow_added_broken_and_removed_files() {
     let mut daemon = prepare("include-reload", &service("main", "192.0.2.1"));
     daemon.write("conf.d/shop.yaml", &service("shop", "192.0.2.2"));

@@ -323,13 +323,14 @@ pub(super) fn load_workflows(
     diagnostics: &mut Diagnostics,
 ) -> Vec<Workflow> {
     let mut workflows: Vec<Workflow> = Vec::new();
+    let mut names = BTreeSet::new();
     for use_ in &config.workflows {
         let read =
             files.named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
         match read {
             Ok((workflow, warnings)) => {
                 diagnostics.extend(warnings);
-                if workflows.iter().any(|other| other.name == workflow.name) {
+                if !names.insert(workflow.name.clone()) {
                     diagnostics
                         .error(&use_.place, format!("there are two workflows named `{}`", workflow.name))
                         .help("a workflow is named by its `name:`, or by its file");

@@ -24,10 +24,12 @@ impl Binder<'_> {
     /// Entries with the same file are one workflow, with the triggers of all of them.
     pub(super) fn workflows(&mut self, workflows: Vec<spec::WorkflowUse>) -> Vec<WorkflowUse> {
         let mut bound: Vec<WorkflowUse> = Vec::new();
+        let mut positions = BTreeMap::new();
         for workflow in workflows {
             let place = workflow.file.place.clone();
             let next = self.in_file_of(&place, |binder| binder.workflow(workflow));
-            match bound.iter_mut().find(|known| known.file == next.file) {
+            let position = *positions.entry(next.file.clone()).or_insert(bound.len());
+            match bound.get_mut(position) {
                 Some(known) => {
                     known.activate = known.activate.filter(|region| next.activate == Some(*region));
                     known.deactivate = known.deactivate.filter(|region| next.deactivate == Some(*region));
