@@ -133,7 +133,8 @@ bench-peers:
 	cargo bench --bench peers -- zone dynamic --share
 	cargo bench --bench peers -- zone weighted dynamic --share --sockets 100
 	cargo bench --bench peers -- zone dynamic --flood
-	cargo bench --bench updates
+	cargo bench --bench updates -- 10000
+	cargo bench --bench updates -- 1000000 --unsigned
 
 # The program for installation.
 dist:

@@ -58,7 +58,7 @@ struct Size {
 
 fn main() {
     let wanted: Vec<usize> = std::env::args().filter_map(|argument| argument.parse().ok()).collect();
-    let wanted = if wanted.is_empty() { vec![5, 20, 200] } else { wanted };
+    let wanted = if wanted.is_empty() { vec![5, 10, 200] } else { wanted };
     times(&wanted);
     costs(&wanted);
 }
@@ -146,7 +146,7 @@ struct World {
     etcd: Vec<Child>,
     sites: Vec<Option<Child>>,
     /// The region that can be lost.
-    region: Option<TcpListener>,
+    region: TcpListener,
     /// Ports of the members of etcd.
     clients: Vec<u16>,
     look_every: Duration,
@@ -171,6 +171,9 @@ impl World {
         });
         let etcd = etcd.collect();
         let region = TcpListener::bind("127.0.0.1:0").unwrap();
+        // Otherwise the checks would fill the backlog, and the region would be lost before its time.
+        let accepting = region.try_clone().unwrap();
+        std::thread::spawn(move || while accepting.accept().is_ok() {});
         let names: Vec<_> = (0..sites.max(1)).map(|n| format!("s{n}")).collect();
         let up = format!("{{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:{}\"}}}}]}}}}", ports[0]);
         let others: String = (2..size.regions).map(|n| format!("  r{n}: {up}\n")).collect();
@@ -225,7 +228,7 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
             directory,
             etcd,
             sites: Vec::new(),
-            region: Some(region),
+            region,
             clients: ports[..3].to_vec(),
             look_every: size.look_every,
         };
@@ -283,7 +286,8 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
 
     /// Drains and releases a region at a follower site. Returns how long the drain took.
     fn order(&mut self) -> f64 {
-        let site = (self.leader().unwrap() + 1) % self.sites.len();
+        let site =
+            (self.leader().expect("a leader, unless the machine is overloaded") + 1) % self.sites.len();
         let expires = pointsman_base::Timestamp::now() + Duration::from_secs(600);
         let drain = serde_json::json!({"override": {"region": "us", "kind": "drain", "expires": expires.to_string()}});
         let took = self.say(site, &drain);
@@ -302,7 +306,8 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
 
     /// Closes a region's port; returns how long after the verdict and the hold-down its service has moved.
     fn lose_a_region(&mut self) -> f64 {
-        self.region = None;
+        assert_eq!(self.status(0)["regions"][0]["health"], "healthy", "the machine is overloaded");
+        socket2::SockRef::from(&self.region).shutdown(std::net::Shutdown::Both).unwrap();
         self.until("the region to be lost", |world| world.status(0)["regions"][0]["health"] == "unreachable");
         let verdict = Instant::now();
         self.until("the service to be dialled", |world| {

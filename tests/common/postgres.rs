@@ -615,8 +615,10 @@ pub fn command(program: &Path) -> Command {
 }
 
 fn run(command: &mut Command, log: &Path) {
-    let mut program = Program::start(command, "a tool of PostgreSQL", log);
-    program.wait();
+    let program = Program::start(command, "a tool of PostgreSQL", log);
+    program.expect_exit();
+    // A base backup of several gigabytes takes minutes on a slow disk.
+    until("a tool of PostgreSQL to exit", Duration::from_secs(300), || program.has_ended());
     let output = std::fs::read_to_string(log).unwrap_or_default();
     assert!(program.succeeded(), "{command:?}: {output}");
 }
