@@ -357,13 +357,17 @@ impl World {
             !seen.is_empty() && writers.iter().all(|at| cluster.servers[*at].region != self.daemon.dns);
         // Under a provider, the replaced writer must become a standby. A second primary is a problem even if it is closed.
         let is_left_primary = |at| cluster.probed_role(at) == NodeRole::Fenced && !self.daemon.owes_fence(at);
-        let has_second_primary = self.daemon.op.provider.is_some() && cluster.all().any(is_left_primary);
+        let has_second_primary = self.daemon.op.provider.is_some()
+            && !self.is_changing_roles()
+            && self.daemon.promotion.is_some_and(|(writer, _)| seen.contains(&writer))
+            && cluster.all().any(is_left_primary);
         let is_fine = matches!(seen[..], [only] if writers.len() == 1
             && !has_second_primary
             && cluster.servers[only].region == self.daemon.dns
             && cluster.all().all(|at| cluster.answers(at))
             && self.daemon.promotion.is_none_or(|(writer, _)| writer == only));
         let states = [
+            ("alert: second primary", has_second_primary, has(|it| matches!(it, Problem::SeveralWriters(_)))),
             ("alert: two writers", seen.len() > 1, has(|it| matches!(it, Problem::SeveralWriters(_)))),
             (
                 "alert: no writer",

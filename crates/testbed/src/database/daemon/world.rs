@@ -35,6 +35,10 @@ impl World {
         }
     }
 
+    pub fn is_changing_roles(&self) -> bool {
+        self.daemon.is_calling || self.daemon.execution.as_ref().is_some_and(|it| it.asked.is_none())
+    }
+
     fn assess(&self) -> Assessment {
         let (cluster, daemon) = (&self.cluster, &self.daemon);
         let servers = cluster.all().map(|at| oversight::Server {
@@ -56,8 +60,7 @@ impl World {
                 && cluster.all().any(hears_absent),
             spanning_patroni: false,
             has_provider: daemon.op.provider.is_some(),
-            changing_roles: daemon.is_calling
-                || daemon.execution.as_ref().is_some_and(|it| it.asked.is_none()),
+            changing_roles: self.is_changing_roles(),
             armed: daemon.switches.0,
             automation: daemon.switches.1,
             ..oversight::KnownRoles::default()
