@@ -131,7 +131,7 @@ bench:
 bench-peers:
 	cargo bench --bench peers -- --install
 	cargo bench --bench peers -- zone dynamic --share
-	cargo bench --bench peers -- zone weighted dynamic --share --sockets 100
+	cargo bench --bench peers -- zone weighted dynamic --share --sockets 100 --rounds 20
 	cargo bench --bench peers -- zone dynamic --flood
 	cargo bench --bench updates -- 10000
 	cargo bench --bench updates -- 1000000 --unsigned
