@@ -342,7 +342,10 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
     let next = writer(&servers, "east");
     let moving =
         tokio::spawn(perform(Call { timeout: Duration::from_secs(8), ..call("back", next.clone()) }));
-    until("the fence", Duration::from_secs(10), || !servers[1].accepts_writes());
+    until("the fence", Duration::from_secs(10), || {
+        // The fence ends all sessions, including this one.
+        servers[1].try_sql("SELECT @@global.read_only").is_ok_and(|it| it == "1")
+    });
     servers[0].kill();
     let outcome = moving.await.unwrap();
     if !matches!(outcome, Outcome::Applied { .. }) {

@@ -87,7 +87,10 @@ async fn the_writer_and_the_clients_move_when_its_server_dies() {
     // The old writer comes back, and the daemon makes it follow the new one.
     servers[0].start();
     until("the old writer to follow", PATIENCE, || {
-        servers[0].sql("SHOW REPLICA STATUS").contains("Waiting for master to send event")
+        // The fence ends all sessions, including this one.
+        servers[0]
+            .try_sql("SHOW REPLICA STATUS")
+            .is_ok_and(|it| it.contains("Waiting for master to send event"))
     });
     assert!(!servers[0].accepts_writes());
     until("both regions to be well", PATIENCE, || {
