@@ -46,9 +46,15 @@ pub(super) fn newest<'a>(servers: impl Iterator<Item = Reachable<'a>>) -> Option
 }
 
 /// Whether a standby replicates a log that `source` continues, and only has yet to replay its newest record.
-pub(super) fn lags_behind(standby: &State, source: &State) -> bool {
+pub(super) fn lags_behind(snapshot: &Snapshot, standby: &State, source: &State) -> bool {
+    // Two promotions can choose the same timeline, so the standby may follow a rival of `source`.
+    let origin = snapshot.upstream(standby).and_then(|upstream| snapshot.chain(upstream).last());
+    let may_follow_rival = match origin.filter(|(_, origin)| origin.is_primary()) {
+        Some((_, primary)) => by_promotion(primary, source).is_lt(),
+        None => source.is_primary() && snapshot.absent().next().is_some(),
+    };
     let continues = match standby.log {
-        Log::Wal { .. } => standby.timeline() == source.timeline(),
+        Log::Wal { .. } => standby.timeline() == source.timeline() && !may_follow_rival,
         Log::Gtids { .. } | Log::Offsets(_) => surplus(standby, source) == Surplus::None,
     };
     !standby.is_primary() && standby.stream.is_some() && continues

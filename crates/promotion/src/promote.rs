@@ -45,7 +45,7 @@ enum Relation {
     Newer,
 }
 
-fn relation(server: &State, candidate: &State) -> Relation {
+fn relation(case: Case<'_>, server: &State, candidate: &State) -> Relation {
     match (by_promotion(server, candidate), server.timeline().cmp(&candidate.timeline())) {
         (Ordering::Less, timelines) if may_have_received(server, candidate) => match timelines {
             Ordering::Less => Relation::Older,
@@ -53,7 +53,7 @@ fn relation(server: &State, candidate: &State) -> Relation {
             Ordering::Greater => Relation::Newer,
         },
         (Ordering::Less, _) => Relation::Replaced,
-        (Ordering::Greater, _) if lags_behind(candidate, server) => Relation::Peer,
+        (Ordering::Greater, _) if lags_behind(case.snapshot, candidate, server) => Relation::Peer,
         (Ordering::Equal, Ordering::Less) => Relation::Older,
         (Ordering::Equal, Ordering::Equal) => Relation::Peer,
         (Ordering::Greater, _) | (Ordering::Equal, Ordering::Greater) => Relation::Newer,
@@ -187,8 +187,9 @@ fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Verdict>
 impl<'a> Lineup<'a> {
     fn of(case: Case<'a>, candidate: Reachable<'a>) -> Result<Self, Verdict> {
         let (id, own) = candidate;
-        let peers =
-            case.others(id).filter(|(_, state)| state.is_primary() && relation(state, own) == Relation::Peer);
+        let peers = case
+            .others(id)
+            .filter(|(_, state)| state.is_primary() && relation(case, state, own) == Relation::Peer);
         let source = newest(peers).filter(|_| !own.is_primary());
         let mut lineup = Self { case, candidate, source, ahead: Vec::new(), transfer: Transfer::NotNeeded };
         if let Some((writer, _)) = source.filter(|(writer, _)| case.is_own(*writer)) {
@@ -247,12 +248,10 @@ impl<'a> Lineup<'a> {
             && !server.is_primary()
             && head.is_some_and(|head| head.timeline() == server.timeline());
         let beyond = if is_overwritten { Surplus::Unknown } else { beyond };
-        // Positions on different histories cannot show that nothing is lost.
-        let diverged = if beyond == Surplus::None && matches!(own.log, Log::Wal { .. }) {
-            Surplus::Unknown
-        } else {
-            beyond
-        };
+        // Positions on different histories cannot show that nothing is lost, or how much with a later promotion.
+        let is_incomparable = beyond == Surplus::None || by_promotion(server, own).is_gt();
+        let diverged =
+            if is_incomparable && matches!(own.log, Log::Wal { .. }) { Surplus::Unknown } else { beyond };
         let refuse = |why: String, retry| Err(Verdict::refuse(why, retry));
         let (new, name) = (case.name(self.candidate.0), case.name(id));
         let apart = || {
@@ -264,7 +263,7 @@ impl<'a> Lineup<'a> {
             );
             refuse(why, Retry::Backoff)
         };
-        match relation(server, own) {
+        match relation(case, server, own) {
             Relation::Replaced => {
                 let has_successor = match head {
                     Some(head) => head.role == Role::Writer || !case.has_foreign_fence(head),
@@ -299,17 +298,21 @@ impl<'a> Lineup<'a> {
     fn may_have_overwritten_log(&self, standby @ (_, state): Reachable<'_>) -> bool {
         let log = self.case.op().writer_log.as_deref();
         let (head, heads) = self.source.unwrap_or(self.candidate);
-        // The daemon watches only one log, so it misses a rewind while another server has a later timeline.
-        let is_doubtful = |log: &WriterLog| {
-            (log.was_rewound() && log.timeline >= state.timeline())
-                || (heads.is_primary() && log.timeline > heads.timeline())
-        };
+        // The daemon watches only one log, so it misses a rewind while it watches that of another server.
+        let is_doubtful =
+            |log: &WriterLog| log.was_rewound() || (heads.is_primary() && log.timeline > heads.timeline());
         let is_demoted = self.case.declaration(standby.0).is_some() && has_all_of(self.candidate.1, state);
+        let may_follow_absent = |one: Reachable<'_>| {
+            heads.is_primary()
+                && !self.case.all_answer()
+                && self.case.snapshot.chain(one).all(|(id, _)| id != head)
+        };
         matches!(state.log, Log::Wal { .. })
             && !state.is_primary()
             && !is_demoted
             && log.is_some_and(is_doubtful)
-            && [standby, self.candidate].into_iter().any(|one| self.case.detachment(one, head).is_some())
+            && (may_follow_absent(standby)
+                || [standby, self.candidate].into_iter().any(|one| self.case.detachment(one, head).is_some()))
     }
 
     /// Whether this execution has promoted the candidate and recorded that.
@@ -320,8 +323,7 @@ impl<'a> Lineup<'a> {
     /// The current writer, if it answers and is another server than the candidate.
     fn writer(&self) -> Option<Reachable<'a>> {
         let (case, (id, own)) = (self.case, self.candidate);
-        let fenced_for_it =
-            |(_, state): &Reachable<'_>| case.has_fenced_writer(state) && has_all_of(own, state);
+        let fenced_for_it = |old: &Reachable<'_>| case.is_last_fenced(*old) && has_all_of(own, old.1);
         match self.source {
             Some(source) => {
                 // A candidate with commits that the source lacks may have got them from a server that does not answer.
@@ -462,7 +464,7 @@ impl<'a> Lineup<'a> {
             writer: Some(id),
             how: self.how(),
             commits,
-            unfenced: unseen.owed(case),
+            unfenced: unseen.owed(case, own),
             loss: unseen.estimate.and_then(|estimate| estimate.at_least),
             ..Plan::default()
         };
@@ -509,7 +511,10 @@ impl<'a> Lineup<'a> {
             Admission::Repeated
         }));
         if self.is_completed() {
-            plan.unfenced = confirm::unfenced(case, own);
+            // A new admission replaces the record, and with it the list of unfenced servers.
+            let recorded = confirm::unfenced(case, own);
+            plan.unfenced.retain(|id| is_new && !recorded.contains(id));
+            plan.unfenced.extend(recorded);
             let is_absent = |id: &ServerId| {
                 case.snapshot.absent().any(|(absent, _)| case.address(absent) == case.address(*id))
             };
@@ -521,7 +526,7 @@ impl<'a> Lineup<'a> {
                 demote::rejoin(case, (other, state), Some(self.candidate), &mut plan);
             } else if self.is_ahead(other) || !matches!(state.log, Log::Wal { .. }) {
                 plan.steps.push(Step::Count { server: other, against: None });
-            } else if relation(state, own) != Relation::Replaced {
+            } else if relation(case, state, own) != Relation::Replaced {
                 plan.steps.push(Step::Follow(other));
             } else if state.is_primary() {
                 // An earlier promotion has replaced it, and counts its commits.

@@ -182,6 +182,18 @@ impl Case<'_> {
         fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
     }
 
+    /// Whether a server that does not answer, and is not in `region`, was the last one that the daemon saw accept writes.
+    pub fn has_lost_writer_outside(self, region: &str) -> bool {
+        let Some(last) = self.op().writer_log.as_ref().and_then(|log| log.server()) else { return false };
+        // An operation reorders the servers of its own region.
+        let may_be_last = |id: ServerId| {
+            id == last
+                || (self.is_own(id)
+                    && self.op().nodes.get(last).is_some_and(|it| it.region == self.region(id)))
+        };
+        self.snapshot.absent().any(|(id, _)| self.region(id) != region && may_be_last(id))
+    }
+
     /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
     pub fn is_usurper(self, (id, state): Reachable<'_>) -> bool {
         let is_recorded = state.record.as_ref().is_some_and(|record| {
@@ -202,7 +214,12 @@ impl Case<'_> {
                 }
             }
         });
-        state.role == Role::Writer && knows_another
+        // The checks miss a promoted server that becomes unreachable at once.
+        let misses_promoted = state.record.as_ref().is_some_and(|record| {
+            let is_absent = self.snapshot.absent().any(|(absent, _)| self.region(absent) == record.region);
+            !record.is_fence() && record.region != self.region(id) && is_absent
+        });
+        state.role == Role::Writer && (knows_another || misses_promoted)
     }
 
     /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
@@ -210,7 +227,12 @@ impl Case<'_> {
     pub fn is_current_writer(self, (id, state): Reachable<'_>) -> bool {
         let undisputed = self.all_answer()
             || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
-        undisputed && (state.role == Role::Writer || self.has_fenced_writer(state))
+        undisputed && (state.role == Role::Writer || self.is_last_fenced((id, state)))
+    }
+
+    /// Whether this execution has fenced a primary as the current writer, and no unreachable server has written since.
+    pub fn is_last_fenced(self, (id, state): Reachable<'_>) -> bool {
+        self.has_fenced_writer(state) && !self.has_lost_writer_outside(self.region(id))
     }
 }
 

@@ -288,12 +288,15 @@ impl State {
         self.role != Role::Standby
     }
 
-    /// Whether a primary may have commits that it made after it left the log of other servers: it accepts writes, or it
-    /// was fenced after that. Its transaction ids then do not show what those servers have in addition.
+    /// Whether a primary may have commits that it made after it left the log of other servers: it accepts writes, it
+    /// was fenced after that, or a privileged client has written there. Its transaction ids then do not show what those
+    /// servers have in addition.
     pub fn may_have_own_commits(&self) -> bool {
         let is_fenced_since = |record: &Record| record.is_fence() && record.timeline == self.timeline();
         let has_forked = matches!(self.log, Log::Wal { forked_at: Some(_), .. });
-        self.role == Role::Writer || (has_forked && self.record.as_ref().is_some_and(is_fenced_since))
+        let is_written_since = |record: &Record| self.late_commits > 0 && record.timeline < self.timeline();
+        let has_own = |record: &Record| (has_forked && is_fenced_since(record)) || is_written_since(record);
+        self.role == Role::Writer || self.record.as_ref().is_some_and(has_own)
     }
 
     /// Whether a fence has taken logins and was interrupted before its proof. The server counts as a writer, because

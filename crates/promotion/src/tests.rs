@@ -4,6 +4,7 @@ mod fitness;
 mod redis;
 mod rejoin;
 mod rejoin_gtids;
+mod rivals;
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use pointsman_workflow::{Hazard, Retry};
 use super::describe;
 use super::estimate::{Doubt, Estimate, estimate};
 use super::request::Case;
-use super::snapshot::{Log, Reachable, Role, ServerId, Stream};
+use super::snapshot::{Log, Reachable, Role, ServerId, State, Stream};
 use super::verdict::{Awaited, Step, Verdict};
 
 /// How long the reply of a writer that is alive may take.
@@ -110,8 +110,13 @@ impl<'a> UnreachableRisks<'a> {
 
     /// The servers that get an obligation to be fenced. While the current writer is reachable, the other servers count
     /// as its standbys, unless the daemon has lost contact with a server that accepted writes.
-    pub fn owed(&self, case: Case<'_>) -> Vec<ServerId> {
-        match case.op().writer_log.as_ref().is_some_and(|log| log.has_rival()) {
+    pub fn owed(&self, case: Case<'_>, candidate: &State) -> Vec<ServerId> {
+        let fence = candidate.record.as_ref().filter(|record| record.is_fence());
+        let has_rival = case.op().writer_log.as_ref().is_some_and(|log| log.has_rival());
+        // The daemon has opened no obligations for a promotion whose outcome it never got.
+        let is_unknown = case.op().promoted.is_some_and(|known| candidate.promotion() > Some(known));
+        let has_written_since = fence.is_some_and(|fence| case.has_lost_writer_outside(&fence.region));
+        match has_rival || is_unknown || has_written_since {
             true => case.snapshot.absent().map(|(id, _)| id).collect(),
             false => self.suspects.clone(),
         }
@@ -189,8 +194,16 @@ fn loss(
             position.max(source.map_or(0, |source| source.log.position())),
         ),
     };
-    let is_contested =
-        case.op().writer_log.as_ref().is_some_and(|log| log.is_contested()) && !candidate.is_primary();
+    // The log describes one writer, and says nothing about what is lost with its unreachable rival.
+    let is_contested = case.op().writer_log.as_ref().is_some_and(|log| {
+        if candidate.is_primary() {
+            return log.is_contested() && case.others(own.0).any(|(other, _)| Some(other) == log.server());
+        }
+        // Patroni replaces a leader within its region. Between regions, only a recorded promotion decides.
+        let mut regions = case.snapshot.absent().map(|(id, _)| case.region(id));
+        let is_apart = regions.next().is_some_and(|first| regions.any(|region| region != first));
+        log.is_contested() || (log.has_rival() && is_apart && !is_recorded)
+    });
     let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
     if is_contested || has_given_way || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
         estimate.doubt.get_or_insert(Doubt::Usurped);

@@ -277,7 +277,8 @@ impl WriterLog {
                 // The sender may be another standby, so this is no observation of the writer.
                 _ => {
                     let watch = Some(Watch { last: began, gap: Duration::MAX });
-                    known = Some(Self { watch, ..Self::new(facts.system, facts.timeline, mark) });
+                    let rewound = known.is_some_and(|known| known.rewound && known.system == facts.system);
+                    known = Some(Self { watch, rewound, ..Self::new(facts.system, facts.timeline, mark) });
                 }
             }
         }

@@ -385,7 +385,12 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
     let old = DatabaseFacts { timeline: 1, ..writer(9000) };
     assert_eq!(last(&hear(log.clone(), 60, &[writer(350), old.clone()])), (350, 60));
     // The writer itself on an earlier timeline was restored.
-    assert!(hear(log.clone(), 60, &[old]).unwrap().was_rewound());
+    let restored = hear(log.clone(), 60, &[old]);
+    assert!(restored.as_ref().unwrap().was_rewound());
+    assert!(
+        hear(restored, 70, &[standby(Some((350, 1)))]).unwrap().was_rewound(),
+        "a stream does not undo that"
+    );
     let fenced = DatabaseFacts { fenced: true, ..writer(9000) };
     assert_eq!(last(&hear(log.clone(), 60, &[fenced])), (350, 47));
     let new = DatabaseFacts { timeline: 3, ..writer(340) };

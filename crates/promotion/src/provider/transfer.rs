@@ -19,8 +19,8 @@ pub(crate) enum Transfer<'a> {
     NotNeeded,
     /// This writer must be demoted in favour of the candidate, which has this name.
     SwitchOver(ServerId, &'a str),
-    /// The candidate has replayed all of a demoted writer's log.
-    Proven(&'a DemotionToken),
+    /// The candidate has replayed all of this demoted writer's log.
+    Proven(ServerId, &'a DemotionToken),
     /// The writer is lost.
     Forced,
     /// A planned move cannot get a token, for this reason. Only an operator may force it.
@@ -38,10 +38,12 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
         Some(Err(why)) if !state.is_primary() => Err(Verdict::Unreachable(format!("{name}: {why}"))),
         // A check must end, so that the next attempt can ask an operator.
         Some(Ok(own)) if own.requires_token && !state.is_primary() && !case.request.patient => {
+            let other =
+                own.peers.iter().filter(|peer| **peer != own.name).max_by_key(|peer| **peer == own.source);
             let why = format!(
                 "the operator has not accepted the demotion token for {name}, and may still promote it. To withdraw \
                  that promotion, set `spec.replica.primary` of its Cluster to `{}`, and remove `promotionToken`",
-                own.source
+                other.unwrap_or(&own.source)
             );
             Err(Verdict::refuse(why, Retry::Backoff))
         }
@@ -140,11 +142,16 @@ impl<'a> Transfer<'a> {
     fn without_primary(case: Case<'a>, (id, state): Reachable<'_>) -> Result<Self, Verdict> {
         let declared = (0..case.op().nodes.len()).filter_map(|at| Some((at, case.declaration(at)?)));
         let demoted = declared.filter(|(_, it)| !it.is_primary());
+        // Any other region's token is from an earlier move.
+        let fence = state.record.as_ref().filter(|_| has_own_fence(case, state));
+        let demoted = demoted.filter(|(at, _)| fence.is_none_or(|fence| fence.region == case.region(*at)));
         let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
         let has_demoted =
             case.request.done.iter().any(|step| matches!(step, Step::Provider(_, Change::SwitchOver(_))));
         // Two logs can have the same timeline, as after a restore.
-        let has_same_log = |old| case.snapshot.state(old).is_none_or(|old| old.record == state.record);
+        let was_rewound = case.op().writer_log.as_ref().is_some_and(|log| log.was_rewound());
+        let has_same_log =
+            |old| case.snapshot.state(old).map_or(!was_rewound, |old| old.record == state.record);
         if let Some((old, token)) = tokens.find(|(old, token)| ends_at(state, token) && has_same_log(*old)) {
             // The other rules would take the restarting server for a lost writer.
             if has_demoted
@@ -154,7 +161,7 @@ impl<'a> Transfer<'a> {
             {
                 return Err(wait(format!("{} has yet to start as a standby", case.name(old))));
             }
-            return Ok(Self::Proven(token));
+            return Ok(Self::Proven(old, token));
         }
         // A later promotion by hand leaves the fence of an abandoned move as the last record.
         let is_under_way =
@@ -180,9 +187,13 @@ impl<'a> Transfer<'a> {
 
     /// Whether this execution has fenced and demoted the current writer, and the candidate has all of its log.
     pub fn is_handed_over(&self, case: Case<'_>, candidate: &State) -> bool {
+        let Self::Proven(old, _) = *self else { return false };
         let has_rival = case.is_outdated(candidate)
+            || case.has_lost_writer_outside(case.region(old))
             || case.snapshot.declarations.iter().flatten().any(Declaration::is_primary);
-        matches!(self, Self::Proven(_)) && has_own_fence(case, candidate) && !has_rival
+        // A demotion leaves no such declaration, so the server was promoted again after it issued the token.
+        let was_fenced = case.declaration(old).is_some_and(Declaration::is_fenced);
+        has_own_fence(case, candidate) && !has_rival && !was_fenced
     }
 
     /// The beginning of the question, if an operator must accept [`Hazard::WithoutDemotion`].
@@ -201,7 +212,7 @@ impl<'a> Transfer<'a> {
             Self::SwitchOver(writer, successor) => {
                 Step::Provider(*writer, Change::SwitchOver((*successor).to_owned()))
             }
-            Self::Proven(token) => Step::Provider(candidate, Change::Promote(token.text.clone())),
+            Self::Proven(_, token) => Step::Provider(candidate, Change::Promote(token.text.clone())),
             Self::Forced | Self::Escalated(_) => Step::Provider(candidate, Change::Force),
         }
     }
