@@ -252,6 +252,7 @@ impl Attempt {
             self.check_reader(world, plan);
             return End::Applied { promotion: None, owed: Vec::new() };
         };
+        self.note_standbys(world);
         world.reach(match plan.how {
             How::Handover => "how: handover",
             How::Takeover => "how: takeover",

@@ -187,6 +187,12 @@ impl Cluster {
         (server.is_read_only, server.is_detached) = (true, false);
     }
 
+    pub fn notice_stop(&mut self, standby: usize, stopped: usize) {
+        if self.servers[standby].source == Some(stopped) && self.are_linked(standby, stopped) {
+            self.servers[standby].connection = None;
+        }
+    }
+
     pub fn run_guards(&mut self) {
         for server in &mut self.servers {
             if self.regions[server.region].is_barred && server.accepts_writes() {

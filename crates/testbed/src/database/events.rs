@@ -156,6 +156,8 @@ impl World {
                 {
                     self.cluster.write(at, Change::Timeline);
                 }
+                // Its standbys notice that it has stopped, unless they are cut off.
+                self.cluster.all().for_each(|standby| self.cluster.notice_stop(standby, at));
                 self.cluster.start(at);
             }
             Fault::ManualPromotion | Fault::UndoneFence => {
@@ -232,6 +234,10 @@ impl World {
             server.log = copy.unwrap_or_else(|| server.log.clone());
             server.stop(Power::Stopped);
             self.cluster.repoint(at, writer);
+            // Under an operator, this replaces the `Cluster` object.
+            if let Some(object) = self.cluster.objects.get_mut(at) {
+                (object.demotion_token, object.is_demoting) = (None, false);
+            }
             self.cluster.start(at);
             self.note_overwritten(at);
         }

@@ -145,7 +145,14 @@ impl World {
             servers[at].is_open()
                 && servers[at].applied().record.as_ref().is_some_and(|record| record.is_fence())
         };
-        if is_ready && is_predictable && !self.cluster.all().any(is_reopened) {
+        // Another: a demoted writer no longer shows where its timeline began. The move then asks about a server on a
+        // later timeline, and about one on an earlier timeline that no recorded promotion has replaced.
+        let is_apart = |at: usize| {
+            let order = servers[at].timeline().cmp(&servers[target].timeline());
+            let is_replaced = promotion_in(&servers[at]) < promotion_in(&servers[target]);
+            self.cluster.has_operator() && (order.is_gt() || (order.is_lt() && !is_replaced))
+        };
+        if is_ready && is_predictable && !self.cluster.all().any(|at| is_reopened(at) || is_apart(at)) {
             let has_moved = copy.move_to(target, false);
             self.judge(copy, has_moved, "a move succeeds if the cluster is ready");
         } else if self.healthy_writer().is_some() && !servers[target].is_primary() {
@@ -154,8 +161,8 @@ impl World {
     }
 
     /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an execution with
-    /// approvals, if need be after the other primaries were stopped, as its refusals advise. Rejoins then make every
-    /// PostgreSQL or Valkey server follow that writer.
+    /// approvals, if need be after the other primaries were stopped and stuck promotions withdrawn, as its refusals
+    /// advise. Rejoins then make every PostgreSQL or Valkey server follow that writer.
     pub fn check_recovery(&mut self) {
         if self.violation.is_some() {
             return;
@@ -173,6 +180,12 @@ impl World {
             for at in self.cluster.all().filter(|at| stops_others && *at != target) {
                 if copy.cluster.servers[at].accepts_writes() {
                     copy.cluster.servers[at].stop(Power::Stopped);
+                }
+                if let Some(object) = copy.cluster.objects.get_mut(at)
+                    && object.promotion_token.is_some()
+                    && !copy.cluster.servers[at].is_primary()
+                {
+                    object.declare(target, object.source);
                 }
             }
             let has_moved = copy.move_to(target, true);

@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     /// The token for a server's log as it is replayed.
-    fn token(&self, at: usize) -> DemotionToken {
+    pub fn token(&self, at: usize) -> DemotionToken {
         let server = &self.servers[at];
         let last_record = server.log.after(server.replayed.saturating_sub(1)).position;
         DemotionToken {

@@ -31,7 +31,12 @@ impl Attempt {
             Change::Fence(_) => {
                 world.reach("operator: cluster fenced");
                 let is_current = |(writer, token)| writer == at && self.sight.servers[at].promotion >= token;
-                let has_rival = |other: usize| other != at && self.sight.servers[other].accepts_writes;
+                let has_rival = |other: usize| {
+                    let [own, others] = [at, other].map(|at| self.sight.servers[at]);
+                    let is_later = others.is_primary
+                        && world.cluster.servers[other].timeline() > world.cluster.servers[at].timeline();
+                    other != at && (others.accepts_writes || is_later || others.promotion > own.promotion)
+                };
                 if !self.promotes()
                     && world.daemon.promotion.is_some_and(is_current)
                     && !world.cluster.all().any(has_rival)
@@ -67,9 +72,12 @@ impl Attempt {
         {
             world.violate(format!("rule 8: the planned move to s{at} is forced without an approval"));
         }
-        self.check_promotion(world, plan, at);
-        self.has_promoted = true;
         world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
+        // The operator compares the token with the server's last record, and promotes only if they match.
+        if is_forced || *change == Change::Promote(world.cluster.token(at).text) {
+            self.check_promotion(world, plan, at);
+        }
+        self.has_promoted = true;
         self.took_over = Some(cut(world, at));
         world.cluster.patch(at, change);
         // A slow operator promotes after the attempt has ended.

@@ -47,6 +47,10 @@ impl Attempt {
         server.product == Product::Postgres && server.log.is_overwritten_in(&other.log)
     }
 
+    fn are_indistinguishable(&self, world: &World, one: usize, other: usize) -> bool {
+        self.is_indistinguishable(world, one, other) || self.is_indistinguishable(world, other, one)
+    }
+
     /// Whether a promotion in the candidate's history has replaced a server, and it has not been the writer since.
     fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
         let promotion =
@@ -67,18 +71,24 @@ impl Attempt {
             let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked))
-                || self.is_indistinguishable(world, at, candidate)
+                || self.are_indistinguishable(world, at, candidate)
                 || world.cluster.all().any(|other| shares_gtids(world, at, other))
             {
-                world.truth.given_up |= lacked;
+                let lacked = self.sight.servers[at].commits & !self.sight.servers[candidate].commits;
+                let twins = world.cluster.all().filter(|other| shares_gtids(world, at, *other));
+                world.truth.given_up |=
+                    twins.fold(lacked, |all, twin| all | self.lacked(world, twin, candidate));
             }
         }
     }
 
-    /// Whether a server was restarted or has changed its role since the snapshot.
+    /// Whether a server was restarted, has changed its role or has discarded commits since the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
         let (was, is) = (self.sight.servers[at], &world.cluster.servers[at]);
-        was.answers && (was.starts != is.starts || was.is_primary != is.is_primary())
+        was.answers
+            && (was.starts != is.starts
+                || was.is_primary != is.is_primary()
+                || was.commits & !is.commits() != 0)
     }
 
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
@@ -90,9 +100,10 @@ impl Attempt {
             self.sight.servers[at].accepts_writes && world.cluster.servers[at].timeline() > own.timeline()
         });
         let was_rewound = witnessed.is_rewound && witnessed.progress.0 == own.timeline() && !is_forgotten;
+        // A limit of the rules: a standby counts as following until it closes a connection that its source has lost.
         let is_unknowable = !own.is_primary()
-            && !was_rewound
-            && own.log.end().position <= world.cluster.servers[candidate].log.end().position
+            && (!was_rewound || self.sight.servers[server].is_cut_off)
+            && self.sight.servers[server].position <= world.cluster.servers[candidate].log.end().position
             && self.is_indistinguishable(world, server, candidate);
         let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
         if lacked != 0 && !has_changed && !self.is_replaced(world, server, candidate) && !is_unknowable {
@@ -133,7 +144,9 @@ impl Attempt {
         let is_planned =
             self.sight.writer == Some(at) && seen.accepts_writes && is_only_writer && self.fenced.is_empty();
         let all_answer = self.sight.servers.iter().all(|seen| seen.answers);
-        let is_replaced = self.sight.servers.iter().any(|other| other.promotion > seen.promotion);
+        let timeline = world.cluster.servers[at].timeline();
+        let is_replaced = self.sight.servers.iter().any(|other| other.promotion > seen.promotion)
+            || world.cluster.servers.iter().any(|other| other.timeline() > timeline);
         if is_planned && all_answer && !is_replaced && seen.has_visible_writer && self.approved.is_empty() {
             world.violate(format!(
                 "rule 4: s{at} is fenced for a planned move while a privileged client writes"
@@ -171,8 +184,9 @@ impl Attempt {
             ));
         }
         if !seen.answers {
+            self.note_given_up(world, candidate);
             self.check_consent(world, writer, seen);
-            if self.sight.witnessed.is_rewound || !self.is_indistinguishable(world, writer, candidate) {
+            if self.sight.witnessed.is_rewound || !self.are_indistinguishable(world, writer, candidate) {
                 // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
                 self.check_loss(
                     world,
@@ -215,7 +229,12 @@ impl Attempt {
             world.cluster.servers[candidate].log.end().last_transaction_at.unwrap_or_default();
         let unobserved = self.sight.witnessed.answered_at[writer].max(seen.heard_at).max(replicated_at)
             + bound..self.began.min(seen.reachable_at + 1);
-        if numbers(lost).into_iter().any(|number| unobserved.contains(&world.truth.commits[number].at)) {
+        // A probe that gets no answer is an observation too: it bounds the time for which the writer has been back.
+        let is_unobserved = |at: u64| {
+            let mut blind = self.sight.witnessed.blind.iter();
+            unobserved.contains(&at) && blind.any(|blind| (blind.start + bound..=blind.end).contains(&at))
+        };
+        if numbers(lost).into_iter().any(|number| is_unobserved(world.truth.commits[number].at)) {
             world.violate(format!(
                 "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"
             ));
@@ -251,7 +270,11 @@ impl Attempt {
         if lacked != 0 {
             world.reach("commits counted");
             let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
-            if !self.promotes() && !writers.is_open && writers.promotion < own.promotion {
+            // Unknowable: a promotion that the server has received, and not applied.
+            let applied =
+                world.cluster.servers[at].applied().record.as_ref().and_then(|it| it.notes.promoted);
+            let promotion = own.promotion.min(applied.unwrap_or_default());
+            if !self.promotes() && !writers.is_open && writers.promotion < promotion {
                 world.violate(format!("rule 1: a loss of s{at} is measured against the fenced s{writer}"));
             }
         }
@@ -280,7 +303,10 @@ impl Attempt {
     pub fn check_give_back(&self, world: &mut World, at: usize) {
         world.reach("role given back");
         let own = self.sight.servers[at];
-        let is_rival = |other: &Glimpse| other.is_open || other.promotion > own.promotion;
+        // A server that was restored may lack its own last promotion.
+        let is_own = |token| world.truth.promotions.iter().any(|it| it.token == token && it.server == at);
+        let is_rival =
+            |other: &Glimpse| other.is_open || (other.promotion > own.promotion && !is_own(other.promotion));
         if let Some(other) =
             world.cluster.all().find(|other| *other != at && is_rival(&self.sight.servers[*other]))
         {

@@ -2,6 +2,8 @@
 
 mod world;
 
+use std::ops::Range;
+
 use pointsman_base::Token;
 
 use super::cluster::Cluster;
@@ -51,12 +53,18 @@ pub(super) struct Witnessed {
     pub probes: [(u64, Commits); SERVERS_MAX],
     /// When each server last answered, in any role.
     pub answered_at: [u64; SERVERS_MAX],
+    /// When the last round of probes ran.
+    pub probed_at: u64,
+    /// The times between two rounds in which the daemon was down, or of which a crash has left no record.
+    pub blind: Vec<Range<u64>>,
     /// When each commit was first seen at a writer.
     pub first_seen: Vec<(u64, Commits)>,
     /// The servers that accepted writes when they last answered.
     pub is_open: [bool; SERVERS_MAX],
     /// The writer's timeline and position when it last answered.
     pub progress: (u32, u64),
+    /// The timeline of the last server that was the only one to answer as a writer.
+    pub watched: u32,
     /// The writer's position went backwards on this timeline, and not all servers have followed it since.
     pub is_rewound: bool,
 }
@@ -76,6 +84,7 @@ pub(super) struct Glimpse {
     pub answers: bool,
     pub starts: u32,
     pub commits: Commits,
+    pub position: u64,
     /// The last promotion in its log.
     pub promotion: Token,
     pub is_open: bool,
@@ -83,7 +92,8 @@ pub(super) struct Glimpse {
     pub has_visible_writer: bool,
     pub is_filtered: bool,
     pub is_primary: bool,
-
+    /// It is a standby whose connection is open, although no message arrives.
+    pub is_cut_off: bool,
     pub reachable_at: u64,
     pub heard_at: u64,
 }

@@ -36,6 +36,7 @@ impl Cluster {
     pub fn load_append_only_file(&mut self, at: usize) {
         let (current, origin) = (self.next_id(), self.servers[at].log.end().position);
         self.servers[at].ids = Ids { current, previous: None, origin };
+        self.servers[at].replayed = self.servers[at].log.len();
     }
 
     /// Lets a replica connect, or stay connected. Returns whether it is connected. A replica whose stream the source

@@ -16,13 +16,14 @@ impl Glimpse {
             answers,
             starts: server.starts,
             commits: server.commits(),
+            position: server.log.end().position,
             promotion: promotion_in(server),
             is_open: server.is_open(),
             accepts_writes: server.accepts_writes(),
             has_visible_writer: server.privileged == Some(Privileged::Visible),
             is_filtered: server.is_filtered,
             is_primary: server.is_primary(),
-
+            is_cut_off: server.connection.is_some_and(|it| it.heard_at < world.cluster.now),
             reachable_at: world.truth.reachable_at[at],
             heard_at: world.truth.heard_at[at],
         }
@@ -69,6 +70,8 @@ impl World {
     pub fn witness(&mut self) {
         let (cluster, witnessed) = (&self.cluster, &mut self.daemon.memory.witnessed);
         let writers = cluster.writers();
+        let previous = std::mem::replace(&mut witnessed.probed_at, cluster.now);
+        witnessed.blind.extend((cluster.now > previous + 1).then_some(previous..cluster.now));
         for at in cluster.all().filter(|at| cluster.answers(*at)) {
             witnessed.is_open[at] = writers.contains(&at);
             witnessed.answered_at[at] = cluster.now;
@@ -76,14 +79,18 @@ impl World {
         if let Some(writer) = witnessed.writer.filter(|at| writers == [*at] && cluster.answers(*at)) {
             let own = &cluster.servers[writer];
             let (before, now) = (witnessed.progress, (own.timeline(), own.position()));
+            witnessed.is_rewound = before.0 == now.0 && (witnessed.is_rewound || now.1 < before.1);
+            witnessed.progress = now;
+        }
+        if let [only] = writers.iter().filter(|at| cluster.answers(**at)).collect::<Vec<_>>()[..] {
             let follows = |at: usize| {
                 cluster.answers(at)
                     && (cluster.servers[at].is_primary() || cluster.servers[at].connection.is_some())
             };
-            witnessed.is_rewound = before.0 == now.0
-                && (witnessed.is_rewound || now.1 < before.1)
-                && !cluster.all().all(follows);
-            witnessed.progress = now;
+            // A limit of the probes: they watch one log, and forget a rewind when they change to a later timeline.
+            let timeline = cluster.servers[*only].timeline();
+            let is_later = std::mem::replace(&mut witnessed.watched, timeline) < timeline;
+            witnessed.is_rewound &= !is_later && !cluster.all().all(follows);
         }
         for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
             let commits = cluster.servers[at].commits();
@@ -119,11 +126,26 @@ impl World {
 }
 
 impl Attempt {
+    /// A replaced server that answers as a standby needs no fence. If it is promoted again, rule 6 applies.
+    pub fn note_standbys(&self, world: &mut World) {
+        let is_standby = |at: usize| self.sight.servers[at].answers && !self.sight.servers[at].is_primary;
+        for promotion in &mut world.truth.promotions {
+            promotion.unfenced.retain(|at| !is_standby(*at));
+        }
+    }
+
     pub fn note_promotion(&self, world: &mut World, server: usize) {
         let seen = &self.sight.servers;
-        // Unknowable: that a server is open which no probe has seen so, while the last writer answers.
-        let writer_answers = self.sight.writer.is_none_or(|writer| seen[writer].answers);
-        let is_hidden = |at: usize| !self.sight.witnessed.is_open[at] && writer_answers;
+        // Unknowable: that a server is open which no probe has seen so, while the last writer answers or is demoted.
+        let is_demoted = |writer: usize| {
+            self.snapshot
+                .declarations
+                .get(writer)
+                .is_some_and(|it| it.as_ref().is_ok_and(|it| !it.is_primary() && !it.is_fenced()))
+        };
+        let is_writer_known =
+            self.sight.writer.is_none_or(|writer| seen[writer].answers || is_demoted(writer));
+        let is_hidden = |at: usize| !self.sight.witnessed.is_open[at] && is_writer_known;
         let may_write = |at: usize| seen[at].is_open && !seen[at].answers && !is_hidden(at);
 
         world.truth.promotions.push(Promotion {
