@@ -8,7 +8,8 @@
 //!                       └─► orders
 //! ```
 //! `make simulate SEEDS=100000` tries many seeds. If one breaks a rule, it is printed with the fewest faults that
-//! break the rule, and with their trace. `make simulate SEED=17 SEEDS=1` runs one.
+//! break the rule, and with their trace. `make simulate SEED=17 SEEDS=1` runs one. `TRACES=DIRECTORY` writes the trace of
+//! each seed there, so that a refactoring can be compared with its parent commit.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
@@ -83,7 +84,12 @@ impl Case {
 /// Runs a seed. If a rule is violated, returns the explanation.
 fn fails(seed: u64) -> Result<Report, String> {
     let case = Case::new(seed);
-    let report = case.run(&case.troubles, false);
+    let traces = std::env::var_os("TRACES").map(std::path::PathBuf::from);
+    let report = case.run(&case.troubles, traces.is_some());
+    if let Some(directory) = traces {
+        std::fs::create_dir_all(&directory).unwrap();
+        std::fs::write(directory.join(seed.to_string()), format!("{:#?}", report.trace)).unwrap();
+    }
     match &report.broken {
         None => Ok(report),
         Some(broken) => Err(shrink::explain(&case, broken)),
