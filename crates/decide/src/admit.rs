@@ -5,11 +5,11 @@ use pointsman_base::{Health, Now, RegionId};
 use pointsman_config::Trigger;
 use pointsman_region::OverrideKind;
 use pointsman_routing::trigger::{objection, target_objection};
+use pointsman_sites::spare_sites;
 use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
 
 use super::guard::Stages;
 use super::objection::{Objection, Obstacle};
-use super::sites::spare_sites;
 use super::situation::Situation;
 use super::text::moment;
 

@@ -26,13 +26,13 @@ use pointsman_base::{IdSet, Index, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::{Service, TtlBounds};
 use pointsman_region::{Audience, Choice, Pick};
 use pointsman_routing::{Setup, Traffic};
+use pointsman_stored::Outbox;
 use pointsman_table::Image;
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::alias_state::AliasState;
-use super::journal::Outbox;
 
 /// Prefix of the state keys; the target's name follows.
 const KEY: &str = "alias/";

@@ -15,8 +15,8 @@ mod fences;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{RegionId, Timestamp};
-use pointsman_stored::StateKey;
-use serde::{Deserialize, Serialize};
+use pointsman_stored::{Ahead, Disarmed, StateKey, Unverified};
+use serde::Deserialize;
 use serde_json::Value;
 
 /// Whether the state directory allows role changes.
@@ -36,68 +36,6 @@ pub struct Arming {
     new_since: Option<Timestamp>,
     /// The state directory is new, so earlier dials are unknown and were not restored from the databases yet.
     pub(super) forgot_dials: bool,
-}
-
-/// Why role changes wait for an operator, or for databases to answer.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Disarmed {
-    /// When role changes were disarmed.
-    since: Timestamp,
-    /// `true`: a database has a token that this state does not know. `false`: the state is new, and some databases have
-    /// not answered yet.
-    behind: bool,
-    /// Reason for operators.
-    why: String,
-    /// The shared state began as [`Unverified::Empty`], so it also lacks the dials of that promotion.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    began_empty: bool,
-}
-
-impl Disarmed {
-    pub(crate) fn began_empty(&self) -> bool {
-        self.began_empty
-    }
-}
-
-/// What the shared state was written from; see [`StateKey::Unverified`]. Earlier releases ignore the value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Unverified {
-    Copy,
-    /// Nothing. This is a first installation, unless a database records a promotion.
-    Empty,
-}
-
-/// How far fencing tokens were raised to be above those that the databases have stored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Ahead {
-    /// How far the epoch of fencing tokens is above the store's own epoch.
-    pub by: u64,
-    /// The highest epoch that was adopted.
-    adopted: u64,
-}
-
-impl Ahead {
-    /// Reads it from the stored state.
-    pub fn read(state: &BTreeMap<String, Value>) -> Self {
-        let kept = state
-            .get(&StateKey::Ahead.to_string())
-            .and_then(|value| serde_json::from_value(value.clone()).ok());
-        kept.unwrap_or_default()
-    }
-}
-
-impl Ahead {
-    /// For a store that continues from an embedded one with this epoch, whose tokens the targets have seen.
-    pub(super) fn past(epoch: u64) -> Self {
-        Self { by: epoch, adopted: epoch }
-    }
-
-    /// Raises the offset if necessary, so that a process with this store epoch issues tokens above the epoch `earlier`.
-    #[must_use]
-    pub(super) fn above(self, epoch: u64, earlier: u64) -> Self {
-        Self { by: self.by.max((earlier + 1).saturating_sub(epoch)), ..self }
-    }
 }
 
 impl Arming {

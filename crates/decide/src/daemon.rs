@@ -47,13 +47,13 @@ use pointsman_base::{Generation, Mono, Named, Now, RegionId, ServiceId, Timestam
 use pointsman_declared::DeclaredView;
 use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
-use pointsman_region::DrainTarget;
-use pointsman_region::{Duty, Known, Override};
-use pointsman_routing::Refusals;
+use pointsman_region::{DrainTarget, Duty, Known, Override};
 use pointsman_routing::{
-    Countdowns, HealthTracker, Moved, Outside, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
+    Countdowns, HealthTracker, Moved, Outside, Refusals, ServiceMemory, Setup, Traffic, TrafficConditions,
+    displaced,
 };
-use pointsman_stored::{SharedWork, StateKey};
+use pointsman_sites::Sites;
+use pointsman_stored::{SharedWork, StateKey, Write};
 use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
@@ -65,7 +65,6 @@ use super::anycast::Anycast;
 use super::arming::Arming;
 use super::homes::Homes;
 use super::idempotency::Answers;
-use super::journal::{Outbox, Write};
 use super::load::{Drains, Readings};
 use super::notices::Notices;
 use super::oversight::Oversight;
@@ -75,7 +74,6 @@ use super::recording::Recorder;
 use super::reply::{OrderId, Replies};
 use super::reported::ReportedFacts;
 use super::seen::Nodes;
-use super::sites::Sites;
 use super::steering::Balancer;
 use super::stored_values::check_value;
 use super::updates::Ledger;
@@ -83,12 +81,10 @@ use super::watch::Triggers;
 use super::writer::Writers;
 use crate::declared::{apply_readiness, setup_to_resume};
 use crate::forecast::Forecast;
-use crate::parked::{add_parked_dials, dials_in_force, forget_deleted, park};
-use crate::parked::{is_unknown_to, local_dials};
+use crate::parked::{add_parked_dials, dials_in_force, forget_deleted, is_unknown_to, local_dials, park};
 use crate::planner::Planner;
 use crate::retention::Retention;
-use crate::sites::SiteReporter;
-use crate::sites::stored_revocations;
+use crate::site_reporter::SiteReporter;
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::text::owner_and_reason;
@@ -225,9 +221,11 @@ impl Daemon {
         let config = &setup.config;
         let Restored { epoch, head, mut state, engine, replayed } = restored;
         let shares = config.store.etcd.is_some();
-        let sites = shares.then(|| Sites::new(&setup, &state, &replayed, head, epoch));
+        let sites = shares.then(|| {
+            Sites::new(&setup, &state, &replayed, head, epoch, |key, text| check_value(key, text, true))
+        });
         let (updates, unreadable_update) = match &sites {
-            Some(sites) => (sites.updates(), None),
+            Some(sites) => (Ledger::of_copy(sites), None),
             None => {
                 let updates = state.iter().filter(|(key, _)| StateKey::parse(key).is_update());
                 Ledger::restore(updates.map(|(key, value)| (key.as_str(), value.to_string().into())))
@@ -266,7 +264,7 @@ impl Daemon {
         let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
         let homes = Homes::restored(&state);
-        let revocations = Arc::new(stored_revocations(&state));
+
         let retention = Retention::restored(&state);
         let dials = local_dials(&state);
         let (image, mut events) = (setup.image.with_updates(updates.stored()), Vec::new());
@@ -277,6 +275,7 @@ impl Daemon {
         let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
         let oversight = Oversight::new(&setup, &shared, &state);
         let aliases = Aliases::new(&setup, &publisher.image, &state);
+        let storage = Storage::new(sites, storeless, &state, epoch, head);
         let parked =
             state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();
         let mut daemon = Self {
@@ -302,7 +301,7 @@ impl Daemon {
             outside: Outside { nameless: aliases.gone(), ..Outside::default() },
             aliases,
             engine,
-            storage: Storage { outbox: Outbox::default(), sites, storeless, epoch, head, revocations },
+            storage,
             off,
             parked,
             retention,
@@ -323,15 +322,11 @@ impl Daemon {
             setup,
         };
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        let epoch = daemon.storage.storeless.is_none().then_some(epoch);
+        let epoch = daemon.storage.storeless().is_none().then_some(epoch);
         daemon.events.push(Event::Started { version, epoch });
         daemon.events.extend(events);
         daemon.traffic_editor().inherit_dials(&dials);
         apply_readiness(&daemon.setup, &mut daemon.traffic, &daemon.objects);
-        // Orders that are given before the store is reached need tokens above those of the stored dials.
-        if let Some(head) = daemon.storage.sites.as_ref().and_then(Sites::head) {
-            (daemon.storage.epoch, daemon.storage.head) = (head.epoch, head.next.saturating_sub(1));
-        }
         // Until the shared store is reached, its last known content applies: a region may be quarantined.
         daemon.storage.follow_engine(
             &mut daemon.engine,
@@ -398,10 +393,10 @@ impl Daemon {
         self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
         self.kept_places = kept_places(&self.senses);
         self.aliases.reconfigured(&setup, &image);
-        self.publisher.reconfigured(&setup, image, self.storage.storeless.is_some(), &mut self.events);
+        self.publisher.reconfigured(&setup, image, self.storage.storeless().is_some(), &mut self.events);
         self.outside.nameless = self.aliases.gone();
         self.oversight.reconfigure(&setup);
-        if let Some(sites) = &mut self.storage.sites {
+        if let Some(sites) = self.storage.sites_mut() {
             sites.reconfigured(&setup);
         }
         self.setup = setup;
@@ -428,9 +423,9 @@ impl Daemon {
         self.aliases.reconfigured(&setup, &image);
         // Otherwise every service with an alias target would be reported as changed.
         self.aliases.take_changed();
-        self.publisher.reconfigured(&setup, image, self.storage.storeless.is_some(), &mut self.events);
+        self.publisher.reconfigured(&setup, image, self.storage.storeless().is_some(), &mut self.events);
         self.outside.nameless = self.aliases.gone();
-        if let Some(sites) = &mut self.storage.sites {
+        if let Some(sites) = self.storage.sites_mut() {
             sites.redeclared();
         }
         self.setup = setup;

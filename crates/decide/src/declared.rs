@@ -6,12 +6,11 @@ use std::sync::Arc;
 use pointsman_base::{RegionId, ServiceId};
 use pointsman_declared::{DeclaredView, Ledger, Pointing};
 use pointsman_region::{Choice, Offer, Pick, has_records};
-use pointsman_routing::{Setup, Traffic};
+use pointsman_routing::{Setup, Shortcoming, Shortcomings, Traffic};
 
 use crate::aliases::Aliases;
 use crate::reported::ReportedFacts;
 use crate::situation::Situation;
-use pointsman_routing::{Shortcoming, Shortcomings};
 
 impl ReportedFacts {
     pub(crate) fn show_declared(&mut self, view: DeclaredView) {

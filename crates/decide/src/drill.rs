@@ -303,7 +303,7 @@ impl TrafficEditor<'_> {
                 let ours = self.traffic.dial(id).filter(|dial| has_policy && dial.by.starts_with(&execution));
                 let Some(ours) = ours else { continue };
                 let by = Some(ours.by.clone());
-                let token = Token { epoch: self.storage.epoch, index: self.storage.head + 1 };
+                let token = Token { epoch: self.storage.epoch(), index: self.storage.head() + 1 };
                 let released = Dial { token, ..ours.released() };
                 let config = &*self.setup.config;
                 if self.traffic.set_dial(config, id, released, now.wall).is_ok() {

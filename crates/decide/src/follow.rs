@@ -61,7 +61,7 @@ impl TrafficEditor<'_> {
             let shares = BTreeMap::from([(region.clone(), 100)]);
             let dial = Dial {
                 shares: shares.clone(),
-                token: Token { epoch: self.storage.epoch, index: self.storage.head + 1 },
+                token: Token { epoch: self.storage.epoch(), index: self.storage.head() + 1 },
                 by: "pointsman".to_owned(),
                 reason: format!(
                     "the writer of `{database}` is in {region}, which the state directory had not recorded"

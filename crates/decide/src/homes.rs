@@ -13,11 +13,10 @@ use pointsman_base::{Index as _, Now, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_region::Home;
 use pointsman_routing::{Setup, names_of};
-use pointsman_stored::StateKey;
+use pointsman_stored::{Outbox, StateKey};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::journal::Outbox;
 use super::situation::Situation;
 
 mod report;
@@ -188,7 +187,7 @@ impl Homes {
 }
 
 fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredHome> {
-    view.sites?.home(names_of(&view.setup.config, id).first()?)
+    view.sites?.value::<StoredHome>(StateKey::Home(names_of(&view.setup.config, id).first()?))
 }
 
 /// Whether another site decides when a service leaves this home.

@@ -38,7 +38,6 @@ mod forecast;
 mod guard;
 mod homes;
 mod idempotency;
-mod journal;
 mod leave;
 pub mod load;
 mod notices;
@@ -54,7 +53,7 @@ mod retention;
 mod remark;
 mod schedule;
 mod seen;
-mod sites;
+mod site_reporter;
 mod stall;
 mod situation;
 pub mod steering;
@@ -72,11 +71,9 @@ mod zones;
 pub use access::Reach;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
-pub use arming::Ahead;
 pub use daemon::{Aftermath, Daemon, Effects, Restored};
 pub use event::{Answer, Event, SitesEvent};
 pub use forecast::{Forecast, GuardObjection};
-pub use journal::Write;
 pub use leave::WayOut;
 pub use live_state::{LiveState, MemberState};
 pub use planner::Planner;
@@ -90,13 +87,14 @@ pub use pointsman_routing::{
     PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, Traffic,
     TrafficConditions, Unguarded, in_place_of_refused,
 };
+pub use pointsman_sites::{
+    Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
+};
+pub use pointsman_stored::{Ahead, Write};
 pub use ready::{Prospect, ReadinessBasis};
 pub use remark::Remark;
 pub use reply::OrderId;
 pub use schedule::other_starts;
-pub use sites::{
-    Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
-};
 pub use situation::Situation;
 pub use storage::Storage;
 pub use text::{describe_shares, moment};

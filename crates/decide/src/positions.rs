@@ -10,7 +10,7 @@ use pointsman_config::Config;
 use pointsman_workflow::{DatabaseOp, Plan};
 use serde_json::Value;
 
-use super::journal::Outbox;
+use pointsman_stored::Outbox;
 
 /// The shortest time between two writes of one changed position.
 const KEPT_EVERY: Duration = Duration::from_secs(10);

@@ -6,21 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pointsman_base::IdSet;
-use pointsman_base::{Generation, Index, Now, ServiceId};
+use pointsman_base::{Generation, IdSet, Index, Now, ServiceId};
 use pointsman_region::{Choice, Pick};
 use pointsman_routing::{Moved, Setup, Traffic};
 use pointsman_sign::ZoneKeys;
-use pointsman_stored::CEILING;
-use pointsman_table::PoolSigner;
-use pointsman_table::{Answers, Compiler, Image, Part, Signed, Table, Unions};
+use pointsman_stored::{CEILING, Outbox};
+use pointsman_table::{Answers, Compiler, Image, Part, PoolSigner, Signed, Table, Unions};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Event;
 use super::aliases::{Aliases, Given};
-use super::journal::Outbox;
 use super::updates::{Compiled, conflicts};
 use super::zones::ZoneKeeper;
 

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{Mono, Now};
-use pointsman_order::{Accepted, Refused, Reply};
+use pointsman_order::{Accepted, Claim, Refused, Reply};
 use pointsman_routing::Setup;
+use pointsman_sites::Ticket;
 use pointsman_workflow::Receipt;
 
-use super::idempotency::Claim;
-use super::sites::Ticket;
 use crate::idempotency::Answers;
 use crate::storage::Storage;
 use crate::updates::Ledger;
@@ -125,7 +124,7 @@ impl Replies {
         }
         let mut due = Vec::new();
         for (recipient, reply) in self.take_ready() {
-            match (recipient, &mut storage.sites) {
+            match (recipient, storage.sites_mut()) {
                 (Recipient::Client(id, claim), _) => {
                     let repeated =
                         claim.is_some_and(|claim| answers.was_repetition(setup, storage, &claim, now));

@@ -53,23 +53,23 @@ impl Retention {
             StateKey::Service(service) => dials.has_ended(service, now.wall),
             key => matches!(key, StateKey::Place(_)),
         });
-        let shared = storage.sites.iter().flat_map(|sites| sites.unused_keys(config, now.wall));
+        let shared = storage.sites().into_iter().flat_map(|sites| sites.unused_keys(config, now.wall));
         let found: BTreeSet<String> = local.cloned().chain(shared).collect();
         let before = self.unused.clone();
         self.unused.retain(|key, _| found.contains(key));
         for key in found {
-            match (self.unused.get(&key), key.strip_prefix(STATE).zip(storage.sites.as_mut())) {
+            match (self.unused.get(&key), key.strip_prefix(STATE).zip(storage.sites_mut())) {
                 (None, _) if self.unused.len() < KEYS_MAX => drop(self.unused.insert(key, now.wall)),
                 (since, _) if since.is_none_or(|since| now.wall < *since + KEPT_FOR) => {}
                 (_, Some((shared, sites))) => sites.forget(StateKey::parse(shared)),
                 (_, None) => {
                     parked.remove(&key);
-                    storage.outbox.remove(key);
+                    storage.local_mut().remove(key);
                 }
             }
         }
         if self.unused != before {
-            storage.outbox.put(KEY, &self.unused);
+            storage.local_mut().put(KEY, &self.unused);
         }
     }
 }

@@ -11,10 +11,10 @@ use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{Off, Refused, RefusedKind};
 use pointsman_region::RegionState;
 use pointsman_routing::{HealthTracker, Outside, Setup, Traffic};
+use pointsman_sites::Sites;
 use pointsman_workflow::{By, Call, Engine, Gate, ObligationView};
 
 use super::load::Readings;
-use super::sites::Sites;
 use super::writer::Writers;
 use crate::arming::Arming;
 use crate::load::{Drains, LoadView};
@@ -51,7 +51,7 @@ impl<'a> Situation<'a> {
             return Gate::Elsewhere(why);
         }
         let store_failure = match self.sites {
-            Some(sites) => sites.outbox.failing(),
+            Some(sites) => sites.outbox().failing(),
             None => self.storage.store_trouble(),
         };
         if let Some(why) = store_failure {

@@ -10,13 +10,13 @@ use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
+use pointsman_sites::trigger_name;
 use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
 
 use super::Event;
 use super::admit::Initiator;
 use super::event::SitesEvent;
 use super::objection::{Obstacle, overriding_all};
-use super::sites::trigger_name;
 use super::view::StallView;
 use super::watch::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use crate::notices::Notices;
@@ -91,7 +91,7 @@ impl Triggers {
             return;
         };
         let reporter =
-            Some(situation.storage.epoch).filter(|_| self.is_reported_by_leader(situation, &watch));
+            Some(situation.storage.epoch()).filter(|_| self.is_reported_by_leader(situation, &watch));
         let age = now.mono.since(since.mono);
         // The leader has sent its notification once the trigger has been blocked for long enough.
         if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
@@ -178,7 +178,9 @@ impl Triggers {
     pub(super) fn stall_cause(&self, situation: Situation<'_>, watch: &Watch, now: Mono) -> String {
         let (workflow, trigger) =
             (&situation.setup.workflows[watch.workflow], watch.trigger(situation.setup));
-        if let Some(why) = situation.sites.and_then(|sites| sites.obstacle(situation.setup, watch)) {
+        if let Some(why) =
+            situation.sites.and_then(|sites| sites.obstacle(situation.setup, &workflow.name, trigger))
+        {
             return why;
         }
         if let Some(why) =

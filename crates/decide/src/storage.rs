@@ -1,40 +1,161 @@
-//! One interface to the local store and to the state that sites share. `sites` has the methods for several sites.
+//! One interface to the local store and to the state that sites share.
+
+mod knowledge;
+mod lead;
+mod orders;
+mod revocations;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Timestamp, Token};
+use pointsman_base::{Now, Timestamp, Token};
 use pointsman_config::Config;
 use pointsman_order::Revocations;
 use pointsman_routing::HealthTracker;
 use pointsman_sign::SharedKeys;
-use pointsman_stored::StateKey;
+use pointsman_sites::Sites;
+use pointsman_stored::{Outbox, StateKey, Values, Written};
 use pointsman_wire::Name;
+use pointsman_workflow::{Engine, Entry};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::journal::Outbox;
-use crate::sites::Sites;
 use crate::updates::Ledger;
+use crate::{Event, Remark};
 
 /// What waits to be written, and who may write it.
 #[derive(Debug)]
 pub struct Storage {
     /// What this site writes to its own store.
-    pub(crate) outbox: Outbox,
+    outbox: Outbox,
     /// The other sites; `None` if this one decides alone.
-    pub(crate) sites: Option<Sites>,
+    sites: Option<Sites>,
     /// Why there is no store to write to; `None` if there is one.
-    pub(crate) storeless: Option<String>,
+    storeless: Option<String>,
     /// The epoch of new fencing tokens.
-    pub(crate) epoch: u64,
+    epoch: u64,
     /// The index of the newest journal record.
-    pub(crate) head: u64,
+    head: u64,
     /// The revocations that this site knows.
-    pub(crate) revocations: Arc<Revocations>,
+    revocations: Arc<Revocations>,
 }
 
 impl Storage {
+    /// `epoch`, `head`: those of the embedded store.
+    pub(crate) fn new(
+        sites: Option<Sites>,
+        storeless: Option<String>,
+        state: &BTreeMap<String, Value>,
+        epoch: u64,
+        head: u64,
+    ) -> Self {
+        let revocations = Arc::new(revocations::stored_revocations(state));
+        let mut storage = Self { outbox: Outbox::default(), sites, storeless, epoch, head, revocations };
+        // Orders that are given before the store is reached need tokens above those of the stored dials.
+        storage.follow_head();
+        storage
+    }
+
+    /// What this site writes to its own store.
+    pub(crate) fn local(&self) -> &Outbox {
+        &self.outbox
+    }
+
+    pub(crate) fn local_mut(&mut self) -> &mut Outbox {
+        &mut self.outbox
+    }
+
+    pub(crate) fn sites(&self) -> Option<&Sites> {
+        self.sites.as_ref()
+    }
+
+    pub(crate) fn sites_mut(&mut self) -> Option<&mut Sites> {
+        self.sites.as_mut()
+    }
+
+    pub(crate) fn sites_and_local(&mut self) -> (Option<&Sites>, &mut Outbox) {
+        (self.sites.as_ref(), &mut self.outbox)
+    }
+
+    /// The sites, if this one leads them.
+    pub(crate) fn leader_mut(&mut self) -> Option<&mut Sites> {
+        self.sites_mut().filter(|sites| sites.leads())
+    }
+
+    pub(crate) fn storeless(&self) -> Option<&str> {
+        self.storeless.as_deref()
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub(crate) fn head(&self) -> u64 {
+        self.head
+    }
+
+    /// Issues fencing tokens above this epoch from now on.
+    pub(crate) fn adopt_epoch(&mut self, highest: u64) {
+        self.epoch = self.epoch.max(highest + 1);
+    }
+
+    /// Continues the tokens from the newest write in this site's copy.
+    pub(crate) fn follow_head(&mut self) {
+        if let Some(head) = self.shared_head() {
+            (self.epoch, self.head) = (head.epoch, head.next.saturating_sub(1));
+        }
+    }
+
+    /// Shows the executions that another site runs.
+    pub(crate) fn follow_engine(&self, engine: &mut Engine, events: &mut Vec<Event>, now: Now) {
+        match self.sites().map(|sites| sites.followed_engine(now)) {
+            Some(Ok(replayed)) => *engine = replayed,
+            Some(Err(reason)) => events.push(Event::Store { healthy: false, reason }),
+            None => {}
+        }
+    }
+
+    /// The owner and the reason of an order's end that this site knows only from the shared store.
+    pub(crate) fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
+        self.sites().map(|sites| sites.ended_by(subject, token)).unwrap_or_default()
+    }
+
+    pub(crate) fn watch_clock(&mut self, now: Now) {
+        self.outbox.extend(self.sites.iter_mut().flat_map(|sites| sites.watch_clock(now)));
+    }
+
+    /// Takes the write to this site's own store that has become durable. Its first record has the index `first`.
+    pub(crate) fn stored(&mut self, first: u64) -> Option<Written> {
+        let written = self.outbox.stored()?;
+        if !self.is_shared() {
+            self.head = self.head.max((first + written.entries).saturating_sub(1));
+        }
+        Some(written)
+    }
+
+    /// Queues records of the workflow engine, with values that must be stored only if the records are.
+    pub(crate) fn append(&mut self, entries: Vec<Entry>, values: Values) {
+        match &mut self.sites {
+            Some(sites) => sites.append(entries, values),
+            None => self.outbox.engine(entries, values),
+        }
+    }
+
+    /// The round in which a dynamic update is queued now.
+    pub(crate) fn update_round(&self) -> u64 {
+        self.sites().map_or(&self.outbox, Sites::outbox).ticket()
+    }
+
+    /// Queues an event for this site's journal.
+    pub(crate) fn fact(&mut self, at: Timestamp, event: Event) {
+        self.outbox.fact(entry(at, event.kind(), &event));
+    }
+
+    /// Queues a record that only the history reads.
+    pub(crate) fn remark(&mut self, at: Timestamp, remark: Remark) {
+        self.outbox.fact(entry(at, remark.kind(), &remark));
+    }
+
     /// Stores the verdicts on a pool's addresses, for the next start.
     pub(crate) fn keep_pool(&mut self, config: &Config, senses: &HealthTracker, pool: &str) {
         self.outbox
@@ -101,7 +222,7 @@ impl Storage {
     }
 
     pub(crate) fn is_settled(&self, updates: &Ledger) -> bool {
-        let shared = self.sites.as_ref().is_none_or(|sites| !sites.leads() || sites.outbox.is_settled());
+        let shared = self.sites.as_ref().is_none_or(|sites| !sites.leads() || sites.outbox().is_settled());
         shared && self.is_settled_here() && updates.served.commits == updates.accepted()
     }
 
@@ -116,10 +237,13 @@ impl Storage {
     /// Stores a value where the next process that runs workflows finds it.
     pub(crate) fn remember(&mut self, key: impl ToString, value: Option<&impl Serialize>) {
         match &mut self.sites {
-            Some(sites) if sites.leads() => {
-                sites.outbox.set(StateKey::Other(&key.to_string()).shared(), value)
-            }
+            Some(sites) if sites.leads() => sites.remember(&key.to_string(), value),
             _ => self.outbox.set(key, value),
         }
     }
+}
+
+fn entry(at: Timestamp, kind: &'static str, body: &impl Serialize) -> Entry {
+    let body = serde_json::to_string(body).expect("keys are strings and numbers are finite");
+    Entry { at, kind, body, threads: Vec::new(), mark: None }
 }

@@ -1,17 +1,15 @@
 //! Checks that this release can read the values of the stored state.
 
-use pointsman_order::AccessRecord;
-use pointsman_order::Off;
+use pointsman_order::{AccessRecord, Off};
 use pointsman_region::{Known, Override};
 use pointsman_routing::{ServiceMemory, StoredDial};
-use pointsman_stored::StateKey;
+use pointsman_sites::{Lineage, Stamp};
+use pointsman_stored::updates::{ZoneHead, read_set};
+use pointsman_stored::{Ahead, StateKey};
 use serde::de::DeserializeOwned;
 
 use super::anycast::SiteOrder;
-use super::arming::Ahead;
 use super::homes::StoredHome;
-use super::sites::{Lineage, Stamp};
-use super::updates::{ZoneHead, read_set};
 use super::zones::SharedVersion;
 
 /// Checks that this release can read a value. Taking an unreadable value for a missing one would end a drain or

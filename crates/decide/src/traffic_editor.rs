@@ -1,18 +1,19 @@
 //! Changes overrides, dials and the automation switch, so that each change is also stored and logged.
 
+mod shared;
+
 use std::collections::BTreeMap;
 
 use pointsman_base::{Now, RegionId, ServiceId, Token, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{Off, Order, Refused};
-use pointsman_region::DrainTarget;
-use pointsman_region::{Dial, Override};
+use pointsman_region::{Dial, DrainTarget, Override};
 use pointsman_routing::{DialBook, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable};
+use pointsman_sites::clock_of;
 use pointsman_stored::StateKey;
 use pointsman_workflow::DialOp;
 
 use crate::event::Event;
-use crate::sites::clock_of;
 use crate::storage::Storage;
 use crate::text::describe_shares;
 use crate::writer::Writers;
@@ -53,16 +54,15 @@ impl TrafficEditor<'_> {
 
     pub(crate) fn expire(&mut self, now: Now) {
         // Sites with different clocks would end an order at different times, so the leader ends it for all.
-        if self.storage.sites.as_ref().is_some_and(|sites| !sites.may_expire(now.mono)) {
+        if self.storage.sites().is_some_and(|sites| !sites.may_expire(now.mono)) {
             return;
         }
         let config = &*self.setup.config;
-        let clock = |region| {
-            clock_of(self.storage.sites.as_ref(), StateKey::Override(config.regions.name(region)), now)
-        };
+        let clock =
+            |region| clock_of(self.storage.sites(), StateKey::Override(config.regions.name(region)), now);
         for (region, region_override) in self.traffic.expire(clock) {
             let region = self.setup.config.regions.name(region).to_string();
-            self.storage.outbox.remove(StateKey::Override(&region));
+            self.storage.local_mut().remove(StateKey::Override(&region));
             self.events.push(Event::Released {
                 region,
                 kind: Some(region_override.kind.as_str().to_owned()),
@@ -70,24 +70,22 @@ impl TrafficEditor<'_> {
                 reason: format!("expired: {}", region_override.reason),
             });
         }
-        let clock = |service| {
-            clock_of(self.storage.sites.as_ref(), StateKey::Dial(config.services.name(service)), now)
-        };
+        let clock =
+            |service| clock_of(self.storage.sites(), StateKey::Dial(config.services.name(service)), now);
         for (service, dial) in self.traffic.end_dials(clock) {
             self.keep_service(service);
             let service = self.setup.config.services.name(service).to_string();
             let reason = format!("expired: {}", dial.reason);
             self.events.push(Event::DialReleased { service, by: None, reason });
         }
-        let clock = |target: &DrainTarget| {
-            clock_of(self.storage.sites.as_ref(), StateKey::Drain(target.as_str()), now)
-        };
+        let clock =
+            |target: &DrainTarget| clock_of(self.storage.sites(), StateKey::Drain(target.as_str()), now);
         for (target, reason) in self.traffic.expired_drains(clock) {
             self.release_part(target, None, format!("expired: {reason}"), false);
         }
-        let clock = || clock_of(self.storage.sites.as_ref(), StateKey::Automation, now);
+        let clock = || clock_of(self.storage.sites(), StateKey::Automation, now);
         if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {
-            self.storage.outbox.remove(StateKey::Automation);
+            self.storage.local_mut().remove(StateKey::Automation);
             let reason = format!("expired: {}", off.reason);
             self.events.push(Event::Automation { enabled: true, owner: None, reason });
         }
@@ -98,8 +96,8 @@ impl TrafficEditor<'_> {
         let key = StateKey::Service(config.services.name(id));
         let memory = self.traffic.memory(config, id);
         match memory == ServiceMemory::default() {
-            true => self.storage.outbox.remove(key),
-            false => self.storage.outbox.put(key, &memory),
+            true => self.storage.local_mut().remove(key),
+            false => self.storage.local_mut().put(key, &memory),
         }
     }
 
@@ -124,7 +122,7 @@ impl TrafficEditor<'_> {
     /// Drains, forces or holds a region. Returns the reply.
     pub(crate) fn set_override(&mut self, id: RegionId, region_override: Override) -> String {
         let region = self.setup.config.regions.name(id).to_string();
-        self.storage.outbox.put(StateKey::Override(&region), &region_override);
+        self.storage.local_mut().put(StateKey::Override(&region), &region_override);
         self.events.push(Event::Overridden {
             region: region.clone(),
             kind: region_override.kind.as_str().to_owned(),
@@ -143,7 +141,7 @@ impl TrafficEditor<'_> {
         let held: Vec<_> = self.traffic.held_services(id).collect();
         let region_override = self.traffic.release(id);
         let was_left = self.end_cooldown(id, now.wall);
-        self.storage.outbox.remove(StateKey::Override(&region));
+        self.storage.local_mut().remove(StateKey::Override(&region));
         self.storage.share_release(&region, now);
         self.events.push(Event::Released {
             region: region.clone(),

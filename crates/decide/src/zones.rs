@@ -21,7 +21,7 @@ use std::sync::Arc;
 use pointsman_base::{Now, ServiceId};
 use pointsman_config::{Config, SerialPolicy, ZoneFile};
 use pointsman_routing::{Setup, digest};
-use pointsman_stored::ZONES;
+use pointsman_stored::{Outbox, ZONES};
 use pointsman_table::{Answers, Change, Image};
 use pointsman_transfer::{
     Delta, History, Records, Serial, TsigKeys, ZoneState, Zones, digest as sum, soa_with_serial,
@@ -33,7 +33,6 @@ use serde_json::Value;
 
 use self::together::{Basis, Together};
 use super::event::Event;
-use super::journal::Outbox;
 
 pub(super) use self::together::SharedVersion;
 

@@ -9,6 +9,7 @@ mod dial_book;
 mod refusals;
 mod sense;
 mod setup;
+pub mod spill;
 mod traffic;
 pub mod trigger;
 

@@ -5,6 +5,11 @@ use std::fmt;
 /// Prefix of the state keys of record sets.
 pub const SETS: &str = "records/";
 
+/// Prefix of the keys of each cluster's last promotion; the cluster's name follows.
+pub const PROMOTIONS: &str = "promotion/";
+/// Prefix of the keys of counted losses; the execution's id follows.
+pub const LOSSES: &str = "loss/";
+
 /// A key of the stored state. The texts are names of regions, services, clusters or zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StateKey<'a> {

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use pointsman_base::{Expiry, Now, Timestamp, no_such};
 use pointsman_order::{Guard, Order, Refused, RefusedKind};
 use pointsman_routing::Setup;
+use pointsman_sites::Sites;
 use pointsman_stored::StateKey;
 
-use super::advice::{Advice, Announcement, Cause, Facts, ProcessState, unobstructed};
+use super::advice::{Announcement, Facts, ProcessState, unobstructed};
 use super::drain::{SiteDrain, SiteOrder, describe_order};
 use super::state::{ANNOUNCED, Calm};
+use super::{Advice, Cause};
 use crate::anycast::Anycast;
 use crate::objection::{Objection, Obstacle};
 use crate::remark::Remark;
-use crate::sites::Sites;
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::text::moment;
@@ -31,7 +32,7 @@ impl Anycast {
     }
 
     pub(crate) fn keep_announcement(&self, storage: &mut Storage) {
-        storage.outbox.put(ANNOUNCED, &(self.current.state == Advice::Announce));
+        storage.local_mut().put(ANNOUNCED, &(self.current.state == Advice::Announce));
     }
 
     pub(crate) fn continues_to_serve(&mut self) {
@@ -86,7 +87,7 @@ impl Anycast {
 
     /// The state of a site, or words after its name that say why it is not known.
     fn cause_at(&self, setup: &Setup, storage: &Storage, site: &str) -> Result<Cause, &'static str> {
-        match &storage.sites {
+        match storage.sites() {
             _ if site == setup.config.site.name => Ok(self.current.cause),
             None => Err("shares no store with this site"),
             Some(sites) => match sites.report_of(site) {
@@ -108,8 +109,9 @@ impl Anycast {
         let mut before = self.known.take().unwrap_or_default();
         let (mut known, mut news) = (BTreeMap::new(), Vec::new());
         for site in &setup.config.sites {
-            let stored = match &storage.sites {
-                Some(sites) => sites.written_order_for(site),
+            let stored = match storage.sites() {
+                // A leader that was replaced unnoticed could otherwise drain the last site.
+                Some(sites) => sites.written_value(StateKey::SiteDrain(site)),
                 None => self.embedded.get(site).cloned(),
             };
             let Some(order) = stored else { continue };
@@ -132,16 +134,16 @@ impl Anycast {
             let by = owner.as_ref().map(|owner| format!(", by order of {owner}")).unwrap_or_default();
             let description = format!("{}{by}: {reason}", describe_order(&site, expires));
             events.push(Event::Sites { what, description });
-            if storage.storeless.is_none() {
-                storage.outbox.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
+            if storage.storeless().is_none() {
+                storage.remark(now.wall, Remark::SiteDrain { site, expires, owner, reason });
             }
         }
     }
 
     /// A site's drain, also if it is not written yet. The guard must see the order that came just before.
     fn ordered_drain(&self, storage: &Storage, site: &str, now: Now) -> Option<SiteDrain> {
-        let order = match &storage.sites {
-            Some(sites) => sites.newest_order_for(site)?,
+        let order = match storage.sites() {
+            Some(sites) => sites.value::<SiteOrder>(StateKey::SiteDrain(site))?,
             None => self.embedded.get(site)?.clone(),
         };
         let is_in_force = match self.known.as_ref().and_then(|known| known.get(site)) {
@@ -224,10 +226,10 @@ impl Anycast {
     }
 
     pub(crate) fn store_site_order(&mut self, storage: &mut Storage, site: &str, order: SiteOrder) {
-        match &mut storage.sites {
-            Some(sites) => sites.share_order_for(site, &order),
+        match storage.sites_mut() {
+            Some(sites) => sites.share(StateKey::SiteDrain(site), Some(&order)),
             None => {
-                storage.outbox.put(StateKey::SiteDrain(site), &order);
+                storage.local_mut().put(StateKey::SiteDrain(site), &order);
                 self.embedded.insert(site.to_owned(), order);
             }
         }
@@ -244,7 +246,7 @@ impl Storage {
                 &Vec::from_iter(config.sites.iter().map(String::as_str)),
             )));
         }
-        match self.sites.is_some() || site == config.site.name {
+        match self.is_shared() || site == config.site.name {
             true => Ok(()),
             false => {
                 Err(RefusedKind::Invalid

@@ -10,8 +10,8 @@ mod advise;
 mod drain;
 mod state;
 
-pub use advice::{Advice, Announcement, Cause, ProcessState};
-pub use drain::SiteDrain;
+pub use advice::{Announcement, ProcessState};
 pub(crate) use drain::SiteOrder;
-pub use drain::describe_order;
+pub use drain::{SiteDrain, describe_order};
+pub use pointsman_sites::{Advice, Cause};
 pub(crate) use state::Anycast;

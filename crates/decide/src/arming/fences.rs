@@ -27,7 +27,7 @@ impl Arming {
         now: Now,
     ) {
         // Only the leader site changes roles, and it knows what earlier leaders have done.
-        if !storage.decides() || (storage.storeless.is_some() && storage.sites.is_none()) {
+        if !storage.decides() || (storage.storeless().is_some() && !storage.is_shared()) {
             return;
         }
         self.reading = true;
@@ -60,7 +60,7 @@ impl Arming {
         }
         self.reading = false;
         let began_empty = self.unverified == Some(Unverified::Empty)
-            || self.disarmed.as_ref().is_some_and(Disarmed::began_empty);
+            || self.disarmed.as_ref().is_some_and(|it| it.began_empty);
         self.mark_verified(storage);
         let is_new = self.disarmed.as_ref().is_some_and(|disarmed| !disarmed.behind);
         let ahead = found.iter().filter(|memory| match &memory.says {
@@ -95,10 +95,10 @@ impl Arming {
     fn is_ahead(&self, storage: &Storage, fence: &Fence) -> bool {
         let Arming { head, ahead, .. } = self;
         let Token { epoch, index } = fence.token;
-        match epoch.cmp(&storage.epoch) {
+        match epoch.cmp(&storage.epoch()) {
             Ordering::Greater => true,
             // Tokens of this process's own records are known.
-            Ordering::Equal => !(*head < index && index <= storage.head),
+            Ordering::Equal => !(*head < index && index <= storage.head()),
             Ordering::Less => epoch > ahead.adopted && index > *head,
         }
     }
@@ -231,17 +231,17 @@ impl Arming {
             return Err(RefusedKind::Conflict.because("role changes are armed already: no database has a fencing token that this daemon does not know"));
         }
         let mut ahead = Ahead { adopted: highest, ..self.ahead };
-        if highest >= storage.epoch {
-            ahead.by += highest + 1 - storage.epoch;
-            storage.epoch = highest + 1;
-            engine.raise(storage.epoch);
+        if highest >= storage.epoch() {
+            ahead.by += highest + 1 - storage.epoch();
+            storage.adopt_epoch(highest);
+            engine.raise(storage.epoch());
         }
 
         self.mark_verified(storage);
         storage.remember(StateKey::Ahead, Some(&ahead));
         storage.remember(StateKey::Disarmed, None::<&()>);
         let mut lines =
-            vec![format!("role changes are armed; fencing tokens continue at epoch {}", storage.epoch)];
+            vec![format!("role changes are armed; fencing tokens continue at epoch {}", storage.epoch())];
         lines.extend(found.iter().map(describe_memory));
         self.ahead = ahead;
         Ok((behind, lines))

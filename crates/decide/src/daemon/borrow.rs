@@ -13,7 +13,7 @@ macro_rules! situation {
             arming: &$daemon.arming,
             outside: &$daemon.outside,
             storage: &$daemon.storage,
-            sites: $daemon.storage.sites.as_ref(),
+            sites: $daemon.storage.sites(),
             off: $daemon.off.as_ref(),
             stopping: $daemon.stopping,
         }

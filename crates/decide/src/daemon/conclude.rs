@@ -6,6 +6,7 @@ use pointsman_base::{Mono, Now, RegionId};
 use pointsman_config::Mode;
 use pointsman_region::Known;
 use pointsman_routing::{Moved, place_name, return_triggers};
+use pointsman_sites::Sites;
 use pointsman_stored::{SharedWork, StateKey};
 use pointsman_workflow::{Call, EngineAction, Op};
 
@@ -17,7 +18,6 @@ use crate::load::DrainInputs;
 use crate::oversight::{AlertKind, add_rejoins};
 use crate::publisher::Decided;
 use crate::recording::{Recorder, Sources};
-use crate::sites::Sites;
 use crate::steering;
 use crate::updates::INLINE_NAMES_MAX;
 use crate::watch::{ReturnState, ReturnStep, Watch, skip_return};
@@ -62,7 +62,7 @@ impl Daemon {
         let Self { setup, traffic, aliases, storage, events, .. } = self;
         let decided =
             Decided { setup, traffic, aliases, moved: &moved, lacks_orders: self.outside.lacks_orders };
-        effects.publish = self.publisher.compile(&decided, now, &mut storage.outbox, events);
+        effects.publish = self.publisher.compile(&decided, now, storage.local_mut(), events);
         effects.early_probes = self.senses.take_early_probes(&self.setup.config);
         effects
     }
@@ -78,7 +78,7 @@ impl Daemon {
         let Self { setup, senses, traffic, engine, readings, storage, .. } = self;
         self.drains.measure_drains(&DrainInputs { setup, senses, traffic, engine }, readings, storage, now);
         self.report_store_health();
-        self.aliases.keep(&mut self.storage.outbox);
+        self.aliases.keep(self.storage.local_mut());
         self.retention.sweep(&self.setup.config, &mut self.parked, &mut self.storage, now);
         self.share_state(now);
         let replies =
@@ -86,14 +86,14 @@ impl Daemon {
         let shared = self.shared_work(now);
         let events = std::mem::take(&mut self.events);
         let mut write = None;
-        if self.storage.storeless.is_none() {
+        if self.storage.storeless().is_none() {
             for record in events.iter().flat_map(Event::records) {
-                self.storage.outbox.fact(now.wall, record);
+                self.storage.fact(now.wall, record);
             }
-            let has_updates = self.storage.sites.is_none() && self.updates.waiting() > 0;
-            write = self.storage.outbox.next(now.mono, has_updates);
-            if let Some(write) = write.as_mut().filter(|_| self.storage.sites.is_none()) {
-                write.state.extend(self.updates.next_write(self.storage.outbox.writes_until(), None));
+            let has_updates = !self.storage.is_shared() && self.updates.waiting() > 0;
+            write = self.storage.local_mut().next(now.mono, has_updates);
+            if let Some(write) = write.as_mut().filter(|_| !self.storage.is_shared()) {
+                write.state.extend(self.updates.next_write(self.storage.local().writes_until(), None));
             }
         }
         let wake = self.wake(now);
@@ -156,7 +156,7 @@ impl Daemon {
         for (place, state) in &self.senses.places {
             let kept = self.kept_places.entry(*place).or_default();
             if let Some(known) = state.known().filter(|known| differs(Some(known), kept.as_ref())) {
-                self.storage.outbox.put(StateKey::Place(&place_name(&config, place.0, place.1)), known);
+                self.storage.local_mut().put(StateKey::Place(&place_name(&config, place.0, place.1)), known);
                 *kept = Some(known.clone());
             }
         }
@@ -164,7 +164,7 @@ impl Daemon {
             let known = self.senses.regions[region].known();
             let differs = differs(known, self.kept[region].as_ref());
             if let Some(known) = known.filter(|_| differs) {
-                self.storage.outbox.put(StateKey::Region(config.regions.name(region)), known);
+                self.storage.local_mut().put(StateKey::Region(config.regions.name(region)), known);
                 self.kept[region] = Some(known.clone());
             }
         }
@@ -181,8 +181,9 @@ impl Daemon {
         self.outside.dialling = self.countdowns.step(config, &self.traffic, ahead, now);
         self.engine.time_ttl_waits(now, |plan| self.countdowns.wait_ends(config, &self.senses, plan));
         self.outside.lacks_orders = self.storage.lacks_orders();
-        let shared = |name: &str| self.storage.sites.as_ref()?.home(name);
-        if !self.outside.lacks_orders && self.homes.review(&self.setup, &shared, &mut self.storage.outbox) {
+        let (sites, local) = self.storage.sites_and_local();
+        let shared = |name: &str| sites?.value(StateKey::Home(name));
+        if !self.outside.lacks_orders && self.homes.review(&self.setup, &shared, local) {
             self.outside.staying = self.homes.staying();
         }
     }
@@ -191,7 +192,7 @@ impl Daemon {
     fn judge_moves(&mut self, now: Now) -> bool {
         let verdicts = self.homes.verdicts(self.situation(), now);
         for (service, entry) in &verdicts {
-            self.homes.settle(&self.setup.config, *service, entry, &mut self.storage.outbox);
+            self.homes.settle(&self.setup.config, *service, entry, self.storage.local_mut());
         }
         if !verdicts.is_empty() {
             self.outside.staying = self.homes.staying();
@@ -204,7 +205,7 @@ impl Daemon {
     fn drive_engine(&mut self, now: Now, effects: &mut Effects) -> bool {
         self.pass_facts_to_engine(now);
         let gate = self.situation().gate();
-        if self.storage.sites.as_ref().is_some_and(|sites| !sites.leads()) {
+        if self.storage.sites().is_some_and(|sites| !sites.leads()) {
             return false;
         }
         let mut again = false;
@@ -212,12 +213,7 @@ impl Daemon {
             match step {
                 EngineAction::Append(entries) => {
                     let answers = self.answers.answers_in_batch(&self.engine, &self.storage, now);
-                    let outbox = self
-                        .storage
-                        .sites
-                        .as_mut()
-                        .map_or(&mut self.storage.outbox, |sites| &mut sites.outbox);
-                    outbox.engine(entries, answers);
+                    self.storage.append(entries, answers);
                 }
                 EngineAction::Refuse(receipt, refusal) => self.refused(receipt, &refusal),
                 EngineAction::Perform(call) => match &call.op {
@@ -262,7 +258,7 @@ impl Daemon {
     }
 
     fn report_store_health(&mut self) {
-        let failing = self.storage.store_trouble().or(self.storage.storeless.as_deref()).map(str::to_owned);
+        let failing = self.storage.store_trouble().or(self.storage.storeless()).map(str::to_owned);
         if failing.is_some() != self.was_failing {
             self.was_failing = failing.is_some();
             let healthy = failing.is_none();
@@ -276,10 +272,10 @@ impl Daemon {
         let due = self.triggers.all().iter().filter_map(due).filter(|due| !due.is_zero());
         let triggers = due.map(|due| now.mono + due);
         let notices = self.notices.wake().filter(|_| !self.stopping);
-        let engine = self.engine.wake().filter(|_| self.storage.sites.as_ref().is_none_or(Sites::leads));
+        let engine = self.engine.wake().filter(|_| self.storage.sites().is_none_or(Sites::leads));
         triggers
             .chain(engine)
-            .chain(self.storage.outbox.retry_at())
+            .chain(self.storage.local().retry_at())
             .chain(notices)
             .chain(self.publisher.is_signing().then_some(now.mono))
             .min()
@@ -296,12 +292,12 @@ impl Daemon {
 
     /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
     fn take_notices(&mut self, now: Now) -> Vec<Call> {
-        if self.stopping || self.storage.outbox.is_held() {
+        if self.stopping || self.storage.local().is_held() {
             return Vec::new();
         }
         if std::mem::take(&mut self.notices.stale) {
             for key in self.notices.gather_notices(situation!(self), &self.nodes, &self.oversight, now) {
-                self.storage.outbox.remove(key);
+                self.storage.local_mut().remove(key);
             }
         }
         self.notices.take_due(&self.setup, &self.storage, now)
@@ -345,10 +341,10 @@ impl Daemon {
     /// Records what the last conclusion has changed. Call it after the table is published and before
     /// [`Daemon::aftermath`], with the time of the conclusion.
     pub fn record_answers(&mut self, now: Now) {
-        if self.storage.storeless.is_some() {
+        if self.storage.storeless().is_some() {
             return;
         }
-        if self.storage.outbox.drop_excess_frames() {
+        if self.storage.local_mut().drop_excess_frames() {
             self.recorder = Recorder::default();
         }
 
@@ -368,7 +364,7 @@ impl Daemon {
             outside: &self.outside,
             now,
         }) {
-            self.storage.outbox.frame(frame);
+            self.storage.local_mut().frame(frame);
         }
     }
 
@@ -392,8 +388,9 @@ impl Daemon {
         self.storage.watch_clock(now);
         traffic_editor!(self).resync_after_reload(&mut self.oversight, &mut self.publisher, now);
         self.withdraw_unanswered(now);
-        self.storage.tend_recovery(&self.setup, &mut self.replies, &mut self.notices, now);
-        let Some(sites) = &self.storage.sites else { return };
+        let changes = self.storage.sites_mut().map(|sites| sites.tend_recovery(&self.setup, now));
+        self.apply_changes(changes.unwrap_or_default(), now);
+        let Some(sites) = self.storage.sites() else { return };
         match sites.cut_off().map(str::to_owned) {
             Some(why) if sites.leads() => self.cease_to_lead(&why, now),
             // It has taken the key `leader` in order to write its copy.
@@ -402,28 +399,29 @@ impl Daemon {
             }
             _ => {}
         }
-        if self.storage.decides() {
-            let report = self.site_reporter().report();
-            self.storage.judge_together(&self.setup, report, now);
+        if self.storage.decides()
+            && let Some((report, sites)) = self.site_reporter().report().zip(self.storage.sites_mut())
+        {
+            sites.judge_together(&self.setup, report, now);
         }
         self.storage.settle_outcomes(&self.setup, &mut self.engine);
     }
 
     /// Queues what operators and workflows have ordered since the last time.
     pub(crate) fn share_state(&mut self, now: Now) {
-        let Some(sites) = self.storage.sites.as_mut().filter(|sites| sites.leads()) else { return };
+        let Some(sites) = self.storage.leader_mut() else { return };
         sites.share(StateKey::Automation, self.off.as_ref());
         self.storage.share_zones_and_homes(&mut self.homes, &self.publisher, &self.updates, now);
-        self.storage.share_traffic(&self.setup, &mut self.traffic, now);
+        if let Some(sites) = self.storage.leader_mut()
+            && self.traffic.take_ordered()
+        {
+            sites.share_traffic(&self.setup, &self.traffic, now);
+        }
     }
 
     /// What the connection to the store has to do now; `None` if the sites share no store.
     fn shared_work(&mut self, now: Now) -> Option<SharedWork> {
-        if self.storage.sites.as_ref()?.leads() {
-            self.storage.tidy_orders();
-        }
-        let report = self.site_reporter().report();
-        let stands = self.site_reporter().wants_to_lead(&report, now);
+        let (report, stands) = self.site_reporter().candidacy(now)?;
         self.storage.next_shared_work(&self.setup, &mut self.updates, &mut self.rng, report, stands, now)
     }
 
@@ -433,8 +431,8 @@ impl Daemon {
             return false;
         }
         match self.balancer.state() {
-            Some(state) => self.storage.outbox.put(steering::KEY.to_owned(), &state),
-            None => self.storage.outbox.remove(steering::KEY.to_owned()),
+            Some(state) => self.storage.local_mut().put(steering::KEY.to_owned(), &state),
+            None => self.storage.local_mut().remove(steering::KEY.to_owned()),
         }
         self.traffic.set_allowances(self.balancer.allowances(&self.setup.config))
     }
@@ -495,7 +493,7 @@ impl Daemon {
                     let gate = self.situation().gate();
                     let sites = &self.setup.config.sites;
                     self.engine.allow_parallel_returns(
-                        self.storage.sites.as_ref().is_none_or(|it| it.all_read_parallel_returns(sites)),
+                        self.storage.sites().is_none_or(|it| it.all_read_parallel_returns(sites)),
                     );
                     let started = self.engine.start_for_return(*plan, returned, &gate, &mut self.rng);
                     self.triggers.note_return_start(started)

@@ -10,6 +10,7 @@ use pointsman_declared::DeclaredView;
 use pointsman_health::{Hint, LoadSample, Reading, Sample};
 use pointsman_order::Refused;
 use pointsman_sign::ZoneView;
+use pointsman_sites::{Change, ServedKeys, Sites, StoreReview, subject};
 use pointsman_stored::{Changes, Key, SharedEvent, StateKey};
 use pointsman_table::Signed;
 use pointsman_wire::Name;
@@ -27,10 +28,10 @@ use crate::declared::apply_readiness;
 use crate::event::Event;
 use crate::event_sources::report_changes;
 use crate::live_state::LiveState;
-use crate::sites::{ServedKeys, Sites, StoreReview, subject};
+use crate::reply::Pending;
 use crate::steering::Balancer;
 use crate::updates::Amended;
-use crate::view;
+use crate::{Remark, SitesEvent, view};
 
 impl Daemon {
     /// Records what the process knows about itself.
@@ -128,7 +129,7 @@ impl Daemon {
         if self.senses.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, now)
         {
-            self.storage.outbox.put(key, nodes);
+            self.storage.local_mut().put(key, nodes);
         }
         self.oversight.oversee_round(&self.setup, &self.senses, &mut self.engine, &round, now);
         let changes = self.senses.round(&config, &round, now);
@@ -138,7 +139,7 @@ impl Daemon {
         let roles = self.situation().roles(cluster);
         self.writers.locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
         if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
-            self.storage.outbox.put(StateKey::Group(config.groups.name(group)), &well);
+            self.storage.local_mut().put(StateKey::Group(config.groups.name(group)), &well);
         }
     }
 
@@ -154,7 +155,7 @@ impl Daemon {
         if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
             self.arming.reread_fences(&mut self.engine, &mut self.notices);
         }
-        if let Some(sites) = &mut self.storage.sites
+        if let Some(sites) = self.storage.sites_mut()
             && let Some(late) = LateOutcome::of(call, &outcome)
         {
             sites.keep_outcome(late);
@@ -164,10 +165,9 @@ impl Daemon {
 
     /// The last write is durable; its first record has the index `first`.
     pub fn stored(&mut self, first: u64, now: Now) {
-        let Some(written) = self.storage.outbox.stored() else { return };
-        if self.storage.sites.is_none() {
+        let Some(written) = self.storage.stored(first) else { return };
+        if !self.storage.is_shared() {
             self.updates.written();
-            self.storage.head = self.storage.head.max((first + written.entries).saturating_sub(1));
         }
         if written.engine {
             self.engine_stored(first, written.settled, now);
@@ -200,7 +200,7 @@ impl Daemon {
 
     /// The last write has failed, and nothing of it is durable.
     pub fn store_failed(&mut self, why: &str, now: Now) {
-        let Some(written) = self.storage.outbox.failed(why, now.mono) else { return };
+        let Some(written) = self.storage.local_mut().failed(why, now.mono) else { return };
         if written.engine {
             for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
                 self.refused(receipt, &Refusal::NotStored(why.to_owned()));
@@ -217,20 +217,20 @@ impl Daemon {
     /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
     /// clears the error.
     pub fn store_in_trouble(&mut self, why: Option<String>) {
-        self.storage.outbox.trouble(why);
+        self.storage.local_mut().trouble(why);
     }
 
     /// Marks this process as the successor of another one, which may still have to resume from the store. Until
     /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
     pub fn succeeds(&mut self) {
-        self.storage.outbox.hold();
+        self.storage.local_mut().hold();
         // Even if there are none: the clusters are watched only after the handover.
         self.has_inherited_objects = true;
     }
 
     /// Records that the previous process has ended, so that this process owns the store.
     pub fn established(&mut self) {
-        self.storage.outbox.release();
+        self.storage.local_mut().release();
     }
 
     /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
@@ -249,12 +249,12 @@ impl Daemon {
 
     /// Stores a value that the caller needs at the next start.
     pub fn keep(&mut self, key: &str, value: &impl Serialize) {
-        self.storage.outbox.put(key.to_owned(), value);
+        self.storage.local_mut().put(key.to_owned(), value);
     }
 
     /// Stores the log positions of database writers, if that is due; `all`: at once.
     pub fn keep_writers(&mut self, all: bool, now: Now) {
-        self.positions.keep(all, now, &mut self.storage.outbox);
+        self.positions.keep(all, now, self.storage.local_mut());
     }
 
     /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
@@ -269,15 +269,12 @@ impl Daemon {
     /// Records whether this site serves DNS, for the other sites and for BGP speakers.
     pub fn serves(&mut self, serving: bool) {
         self.anycast.is_serving = serving;
-        if let Some(sites) = &mut self.storage.sites {
-            sites.serving = serving;
-        }
     }
 
     /// The process is about to end: nothing new is started from now on.
     pub fn stop(&mut self) {
         self.stopping = true;
-        self.publisher.zones.seal(&mut self.storage.outbox);
+        self.publisher.zones.seal(self.storage.local_mut());
     }
 
     /// Applies the readiness in a ledger. No service is compiled.
@@ -322,19 +319,18 @@ impl Daemon {
     /// Handles an event of the shared store.
     pub fn shared(&mut self, event: SharedEvent, now: Now) {
         self.storage.watch_clock(now);
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         sites.note_event(&event);
         match event {
-            SharedEvent::Reading | SharedEvent::Usage(_) => {}
+            SharedEvent::Reading | SharedEvent::Usage(_) | SharedEvent::Trouble(_) => {}
             SharedEvent::Joined(content) => self.joined(content, now),
             SharedEvent::Changed(changes) => self.shared_changed(changes, now),
             SharedEvent::Elected { resumed, .. } => self.begin_to_lead(resumed, now),
             SharedEvent::Deposed(why) => self.deposed(&why, now),
-            SharedEvent::Trouble(why) => sites.outbox.trouble(why),
 
             SharedEvent::Away(why) => {
                 self.deposed(&why, now);
-                if let Some(sites) = &mut self.storage.sites {
+                if let Some(sites) = self.storage.sites_mut() {
                     sites.lose_store(why);
                 }
                 self.withdraw_orders(|_, _| true, now);
@@ -344,56 +340,92 @@ impl Daemon {
 
     fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
         self.deposed("this site has to read the shared store again", now);
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         let rest = sites.join(&self.setup.config, content, now);
         let tables = sites.peer_tables();
         self.apply_site_keys(rest, now);
-        if let Some(sites) = &mut self.storage.sites {
+        if let Some(sites) = self.storage.sites_mut() {
             sites.drop_outdated_spill(tables);
         }
         self.review_store(true, now);
     }
 
     fn shared_changed(&mut self, changes: Changes, now: Now) {
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         let (durable, rest) = sites.sort_changes(changes, now);
         self.apply_shared(&durable, now);
         let orders = self.apply_site_keys(rest, now);
         self.review_store(false, now);
-        if self.storage.sites.as_ref().is_some_and(Sites::leads) {
+        if self.storage.sites().is_some_and(Sites::leads) {
             orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
         }
     }
 
     /// Processes the keys that are not durable. Returns the new orders among them.
-    fn apply_site_keys(&mut self, changes: Changes, now: Now) -> Vec<(String, String)> {
-        let mut orders = Vec::new();
-        for (key, text) in changes {
-            if Key::parse(&key) != Key::Answer(&self.setup.config.site.name) {
-                orders.extend(self.storage.apply_site_key(
-                    &self.setup,
-                    &mut self.senses,
-                    &mut self.events,
-                    key,
-                    text,
-                    now,
-                ));
-            } else if let Some(owed) =
-                self.storage.record_leader_reply(&mut self.replies, &mut self.events, &key, text.as_deref())
-            {
-                // The stored value was held back for the order.
-                if let Some(subject) = subject(&owed).filter(|_| !self.storage.decides()) {
-                    traffic_editor!(self).take_over(&mut self.oversight, &mut self.publisher, subject, now);
+    fn apply_site_keys(&mut self, keys: Changes, now: Now) -> Vec<(String, String)> {
+        for (key, text) in &keys {
+            let changes =
+                self.storage.sites_mut().map(|sites| sites.apply_site_key(key, text.as_deref(), now));
+            self.apply_changes(changes.unwrap_or_default(), now);
+        }
+        let orders = keys.into_iter().filter(|(key, _)| matches!(Key::parse(key), Key::Order(_)));
+        orders.filter_map(|(key, text)| Some((key, text?))).collect()
+    }
+
+    /// Passes what follows from an input of the sites to the parts that it concerns.
+    pub(super) fn apply_changes(&mut self, changes: Vec<Change>, now: Now) {
+        for change in changes {
+            match change {
+                Change::Store(write) => self.storage.local_mut().extend([write]),
+                Change::Steered(..) if self.storage.storeless().is_some() => {}
+                Change::Steered(at, order) => self.storage.remark(at, Remark::Steered { order }),
+                Change::RegionSuspected(name) => {
+                    if let Some(region) = self.setup.config.regions.id(&name) {
+                        self.senses.suspect_region(&self.setup.config, region, now.mono);
+                    }
+                }
+                Change::Reply(key, reply) => self.replies.end_leader_wait(&key, Pending::Nothing(reply)),
+                Change::OwedOrderSettled(what, refusal) => {
+                    self.events.extend(refusal.map(|reason| Event::OrderDropped { reason }));
+                    // The stored value was held back for the order.
+                    if let Some(subject) = subject(&what).filter(|_| !self.storage.decides()) {
+                        traffic_editor!(self).take_over(
+                            &mut self.oversight,
+                            &mut self.publisher,
+                            subject,
+                            now,
+                        );
+                    }
+                }
+                Change::Notice { incident, state, message, is_settled } => {
+                    self.notices.notify(&incident, state, &message, is_settled)
+                }
+                Change::Restored { description, chosen_by } => self.events.push(match chosen_by {
+                    Some((owner, reason)) => {
+                        Event::Adopted { epoch: self.storage.epoch(), owner, reason, description }
+                    }
+                    None => Event::Sites { what: SitesEvent::Restored, description },
+                }),
+                Change::ClockSkew(description) => {
+                    self.events.push(Event::Sites { what: SitesEvent::ClockSkew, description })
+                }
+                Change::CopyDiscarded(description) => {
+                    self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, description })
                 }
             }
         }
-        orders
     }
 
     /// Applies changes of the durable keys to this site's copy, and to what is in force here.
     fn apply_shared(&mut self, changes: &Changes, now: Now) {
-        let is_written = self.storage.update_copy(&mut self.updates, changes);
-        let leads = self.storage.decides();
+        let Some(sites) = self.storage.sites_mut().filter(|_| !changes.is_empty()) else { return };
+        let local = sites.update_copy(changes);
+        let leads = sites.leads();
+        if !leads {
+            self.updates.follow_copy(sites, changes);
+            self.storage.follow_head();
+        }
+        self.apply_changes(local, now);
         for (key, _) in changes {
             match Key::parse(key) {
                 // The leader too publishes a version only once it is written.
@@ -406,7 +438,7 @@ impl Daemon {
                 _ => {}
             }
         }
-        if is_written && let Some((first, settled)) = self.storage.shared_written(&mut self.updates, now) {
+        if let Some((first, settled)) = self.storage.shared_written(&mut self.updates, now) {
             self.engine_stored(first, settled, now);
         }
         let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
@@ -423,7 +455,7 @@ impl Daemon {
     /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the leader before was
     /// an earlier process of this site.
     pub(crate) fn begin_to_lead(&mut self, resumed: bool, now: Now) {
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         let Some(owed) = sites.prepare_to_lead() else { return };
         let logged = self.events.len();
         traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
@@ -437,7 +469,14 @@ impl Daemon {
         else {
             return;
         };
-        self.arming = Arming::new(&state, self.storage.head);
+        let site = self.setup.config.site.name.clone();
+        self.events.push(Event::Leader {
+            leads: true,
+            site,
+            epoch: self.storage.epoch(),
+            reason: String::new(),
+        });
+        self.arming = Arming::new(&state, self.storage.head());
         self.notices.reread(&state);
         self.oversight.reread(&state);
         if self.arming.is_unverified() {
@@ -455,7 +494,7 @@ impl Daemon {
 
     /// This process has lost the key `leader`.
     fn deposed(&mut self, why: &str, now: Now) {
-        if let Some(sites) = &mut self.storage.sites {
+        if let Some(sites) = self.storage.sites_mut() {
             sites.lose_term();
         }
         self.cease_to_lead(why, now);
@@ -463,7 +502,7 @@ impl Daemon {
 
     /// Stops leading. The next leader does not know what this one has not written.
     pub(crate) fn cease_to_lead(&mut self, why: &str, now: Now) {
-        if !self.storage.sites.as_ref().is_some_and(Sites::leads) {
+        if !self.storage.sites().is_some_and(Sites::leads) {
             return;
         }
         let refusal = Refusal::NotStored(format!("this site is no longer the leader: {why}"));
@@ -479,11 +518,18 @@ impl Daemon {
         self.replies.forget_sites();
         self.answers.waiting.clear();
         self.triggers.abandon_starts();
-        let Some(state) = self.storage.end_term(&mut self.updates, &mut self.events, why) else { return };
+        let Some(state) = self.storage.end_term(why, now) else { return };
+        self.updates.abandon();
+        let site = self.setup.config.site.name.clone();
+        self.events.push(Event::Leader {
+            leads: false,
+            site,
+            epoch: self.storage.epoch(),
+            reason: why.to_owned(),
+        });
         self.notices.stale = true;
         self.oversight.reread(&state);
-        self.storage.keep_owed();
-        self.storage.ask_for_owed(now);
+
         traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
         self.storage.follow_engine(&mut self.engine, &mut self.events, now);
     }
@@ -491,7 +537,7 @@ impl Daemon {
     /// Compares the store with this site's copy and with those of other sites, and begins or ends recovery.
     /// `is_new`: the store's whole content has just been read.
     fn review_store(&mut self, is_new: bool, now: Now) {
-        let (config, Some(sites)) = (&self.setup.config, &mut self.storage.sites) else { return };
+        let (config, Some(sites)) = (&self.setup.config, self.storage.sites_mut()) else { return };
         let Some(StoreReview { is_taken, is_over, is_alarming }) = sites.judge_store(config, is_new, now)
         else {
             return;
@@ -499,9 +545,11 @@ impl Daemon {
         if is_taken {
             self.take_store(now);
         }
+        let Some(sites) = self.storage.sites_mut() else { return };
         if is_taken && is_over {
-            self.storage.end_recovery(&mut self.replies, &mut self.notices, &mut self.events, now);
-        } else if is_alarming && self.storage.raise_alarm(&self.setup, is_taken, now) {
+            let changes = sites.end_recovery(now);
+            self.apply_changes(changes, now);
+        } else if is_alarming && sites.raise_alarm(&self.setup, is_taken, now) {
             self.cease_to_lead("the store has lost shared state", now);
             self.withdraw_orders(|_, _| true, now);
         }
@@ -510,9 +558,11 @@ impl Daemon {
     /// Replaces this site's copy by the store's content.
     fn take_store(&mut self, now: Now) {
         self.cease_to_lead("the store has lost shared state", now);
-        let Some(changes) = self.storage.discard_copy(&mut self.notices, &mut self.events, now) else {
+        let Some((changes, local)) = self.storage.sites_mut().and_then(|sites| sites.discard_copy(now))
+        else {
             return;
         };
+        self.apply_changes(local, now);
         self.apply_shared(&changes, now);
         traffic_editor!(self).resync(&mut self.oversight, &mut self.publisher, now);
         self.storage.follow_engine(&mut self.engine, &mut self.events, now);
@@ -521,7 +571,9 @@ impl Daemon {
     /// Records which keys this site serves, for the other sites. They must be keys from the store: a step that only
     /// this site has made can still be replaced by an earlier one.
     pub fn serves_keys(&mut self, keys: ServedKeys) {
-        self.storage.serves_keys(keys);
+        if let Some(sites) = self.storage.sites_mut() {
+            sites.serves_keys(keys);
+        }
     }
 
     /// Serves the result of an amendment, unless the zones or their signatures were replaced while it was compiled.
@@ -537,7 +589,7 @@ impl Daemon {
             self.outside.nameless = self.aliases.gone();
             self.publisher.forget_answers();
         }
-        self.publisher.amended(&self.setup, new, self.storage.storeless.is_some(), &mut self.events);
+        self.publisher.amended(&self.setup, new, self.storage.storeless().is_some(), &mut self.events);
         self.updates.served = progress;
     }
 }

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use pointsman_base::{Expiry, Mono, Now, Timestamp, legible_in_full, listed};
 use pointsman_config::SwitchedBy;
-use pointsman_order::{Accepted, Off, Order, OrderKind, OrderRequest, Refused, RefusedKind, command};
+use pointsman_order::{Accepted, Claim, Off, Order, OrderKind, OrderRequest, Refused, RefusedKind, command};
 use pointsman_region::{Dial, Override, OverrideKind};
 use pointsman_routing::Countdowns;
+use pointsman_sites::{
+    Defeat, Handed, LEADER_WAIT, Precedence, Sites, Stamp, UNCONFIRMED, expiry_mut, subject, tied_subject,
+};
 use pointsman_stored::{Key, StateKey};
 use pointsman_update::Sender;
 use pointsman_wire::Name;
@@ -17,11 +20,7 @@ use crate::admit::Initiator;
 use crate::daemon::Daemon;
 use crate::drill::stop_drills;
 use crate::event::Event;
-use crate::idempotency::Claim;
 use crate::reply::{OrderId, Pending, Recipient};
-use crate::sites::{
-    Defeat, Handed, LEADER_WAIT, Precedence, Sites, Stamp, UNCONFIRMED, expiry_mut, subject, tied_subject,
-};
 use crate::text::describe_shares;
 use crate::vet::expiry;
 
@@ -45,7 +44,7 @@ impl Daemon {
 
     fn route(&mut self, order: &Order, claim: Option<&Claim>, now: Now) -> Result<Pending, Refused> {
         // Only a leader of this release knows every key that was used, and only this site knows its own.
-        let is_outdated = self.storage.sites.as_ref().and_then(Sites::outdated_leader).is_some();
+        let is_outdated = self.storage.sites().and_then(Sites::outdated_leader).is_some();
         if let Some(claim) = claim.filter(|claim| is_outdated || self.answers.has_local(claim))
             && let Some(first) =
                 self.answers.repeated(&self.setup, &self.engine, &self.storage, claim, &order.what, now)?
@@ -55,7 +54,7 @@ impl Daemon {
         if is_outdated && self.setup.config.regions.values().any(|region| region.load.is_some()) {
             self.planner().check_overload_here(order, now)?;
         }
-        if self.storage.sites.as_ref().is_some_and(Sites::has_lenient_leader) {
+        if self.storage.sites().is_some_and(Sites::has_lenient_leader) {
             self.situation().check_bypass(order, now)?;
         }
         match self.storage.hand_over(&self.setup, &self.engine, order, claim, now)? {
@@ -89,8 +88,8 @@ impl Daemon {
         let mut done = done?;
         if let Pending::Write(accepted, ticket) = &mut done {
             let sites = self.setup.config.sites.len();
-            let apart = (self.storage.sites.is_none() && sites > 1)
-                .then(|| format!("the {sites} sites share no store"));
+            let apart =
+                (!self.storage.is_shared() && sites > 1).then(|| format!("the {sites} sites share no store"));
             if self.storage.decides() {
                 self.storage.stamp(&self.setup, &self.traffic, order, &self.setup.config.site.name, given);
             }
@@ -110,7 +109,7 @@ impl Daemon {
     /// Carries out an order at this site, wherever it was given.
     fn carry_out_here(&mut self, order: Order, now: Now) -> Result<Pending, Refused> {
         // The site that has admitted the owner may not have known the revocation.
-        if let Some(revocation) = self.storage.revocations.barring_owner(&order.owner) {
+        if let Some(revocation) = self.storage.revocations().barring_owner(&order.owner) {
             return Err(revocation.to_string().into());
         }
         let reason = self.situation().vet(&order, now)?;
@@ -189,7 +188,7 @@ impl Daemon {
             }
             OrderKind::AutomationOff { expires } => {
                 let off = Off { owner: order.owner, reason: order.reason, expires: expires.into() };
-                self.storage.outbox.put(StateKey::Automation, &off);
+                self.storage.local_mut().put(StateKey::Automation, &off);
                 let (owner, reason) = (Some(off.owner.clone()), off.reason.clone());
                 self.events.push(Event::Automation { enabled: false, owner, reason });
                 self.off = Some(off);
@@ -200,7 +199,7 @@ impl Daemon {
             }
             OrderKind::AutomationOn => {
                 self.off = None;
-                self.storage.outbox.remove(StateKey::Automation);
+                self.storage.local_mut().remove(StateKey::Automation);
                 let (owner, reason) = (Some(order.owner), order.reason);
                 self.events.push(Event::Automation { enabled: true, owner, reason });
                 let held: Vec<_> = self.triggers.pending(&self.setup).into_iter().collect();
@@ -261,14 +260,13 @@ impl Daemon {
             OrderKind::ShareKeys { zone, before, keys } => {
                 let sites = self
                     .storage
-                    .sites
-                    .as_mut()
+                    .sites_mut()
                     .ok_or_else(|| RefusedKind::Invalid.because("the sites share no store"))?;
                 sites.share_keys(&zone, before.as_deref(), &keys)?;
                 Ok(done(format!("all sites get the keys of {zone}")))
             }
             OrderKind::Revoke(target) | OrderKind::Reinstate(target) => {
-                let (api, known) = (&self.setup.config.api, &self.storage.revocations);
+                let (api, known) = (&self.setup.config.api, self.storage.revocations());
                 let record = match order.what {
                     OrderKind::Revoke(_) => known.revoke(api, &target, &order.owner, &reason, now.wall)?,
                     _ => known.reinstate(&target, &order.owner, &reason, now.wall)?,
@@ -281,7 +279,10 @@ impl Daemon {
                 Ok(pending)
             }
             OrderKind::StartEmpty => {
-                self.storage.start_empty(&mut self.arming, &mut self.events, order, now).map(done)
+                let reply =
+                    self.storage.start_empty(&self.setup.config.site.name, &mut self.events, order, now)?;
+                self.arming.forgot_dials = true;
+                Ok(done(reply))
             }
             OrderKind::RollWithout { site } => {
                 self.storage.roll_without(&self.setup, &mut self.events, &site, order, now).map(done)
@@ -346,7 +347,7 @@ impl Daemon {
         }
         self.arming.arm();
         self.events.push(Event::Adopted {
-            epoch: self.storage.epoch,
+            epoch: self.storage.epoch(),
             owner: order.owner.clone(),
             reason: order.reason.clone(),
             description: lines.join("; "),
@@ -359,16 +360,18 @@ impl Daemon {
     fn keep_result(&mut self, claim: &Claim, what: &OrderKind, result: &Pending, now: Now) {
         if self.answers.note_result(&mut self.storage, claim, result, now)
             && let Some(subject) = tied_subject(what)
-            && self.storage.sites.as_ref().is_some_and(Sites::leads)
+            && self.storage.sites().is_some_and(Sites::leads)
         {
             self.share_state(now);
-            self.storage.tie_to_effect(&claim.key, subject);
+            if let Some(sites) = self.storage.leader_mut() {
+                sites.tie_to_effect(&claim.key, subject);
+            }
         }
     }
 
     /// Stops waiting for the leader's answers to orders, chosen by their key and the time of the handover.
     pub(crate) fn withdraw_orders(&mut self, is_withdrawn: impl Fn(&str, Mono) -> bool, now: Now) {
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         let withdrawn = sites.withdraw(is_withdrawn);
         for (key, (handed, _)) in
             withdrawn.into_iter().filter(|(_, (handed, _))| handed.alone_since.is_none())
@@ -392,7 +395,7 @@ impl Daemon {
             return Ok(first);
         }
 
-        match self.storage.may_apply_alone(handed) {
+        match self.storage.sites().is_some_and(|sites| sites.may_apply_alone(handed)) {
             true => self.order_here(&handed.order, handed.claim(), handed.given.unwrap_or(now.wall), now),
             false => Err(Refused::outcome_unknown("no leader has answered")),
         }
@@ -401,13 +404,15 @@ impl Daemon {
     /// Withdraws the orders that no leader has answered in time or will answer, and hands over again what is owed.
     pub(crate) fn withdraw_unanswered(&mut self, now: Now) {
         let lease = self.setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
-        let Some(sites) = &mut self.storage.sites else { return };
+        let Some(sites) = self.storage.sites_mut() else { return };
         let orphans = sites.take_orphans();
         self.withdraw_orders(
             |key, at| orphans.contains_key(key) || now.mono.since(at) >= lease + LEADER_WAIT,
             now,
         );
-        self.storage.ask_for_owed(now);
+        if let Some(sites) = self.storage.sites_mut() {
+            sites.ask_for_owed(now);
+        }
     }
 
     /// Carries out what was waiting for a leader: this site's owed orders, and those in the store.
@@ -415,20 +420,19 @@ impl Daemon {
         let site = self.setup.config.site.name.clone();
         for handed in owed {
             if let (Ok(Pending::Write(_, ticket)), Some(sites)) =
-                (self.carry_out_handed(&handed, &site, now), &mut self.storage.sites)
+                (self.carry_out_handed(&handed, &site, now), self.storage.sites_mut())
             {
                 sites.note_unwritten(ticket, handed);
             }
         }
-        let mail = self.storage.sites.as_ref().map(Sites::mail).unwrap_or_default();
+        let mail = self.storage.sites().map(Sites::mail).unwrap_or_default();
         mail.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
     }
 
     /// Carries out an order that a site has handed over.
     pub(crate) fn carry_out(&mut self, key: String, text: &str, now: Now) {
-        let (Key::Order(site), Some(sites)) = (Key::parse(&key), &mut self.storage.sites) else { return };
-        // It is removed together with what it changes, so that no other leader carries it out again.
-        sites.outbox.remove(&key);
+        let (Key::Order(site), Some(sites)) = (Key::parse(&key), self.storage.sites_mut()) else { return };
+        sites.remove_order(&key);
         let differs = sites.has_other_config(site);
         let handed = Handed::read(text);
         let result = match &handed {
@@ -462,7 +466,7 @@ impl Daemon {
             Err(_) if handed.alone_since.is_some() => claim = None,
             Err(why) => return Err(why),
         }
-        let there = self.storage.sites.as_ref().map_or(now, |sites| sites.now_at(site, now));
+        let there = self.storage.sites().map_or(now, |sites| sites.now_at(site, now));
         let done = match handed.alone_since {
             Some(at) => self.admit_late(handed, site, at, there),
             None => self.admit_waiting(handed, site, there),
@@ -489,12 +493,8 @@ impl Daemon {
     /// Carries out an order whose operator waits for the reply, unless a later one has overtaken it on the way.
     fn admit_waiting(&mut self, handed: &Handed, site: &str, now: Now) -> Result<Pending, Refused> {
         handed.claim().map_or(Ok(()), |claim| self.storage.check_room_for_answer(claim))?;
-        let order = self
-            .storage
-            .sites
-            .as_ref()
-            .zip(handed.given)
-            .and_then(|(sites, at)| sites.precedence(handed, site, at));
+        let order =
+            self.storage.sites().zip(handed.given).and_then(|(sites, at)| sites.precedence(handed, site, at));
         if let Some(Precedence::Loses(defeat @ Defeat::Later(Some(_)))) = order {
             return Err(RefusedKind::Superseded.because(format!("nothing was done, because {defeat}")));
         }
@@ -512,7 +512,7 @@ impl Daemon {
         now: Now,
     ) -> Result<Pending, Refused> {
         let mut order = handed.order.clone();
-        let precedence = self.storage.sites.as_ref().and_then(|sites| sites.precedence(handed, site, at));
+        let precedence = self.storage.sites().and_then(|sites| sites.precedence(handed, site, at));
         let Some((precedence, key)) = precedence.zip(subject(&handed.order.what)) else {
             return Err(
                 RefusedKind::Invalid.because("only orders on traffic can be applied at a single site")

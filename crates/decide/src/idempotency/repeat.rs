@@ -3,12 +3,11 @@
 use pointsman_base::{Now, Timestamp};
 use pointsman_order::{Accepted, AcceptedKind, Order, OrderKind, OrderRequest, Refused, RefusedKind, Reply};
 use pointsman_routing::Setup;
-use pointsman_stored::StateKey;
+use pointsman_stored::{StateKey, Values};
 use pointsman_workflow::{Engine, Receipt, Record, Subject};
 
 use super::{Answered, Claim, FirstAnswer, displaced};
 use crate::idempotency::Answers;
-use crate::journal::Values;
 use crate::reply::{Pending, Replies};
 use crate::storage::Storage;
 
@@ -36,7 +35,7 @@ impl Storage {
             order.what,
             OrderKind::Run { .. } | OrderKind::Drill { .. } | OrderKind::EndDrill { .. }
         );
-        if starts && self.sites.is_none() && setup.config.sites.len() > 1 {
+        if starts && !self.is_shared() && setup.config.sites.len() > 1 {
             return Err(RefusedKind::Invalid.because(
                 "the sites share no store, so an idempotency key cannot prevent another site from starting \
                         the workflow again: give the order without a key, and at one site only",
@@ -53,12 +52,14 @@ impl Storage {
         order: &Order,
         now: Now,
     ) -> Option<Claim> {
-        (self.sites.is_some() && order.what.takes_idempotency_key())
+        (self.is_shared() && order.what.takes_idempotency_key())
             .then(|| Claim::generated(&setup.config.site.name, rng.u64(..), order, now.wall))
     }
 
     fn shared_answer(&self, claim: &Claim, now: Timestamp) -> Option<Answered> {
-        self.sites.as_ref()?.answered(&claim.key).filter(|answered| !answered.is_expired(now))
+        self.sites()?
+            .value::<Answered>(StateKey::Other(&claim.key))
+            .filter(|answered| !answered.is_expired(now))
     }
 }
 
@@ -148,26 +149,26 @@ impl Answers {
         let stored = self.local.get(&claim.key).filter(|answered| !answered.is_expired(now));
         stored.cloned().or_else(|| {
             // This site has lost leadership before it could write the answer.
-            let (owed, site) = (storage.sites.as_ref()?.owed_claim(&claim.key)?, &setup.config.site.name);
+            let (owed, site) = (storage.sites()?.owed_claim(&claim.key)?, &setup.config.site.name);
             let message = format!("the order applies only at {site}; the next leader gets it");
-            Some(owed.answered(FirstAnswer::Message(message), now))
+            Some(Answered::new(owed, FirstAnswer::Message(message), now))
         })
     }
 
     fn keep_answer(&mut self, storage: &mut Storage, claim: &Claim, answer: FirstAnswer, now: Timestamp) {
-        let answered = claim.answered(answer, now);
-        let (prefix, limit) = claim.pool();
-        if let Some(sites) = storage.sites.as_mut().filter(|sites| sites.leads()) {
-            for old in displaced(&sites.all_answered(prefix), limit, now) {
-                sites.share_answered(&old, None);
+        let answered = Answered::new(claim, answer, now);
+        let (prefix, limit) = super::pool(claim);
+        if let Some(sites) = storage.leader_mut() {
+            for old in displaced(&sites.values_below(prefix), limit, now) {
+                sites.share(StateKey::Other(&old), None::<&()>);
             }
-            return sites.share_answered(&claim.key, Some(&answered));
+            return sites.share(StateKey::Other(&claim.key), Some(&answered));
         }
         for old in displaced(&self.local, limit, now) {
             self.local.remove(&old);
-            storage.outbox.remove(old);
+            storage.local_mut().remove(old);
         }
-        storage.outbox.put(&claim.key, &answered);
+        storage.local_mut().put(&claim.key, &answered);
         self.local.insert(claim.key.clone(), answered);
     }
 
@@ -179,7 +180,7 @@ impl Answers {
                 Record::Started(started) => FirstAnswer::Started {
                     workflow: started.plan.workflow.clone(),
                     tag: started.tag.clone(),
-                    after: storage.head,
+                    after: storage.head(),
                 },
                 Record::Order(pointsman_workflow::Order {
                     of: Subject::Execution(id) | Subject::Stage { execution: id, .. },
@@ -187,12 +188,9 @@ impl Answers {
                 }) => FirstAnswer::Reply(id.to_string()),
                 _ => FirstAnswer::Reply(DONE.to_owned()),
             };
-            let key = if storage.sites.is_some() {
-                StateKey::Other(&claim.key).shared()
-            } else {
-                claim.key.clone()
-            };
-            Some((key, Some(serde_json::json!(claim.answered(answer, now.wall)))))
+            let key =
+                if storage.is_shared() { StateKey::Other(&claim.key).shared() } else { claim.key.clone() };
+            Some((key, Some(serde_json::json!(Answered::new(claim, answer, now.wall)))))
         });
         answers.collect()
     }

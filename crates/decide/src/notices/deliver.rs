@@ -13,6 +13,7 @@ use pointsman_workflow::{
 use super::{
     ANNOUNCED, Announcement, CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, STATE, SentNotice, TRACE,
 };
+use crate::Event;
 use crate::notices::Notices;
 use crate::oversight::Oversight;
 use crate::seen::Nodes;
@@ -211,7 +212,7 @@ impl Notices {
 
     /// The messages to send now.
     pub(crate) fn take_due(&mut self, setup: &Setup, storage: &Storage, now: Now) -> Vec<Call> {
-        let epoch = storage.epoch;
+        let epoch = storage.epoch();
         let config = &setup.config;
         let due = self.pending.iter_mut().filter(|(_, it)| !it.under_way && it.until <= now.mono);
         let calls = due.filter_map(|((execution, about, channel), pending)| {
@@ -322,6 +323,27 @@ fn end(view: &ExecutionView) -> String {
         view.activate,
         view.state.describe()
     )
+}
+
+impl Notices {
+    pub(crate) fn report_loser(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        events: &mut Vec<Event>,
+        incident: &str,
+        reason: String,
+    ) {
+        self.announce(
+            setup,
+            storage,
+            incident,
+            "dropped",
+            &format!("Traffic may have moved: {reason}"),
+            false,
+        );
+        events.push(Event::OrderDropped { reason });
+    }
 }
 
 #[cfg(test)]

@@ -5,14 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use pointsman_stored::PROMOTIONS;
 use pointsman_workflow::{Engine, Memory, Promotion};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::stored::{StateChange, Stored};
-
-/// Prefix of the state keys; the cluster's name follows.
-pub(crate) const KEY: &str = "promotion/";
 
 #[derive(Debug)]
 pub(super) struct History(Stored<Entry>);
@@ -28,7 +26,7 @@ struct Entry {
 
 impl History {
     pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
-        Self(Stored::read(KEY, state))
+        Self(Stored::read(PROMOTIONS, state))
     }
 
     /// The last promotion of a cluster; `None` if there was none, or it is superseded.
@@ -117,7 +115,7 @@ mod tests {
                 says,
             });
             let (engine, mut state) =
-                (Engine::new(1), BTreeMap::from([(format!("{KEY}db"), stored.clone())]));
+                (Engine::new(1), BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]));
             let mut history = History::read(&state);
             history.adopt(&engine, "db", &found);
             state.extend(history.take_changes().into_iter().map(|(key, value)| (key, value.unwrap())));

@@ -8,6 +8,7 @@ mod collect;
 use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
+use pointsman_stored::LOSSES;
 use pointsman_workflow::{
     Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST, LOST_TRANSACTIONS,
 };
@@ -15,8 +16,6 @@ use serde_json::Value;
 
 use super::stored::{StateChange, Stored};
 
-/// Prefix of the state keys; the execution's id follows.
-pub(crate) const KEY: &str = "loss/";
 /// Maximum number of counts that are kept for one execution, and of executions with counts. The oldest are dropped.
 const COUNTS_MAX: usize = 32;
 const EXECUTIONS_MAX: usize = 1000;
@@ -54,7 +53,7 @@ struct Notice {
 
 impl Losses {
     pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
-        Self { counted: Stored::read(KEY, state), heard: Vec::new() }
+        Self { counted: Stored::read(LOSSES, state), heard: Vec::new() }
     }
 
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {

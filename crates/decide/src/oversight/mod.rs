@@ -28,8 +28,6 @@ use serde_json::Value;
 
 pub(crate) use self::returned::add_rejoins;
 pub use alerts::{AlertKind, AlertView};
-pub(super) use history::KEY as PROMOTION_KEY;
-pub(super) use losses::KEY as LOSS_KEY;
 pub use losses::add_stored_losses;
 pub use pointsman_promotion::oversight::{Assessment, KnownRoles, Problem, Route, Server, Successor, assess};
 pub use protection::ProtectionView;

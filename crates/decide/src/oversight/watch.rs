@@ -250,7 +250,7 @@ impl Oversight {
         now: Now,
     ) {
         for (key, value) in self.protection.unprotected.take_changes() {
-            storage.outbox.set(key, value.as_ref());
+            storage.local_mut().set(key, value.as_ref());
         }
         if storage.decides() {
             self.report_losses(setup, storage, notices, events, now);

@@ -30,9 +30,9 @@ impl ReportedFacts {
         by: Option<By>,
         now: Now,
     ) {
-        if let Some(why) = trouble.clone().filter(|_| storage.storeless.is_none() && by.is_some()) {
+        if let Some(why) = trouble.clone().filter(|_| storage.storeless().is_none() && by.is_some()) {
             let (zone, (owner, reason)) = (zone.as_ref().map(ToString::to_string), owner_and_reason(by));
-            storage.outbox.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
+            storage.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
         }
         let refused = &mut self.refused_reloads;
         match trouble {
@@ -73,17 +73,17 @@ impl ReportedFacts {
 
 impl Storage {
     pub(crate) fn changed_at_start(&mut self, setup: &Setup, description: String, by: By, now: Now) {
-        if self.storeless.is_none() {
+        if self.storeless().is_none() {
             let (owner, reason) = owner_and_reason(Some(by));
             let refused_zones = setup.refused.keys().map(ToString::to_string).collect();
-            self.outbox.fact(now.wall, Event::Reloaded { description, owner, reason, refused_zones });
+            self.fact(now.wall, Event::Reloaded { description, owner, reason, refused_zones });
         }
     }
 
     pub(crate) fn reload_confirmed(&mut self, by: By, now: Now) {
-        if self.storeless.is_none() {
+        if self.storeless().is_none() {
             let (owner, reason) = owner_and_reason(Some(by));
-            self.outbox.remark(now.wall, Remark::ReloadConfirmed { owner, reason });
+            self.remark(now.wall, Remark::ReloadConfirmed { owner, reason });
         }
     }
 }

@@ -6,13 +6,13 @@ use std::sync::OnceLock;
 use pointsman_base::{IdSet, Mono, RegionId};
 use pointsman_config::Config;
 use pointsman_region::Allowance;
+use pointsman_routing::spill::Spill;
+use pointsman_sites::PoolReport;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::before_loss::{BeforeLoss, Peaks};
 use super::flows::Flows;
-use super::sharing::PoolReport;
-use super::spill::Spill;
 
 /// The key of the stored state. Each site has its own.
 pub(crate) const KEY: &str = "steering/load";

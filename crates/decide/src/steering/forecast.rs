@@ -11,7 +11,7 @@ use super::flows::{Flow, Flows};
 use crate::load::show_load;
 
 /// The largest part of a region's load that spill can move.
-const SPILL_MAX: f64 = 1.0 - super::spill::KEEP_MIN;
+const SPILL_MAX: f64 = 1.0 - pointsman_routing::spill::KEEP_MIN;
 
 /// What would happen to the load of some regions.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

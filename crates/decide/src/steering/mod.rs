@@ -13,11 +13,8 @@ mod flows;
 mod forecast;
 mod guard;
 mod round;
-mod sharing;
-mod spill;
 mod view;
 
 pub(crate) use balancer::{Balancer, KEY};
 pub use forecast::{Destination, LossForecast, Range};
-pub(crate) use sharing::PoolReport;
 pub use view::SteeringView;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Mono, RegionId, listed};
 use pointsman_config::Mode;
 use pointsman_routing::Traffic;
+use pointsman_sites::Sites;
 use pointsman_workflow::{CapacityNeed, Op, Plan};
 
 use super::LossForecast;
@@ -12,7 +13,6 @@ use super::flows::{Departure, Routes};
 use super::round::{Inputs, Rebalanced};
 use crate::Event;
 use crate::planner::Planner;
-use crate::sites::Sites;
 use crate::situation::Situation;
 use crate::steering::Balancer;
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
 use pointsman_region::{OutageState, SPILL_ROUND};
+use pointsman_routing::spill::{Member, Spill};
 use pointsman_routing::{Setup, Traffic};
+use pointsman_sites::{PeerPools, PoolReport};
 
 use super::balancer::{Balancer, BeforeOutage, Stored};
 use super::flows::{Departure, Routes};
-use super::sharing::{PeerPools, PoolReport};
-use super::spill::{Member, Spill};
 use crate::load::Readings;
 
 /// What keeps are decided from.

@@ -7,17 +7,19 @@ use std::sync::Arc;
 use pointsman_base::{Now, from_base64, listed};
 use pointsman_config::ZoneFile;
 use pointsman_routing::{Setup, Traffic};
+use pointsman_stored::StateKey;
+use pointsman_stored::updates::SetKey;
 use pointsman_table::{Found, Image};
 use pointsman_transfer::Serial;
 use pointsman_update::{Format, Known, Request, Rrset, Sender, UpdatedSet, ZoneUpdates, refused};
 use pointsman_wire::{Name, Rcode, RecordType, ShowName};
 
 use super::ledger::Ledger;
-use super::stored::SetKey;
 use crate::Event;
 use crate::aliases::Aliases;
 use crate::publisher::Publisher;
 use crate::storage::Storage;
+use crate::zones::SharedVersion;
 
 /// Maximum size of the updated sets of one zone in the embedded store.
 const EMBEDDED_MAX: Capacity = Capacity { records: 2_000_000, octets: 1 << 30 };
@@ -132,7 +134,7 @@ impl Updater<'_> {
             refusal(Rcode::SERVFAIL, format!("the configuration at {} has no zone {zone}", config.site.name))
         })?;
         if let Some(primary) =
-            primary.as_ref().filter(|primary| self.storage.sites.is_none() && **primary != config.site.name)
+            primary.as_ref().filter(|primary| !self.storage.is_shared() && **primary != config.site.name)
         {
             return Err(refusal(Rcode::REFUSED, format!("site {primary} takes the updates of {apex}")));
         }
@@ -281,7 +283,7 @@ impl Updater<'_> {
     }
 
     fn commit(&mut self, apex: &Name, draft: &Draft<'_>) {
-        let round = self.storage.sites.as_ref().map_or(&self.storage.outbox, |sites| &sites.outbox).ticket();
+        let round = self.storage.update_round();
         self.updates.commit(apex, draft.after.clone(), draft.keys(), round);
     }
 
@@ -290,13 +292,13 @@ impl Updater<'_> {
     /// # Errors
     /// Why no update can be stored and served.
     fn format_for_updates(&self) -> Result<Format, String> {
-        if let Some(why) = self.storage.store_trouble().or(self.storage.storeless.as_deref()) {
+        if let Some(why) = self.storage.store_trouble().or(self.storage.storeless()) {
             return Err(format!("the update cannot be stored: {why}"));
         }
         if self.updates.waiting() >= WAITING_MAX {
             return Err(format!("overload: {WAITING_MAX} updates are waiting for the store"));
         }
-        let Some(sites) = &self.storage.sites else { return Ok(Format::KeyPerSet) };
+        let Some(sites) = self.storage.sites() else { return Ok(Format::KeyPerSet) };
         if sites.all_read_set_keys(&self.setup.config.sites) {
             return Ok(Format::KeyPerSet);
         }
@@ -315,7 +317,8 @@ impl Updater<'_> {
     /// The highest serial that a zone has had or is about to get.
     fn newest_serial(&self, number: u16, apex: &Name) -> Serial {
         let accepted = self.updates.newest().get(apex.as_wire()).map(|zone| zone.serial);
-        let counted = self.storage.sites.as_ref().and_then(|sites| sites.counted_serial(apex));
+        let counted = self.storage.sites().and_then(|sites| sites.value(StateKey::Zone(&apex.to_string())));
+        let counted = counted.map(|version: SharedVersion| version.serial);
         let serials = self.publisher.zones.serial(number).into_iter().chain(accepted).chain(counted);
         serials.reduce(Serial::newest).unwrap_or_default()
     }
@@ -362,7 +365,7 @@ impl Updater<'_> {
     /// Refuses changes that make a zone larger than the store allows.
     fn check_limits(&self, draft: &Draft<'_>, apex: &Name) -> Result<(), String> {
         let (before, after) = (draft.before.size(), draft.after.size());
-        let (max, store) = if self.storage.sites.is_some() {
+        let (max, store) = if self.storage.is_shared() {
             (SHARED_MAX, "etcd")
         } else {
             (EMBEDDED_MAX, "the embedded store")
@@ -375,8 +378,7 @@ impl Updater<'_> {
                 max.octets >> 20
             ));
         }
-        if self.storage.sites.is_none()
-            || Ledger::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX
+        if !self.storage.is_shared() || Ledger::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX
         {
             return Ok(());
         }

@@ -15,8 +15,8 @@ use pointsman_update::{Format, UpdatedSet, Updates, ZoneUpdates};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
-use super::stored::{SetKey, ZoneHead, read_set, set_entry, set_key};
-use crate::journal::Limit;
+use pointsman_stored::Limit;
+use pointsman_stored::updates::{SetKey, ZoneHead, read_set, set_entry, set_key};
 
 /// With a limit on transactions, a commit that exceeds this is listed in its zone's head. It leaves room in every
 /// transaction for what else the leader writes.

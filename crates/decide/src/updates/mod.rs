@@ -12,7 +12,6 @@ mod accept;
 mod ledger;
 mod serve;
 mod describe;
-mod stored;
 
 use std::sync::Arc;
 
@@ -24,7 +23,6 @@ pub(crate) use self::accept::Updater;
 pub use self::describe::{conflicts, overridden, zone_text};
 pub(super) use self::ledger::Ledger;
 use self::ledger::Progress;
-pub(super) use self::stored::{ZoneHead, read_set};
 
 /// Maximum number of names that a conclusion compiles and signs itself, which takes a few milliseconds. More would
 /// delay a flip.
@@ -48,8 +46,9 @@ pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
 /// The updated sets as keys and values of an embedded store.
 pub fn write_updates(updates: &Updates) -> Vec<(String, String)> {
     let sets = updates.iter().flat_map(|(apex, zone)| {
-        zone.iter()
-            .map(move |(name, updated)| stored::set_entry(apex, zone, &(name.to_vec(), updated.set.rtype)))
+        zone.iter().map(move |(name, updated)| {
+            pointsman_stored::updates::set_entry(apex, zone, &(name.to_vec(), updated.set.rtype))
+        })
     });
     sets.filter_map(|(key, value)| Some((key, value?.to_string()))).collect()
 }

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use pointsman_order::Accepted;
 use pointsman_routing::Setup;
+use pointsman_sites::{Sites, Ticket};
+use pointsman_stored::{Changes, Key, STATE, StateKey};
 use pointsman_update::Updates;
 
 use super::ledger::Progress;
 use super::{Amendment, Compiled};
 use crate::publisher::Publisher;
-use crate::sites::Sites;
+use crate::reply::Pending;
 use crate::storage::Storage;
 use crate::updates::Ledger;
 
@@ -32,6 +35,25 @@ impl Ledger {
     }
 
     pub(crate) fn progress(&self, storage: &Storage) -> Progress {
-        Progress { commits: self.durable(), head: storage.sites.as_ref().and_then(Sites::head) }
+        Progress { commits: self.durable(), head: storage.sites().and_then(Sites::head) }
+    }
+
+    /// The updates in a site's copy. Values that cannot be read were reported with the copy.
+    pub(crate) fn of_copy(sites: &Sites) -> Self {
+        Self::restore(sites.written_texts().map(|(key, text)| (key, text.into()))).0
+    }
+
+    /// Applies the updates among changes that the copy has already.
+    pub(crate) fn follow_copy(&mut self, sites: &Sites, changes: &Changes) {
+        let updates =
+            changes.iter().filter(|(key, _)| matches!(Key::parse(key), Key::State(key) if key.is_update()));
+        let updates =
+            updates.filter_map(|(key, text)| Some((key.strip_prefix(STATE)?, text.as_ref().map(Into::into))));
+        self.follow(updates, &|key| sites.written_text(StateKey::parse(key)));
+    }
+
+    /// The result of an order that is answered once all updates accepted so far are stored and served.
+    pub(crate) fn once_served(&self, accepted: Accepted, ticket: Ticket) -> Pending {
+        Pending::Write(accepted, ticket.after_commits(self.accepted()))
     }
 }

@@ -6,6 +6,7 @@ use pointsman_base::{Health, Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::{TriggerState, objection};
+use pointsman_sites::trigger_name;
 use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
@@ -15,7 +16,6 @@ use crate::guard::Stages;
 use crate::notices::Notices;
 use crate::objection::{Objection, Obstacle};
 use crate::planner::Planner;
-use crate::sites::trigger_name;
 use crate::situation::Situation;
 use crate::watch::Triggers;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
+use pointsman_stored::Outbox;
 use pointsman_workflow::{ExecutionId, ExecutionView};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::measurement::{Drain, DrainCause};
-use crate::journal::Outbox;
 
 /// Prefix of the state keys, which earlier releases ignore. The measurement's number follows.
 const KEY: &str = "drain/";

@@ -1,0 +1,122 @@
+//! Terms of leadership, and the writes of a leader.
+
+use std::collections::BTreeMap;
+
+use pointsman_base::Now;
+use pointsman_routing::Setup;
+use pointsman_sites::SiteReport;
+use pointsman_stored::{SharedWork, StateKey};
+use pointsman_workflow::{Engine, ExecutionView};
+use serde_json::Value;
+
+use crate::homes::Homes;
+use crate::publisher::Publisher;
+use crate::updates::Ledger;
+use crate::{Event, Storage};
+
+/// Homes are shared a few at a time, so that no order waits behind thousands of them.
+const HOMES_PER_WRITE: usize = 32;
+
+impl Storage {
+    /// Makes this site the leader, with the engine of the shared journal. Returns the shared state.
+    pub(crate) fn begin_term(
+        &mut self,
+        engine: &mut Engine,
+        events: &mut Vec<Event>,
+        rng: &mut fastrand::Rng,
+        resumed: bool,
+        now: Now,
+    ) -> Option<BTreeMap<String, Value>> {
+        let term = self.sites_mut()?.begin_term(rng, resumed, now)?;
+        (self.epoch, self.head) = (term.epoch, term.head);
+        match term.engine {
+            Ok(replayed) => *engine = replayed,
+            Err(reason) => events.push(Event::Store { healthy: false, reason }),
+        }
+        Some(term.state)
+    }
+
+    /// Makes this site a follower. Returns the shared state.
+    pub(crate) fn end_term(&mut self, why: &str, now: Now) -> Option<BTreeMap<String, Value>> {
+        let sites = self.sites.as_mut()?;
+        self.outbox.extend([sites.end_term(self.epoch, why, now)]);
+        Some(sites.state())
+    }
+
+    /// Takes the leader's write once it is durable. If it has records of the engine, returns the index of the first one,
+    /// and the executions that have ended.
+    pub(crate) fn shared_written(
+        &mut self,
+        updates: &mut Ledger,
+        now: Now,
+    ) -> Option<(u64, Vec<ExecutionView>)> {
+        let sites = self.sites.as_mut()?;
+        let written = sites.take_written()?;
+        updates.written();
+        sites.note_written(updates.durable(), now.mono);
+        let first = self.head + 1;
+        self.head += written.entries;
+        written.engine.then_some((first, written.settled))
+    }
+
+    /// Notifies all sites that a region is released, also those where it waits for failback.
+    pub(crate) fn share_release(&mut self, region: &str, now: Now) {
+        if let Some(sites) = self.leader_mut() {
+            sites.share(StateKey::Release(region), Some(&now.wall));
+        }
+    }
+
+    /// Passes the outcomes of late calls on.
+    pub(crate) fn settle_outcomes(&mut self, setup: &Setup, engine: &mut Engine) {
+        let Some(sites) = &mut self.sites else { return };
+        self.outbox.extend(sites.settle_outcomes(setup, engine));
+        sites.late_outcomes().for_each(|outcome| engine.accept_late(outcome));
+    }
+
+    /// What to write to the shared store. `stands`: this site wants to lead.
+    pub(crate) fn next_shared_work(
+        &mut self,
+        setup: &Setup,
+        updates: &mut Ledger,
+        rng: &mut fastrand::Rng,
+        report: SiteReport,
+        stands: bool,
+        now: Now,
+    ) -> Option<SharedWork> {
+        let sites = self.sites.as_mut()?;
+        let write = if sites.leads() {
+            self.outbox.extend(sites.tidy_orders());
+            let has_updates = updates.waiting() > 0;
+            sites.next_write(
+                self.epoch,
+                has_updates,
+                |until, room| updates.next_write(until, Some(room)).into_iter().collect(),
+                now,
+            )
+        } else {
+            sites.continue_fill(setup, rng, now).filter(|_| stands)
+        };
+        let own = sites.take_own(report, updates.served.head, now);
+        Some(SharedWork { write, own, stands })
+    }
+
+    /// Queues new versions of zones, and the homes of services.
+    pub(crate) fn share_zones_and_homes(
+        &mut self,
+        homes: &mut Homes,
+        publisher: &Publisher,
+        updates: &Ledger,
+        now: Now,
+    ) {
+        let Some(sites) = self.sites.as_mut().filter(|sites| sites.leads()) else { return };
+        let counted = |key: &str| sites.value(StateKey::parse(key));
+        for (key, version) in publisher.zones.uncounted(counted, updates.newest(), now) {
+            sites.share(StateKey::parse(&key), Some(&version));
+        }
+        while sites.outbox().state().len() < HOMES_PER_WRITE
+            && let Some((name, home)) = homes.next_to_share(self.epoch)
+        {
+            sites.share(StateKey::Home(&name), home);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Applies and stores revocations, from orders at this site and from other sites.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now};
+use pointsman_config::{Api, Config};
+use pointsman_order::{Accepted, AcceptedKind, AccessRecord, Revocations};
+use pointsman_sites::Ticket;
+use pointsman_stored::StateKey;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::reply::Pending;
+use crate::{Event, Remark, SitesEvent, Situation, Storage};
+
+/// How long the reply waits for connected sites.
+const OTHERS_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) fn stored_revocations(state: &BTreeMap<String, Value>) -> Revocations {
+    Revocations::of(state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
+        StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
+        _ => None,
+    }))
+}
+
+impl Storage {
+    /// The revocations that this site knows.
+    pub fn revocations(&self) -> &Arc<Revocations> {
+        &self.revocations
+    }
+
+    /// Applies the record of an order that was given at this site.
+    pub(crate) fn change_access(
+        &mut self,
+        api: &Api,
+        events: &mut Vec<Event>,
+        id: u64,
+        record: AccessRecord,
+        ticket: Ticket,
+        now: Now,
+    ) -> Pending {
+        let mut message = record.to_string();
+        self.apply_access(events, &format!("{id:016x}"), record.clone(), now);
+        if record.revokes() {
+            let caveats = self.revocations.caveats(api, &record.target);
+            message.extend(caveats.iter().map(|it| format!("\nwarning: {it}")));
+        }
+        Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT)
+    }
+
+    fn apply_access(&mut self, events: &mut Vec<Event>, id: &str, record: AccessRecord, now: Now) {
+        let what = if record.revokes() { SitesEvent::Revoked } else { SitesEvent::Reinstated };
+        events.push(Event::Sites {
+            what,
+            description: format!("{record} by {}: {}", record.owner, record.reason),
+        });
+        self.outbox.put(StateKey::Access(id), &record);
+        self.remark(now.wall, Remark::Access { record: record.clone() });
+        Arc::make_mut(&mut self.revocations).insert(id, record);
+        if let Some(sites) = &mut self.sites {
+            sites.note_access_changed();
+        }
+    }
+
+    /// Applies the records of the store and of the other sites, and offers them those that they lack.
+    pub(crate) fn merge_revocations(&mut self, events: &mut Vec<Event>, now: Now) {
+        let Some(sites) = &self.sites else { return };
+        let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
+        // The order matters only to readers of the log.
+        found.sort_by_key(|(_, record)| record.at);
+        for (id, record) in found {
+            self.apply_access(events, &id, record, now);
+        }
+        if let Some(sites) = &mut self.sites {
+            sites.offer_revocations(&self.revocations);
+        }
+    }
+
+    /// The reply with the sites that have not applied the order; `None` while it waits for connected ones.
+    pub(crate) fn confirm_access(
+        &self,
+        config: &Config,
+        accepted: &Accepted,
+        until: Mono,
+        now: Mono,
+    ) -> Option<Accepted> {
+        let mut applied = vec![config.site.name.as_str()];
+        let mut missing = String::new();
+        for site in config.sites.iter().filter(|site| **site != config.site.name) {
+            let why = match self
+                .sites
+                .as_ref()
+                .map(|sites| sites.report_of(site).map(|report| report.access_digest))
+            {
+                Some(Some(Some(digest))) if digest == self.revocations.digest() => {
+                    applied.push(site);
+                    continue;
+                }
+                Some(Some(Some(_))) if now < until => return None,
+                Some(Some(None)) => "its release is too old: upgrade it, or change its configuration",
+                Some(_) => {
+                    "it gets the order once both sites reach etcd; until then, give the order there too"
+                }
+                None => "the sites share no store: give the order there too",
+            };
+            missing.push_str(&format!("\nnot applied at {site}: {why}"));
+        }
+        let kind = if applied.len() == 1 && !missing.is_empty() {
+            AcceptedKind::Local
+        } else {
+            AcceptedKind::Stored
+        };
+        Some(Accepted {
+            kind,
+            ..Accepted::stored(format!("{accepted}\nin force at {}{missing}", applied.join(", ")))
+        })
+    }
+}
+
+impl Situation<'_> {
+    /// One line for each approval by a revoked person that a second person could still complete.
+    pub(crate) fn warn_of_revoked_approvals(&self, now: Now) -> String {
+        let mut warnings = String::new();
+        for execution in self.engine.executions(now) {
+            let waiting = execution.stages.iter().filter(|stage| stage.ended.is_none());
+            let approvers = waiting.flat_map(|stage| &stage.approved_by);
+            for approver in approvers.filter(|it| self.storage.revocations().barring_owner(it).is_some()) {
+                let id = &execution.id;
+                warnings += &format!(
+                    "\nwarning: the approval of {id} by {approver} still counts; `pointsman workflow decline {id}` discards it"
+                );
+            }
+        }
+        warnings
+    }
+}

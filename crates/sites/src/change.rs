@@ -1,0 +1,52 @@
+//! What the rest of the daemon must do because of an input.
+
+use pointsman_base::Timestamp;
+use pointsman_order::{OrderKind, Reply};
+use pointsman_workflow::Order;
+use serde::Serialize;
+use serde_json::Value;
+
+/// A key of this site's own store with its new value; `None` removes the key.
+pub type LocalWrite = (String, Option<Value>);
+
+pub(super) fn local_write(key: impl ToString, value: Option<&impl Serialize>) -> LocalWrite {
+    (key.to_string(), value.map(|value| serde_json::json!(value)))
+}
+
+/// A consequence of an input for another part of the daemon.
+#[derive(Debug)]
+#[must_use]
+pub enum Change {
+    /// Write this to the site's own store.
+    Store(LocalWrite),
+    /// The shared journal has an order to an execution, given at this time, which belongs into this site's history.
+    Steered(Timestamp, Order),
+    /// Another site has just lost the named region, so it should be probed now.
+    RegionSuspected(String),
+    /// Another site's clock differs from this site's, as the text describes.
+    ClockSkew(String),
+    /// The order that waits under this key has its reply.
+    Reply(String, Reply),
+    /// The leader has taken an order that this site had applied alone, or has refused it for this reason.
+    OwedOrderSettled(OrderKind, Option<String>),
+    /// Notify the channels.
+    Notice {
+        /// The subject, by which a channel matches the end of an incident with its beginning.
+        incident: String,
+        /// The state of the incident, in one word.
+        state: &'static str,
+        /// The text.
+        message: String,
+        /// The incident is over.
+        is_settled: bool,
+    },
+    /// A copy was written back to the store.
+    Restored {
+        /// The text for the log.
+        description: String,
+        /// The owner and the reason of the order that chose the copy; `None` if it was chosen automatically.
+        chosen_by: Option<(String, String)>,
+    },
+    /// This site's copy had changes that the chosen one lacks, as the text describes.
+    CopyDiscarded(String),
+}
