@@ -330,7 +330,8 @@ clusters:
       rise: 3
       fall: 2
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
-      silent_means: unknown     # as with etcd
+      silent_means: no_quorum   # no_quorum: a silent writer that no standby hears is lost; unknown: it never is.
+                                # By default, an operator confirms the loss unless a guard has stopped the writer
       patroni:                  # Patroni manages and promotes the servers; `{}` uses all defaults;
                                 # default: no Patroni
         spans_regions: false    # true: one Patroni cluster spans all regions, and `unreachable_writer` and
@@ -529,6 +530,7 @@ clusters:
       tls: {ca: tls/db-ca.pem}  # as with Galera
       lag: {max: 1000, for: 30s}             # as with postgres, in transactions
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
+      silent_means: no_quorum   # as with postgres
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1000     # how many of its transactions may be lost; default: 1000
       maximum_lag_time_on_failover: 10s # as with postgres
@@ -583,6 +585,7 @@ clusters:
       tls: {ca: tls/redis-ca.pem}            # as with Galera
       time_to_truth: 40s        # the cluster is lost after this long without a primary; default: 10s, plus
                                 # the Sentinels' `down_after`
+      silent_means: no_quorum   # as with postgres
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1MiB     # how much of its replication stream may be lost; default: 1MiB
       maximum_lag_time_on_failover: 10s # as with postgres

@@ -6,12 +6,20 @@ groups:
   - name: pointsman
     rules:
       - alert: PointsmanRegionNotHealthy
-        expr: max by (region, state) (pointsman_region_health{state=~"no_quorum|unreachable"}) == 1
+        expr: max by (region, state) (pointsman_region_health{state=~"no_quorum|unreachable"} unless ignoring (state) pointsman_region_outvoted == 1) == 1
         labels: {severity: critical}
         annotations:
           summary: "Region {{ $labels.region }} cannot serve clients: it is {{ $labels.state }}"
           description: "Run `pointsman status` to see the failing layer and where clients are sent."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
+      - alert: PointsmanSiteOutvoted
+        expr: max by (instance, region) (pointsman_region_outvoted) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees region {{ $labels.region }} failing, but most sites see it serving"
+          description: "No failover starts, but that site's answers follow its own checks. Check its network path to the region."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansiteoutvoted"
       - alert: PointsmanRegionDegraded
         expr: max by (region) (pointsman_region_health{state="degraded"}) == 1
         for: 5m

@@ -34,6 +34,7 @@ clusters:
         eu-west: ["host=db1.example.com port=5432 user=pointsman sslmode=prefer"]
         us-east: ["host=db2.example.com port=5432 user=pointsman sslmode=prefer"]
       password: {file: db.password}
+      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover
       unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval
 
 services:

@@ -365,6 +365,20 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             "plus the time of the workflow's stages",
         ),
     }
+    if let Some(times) = promotion::power_cut(setup, guarantee) {
+        line(
+            "a silent writer starts the workflow within",
+            rounded_up_span(times.start_max),
+            "assuming that its standbys give up after 60 s",
+        );
+        if let Some(outage) = times.guarded_outage_max {
+            line(
+                "with guards, clients can commit again within",
+                rounded_up_span(outage),
+                "after a power cut, assuming the default lease; plus any further stages",
+            );
+        }
+    }
     match guarantee.dwell_min {
         Some(dwell) => line(
             "a failed region stays out for at least",

@@ -8,7 +8,6 @@ use pointsman_base::{RegionId, SecretRef, SourceSpan, SourceText};
 use pointsman_cluster::{Facts, LinearizableResult, Memory, NodeView, RaftFacts, Round, Standing, judge};
 use pointsman_config::{
     Access, Cluster, ClusterKind, Config, Endpoint, EtcdOptions, EtcdUser, Group, Member, Schedule,
-    SilentMeans,
 };
 use pointsman_io::{Clock, Net};
 use pointsman_probe::{Probes, Report, cluster};
@@ -43,7 +42,7 @@ fn a_cluster(options: EtcdOptions) -> Cluster {
             ..Schedule::DEFAULT
         },
         time_to_truth: Duration::from_secs(3),
-        silent_means: SilentMeans::Unknown,
+        silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("test", "")),
     }

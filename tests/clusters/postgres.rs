@@ -13,7 +13,7 @@ use pointsman_cluster::{
 use pointsman_config::{
     self as config, Access, Application, Canary, Cluster, ClusterKind, CockroachdbOptions, CockroachdbSql,
     DatabaseTarget, Endpoint, Environment, Group, LostMax, MaximumLag, Member, PostgresCanary,
-    PostgresOptions, PostgresTls, Row, Schedule, SilentMeans, UnreachableWriter,
+    PostgresOptions, PostgresTls, Row, Schedule, UnreachableWriter,
 };
 use pointsman_decide::HealthTracker;
 use pointsman_health::Verdict;
@@ -55,7 +55,7 @@ fn a_cluster(options: PostgresOptions) -> Cluster {
             ..Schedule::DEFAULT
         },
         time_to_truth: Duration::from_secs(10),
-        silent_means: SilentMeans::Unknown,
+        silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("test", "")),
     }
@@ -297,7 +297,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let mut ask = async || {
         let views = cluster::views(&Net::new(), &config.clusters[group.cluster], group, TIMEOUT).await;
-        senses.round(&config, &Round::of(id, views), Clock.now());
+        senses.round(&config, &Round::of(id, views), Default::default(), Clock.now());
         let verdict = |name: &str| {
             let check = &senses.checks[config.checks.id(name).unwrap()];
             (check.verdict(), check.reason().to_owned())

@@ -814,3 +814,19 @@ tests:
               summary: "Addresses of pool web in eu cannot be measured"
               description: "They would stay in the answers if they failed."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesunknown"
+
+  - name: a region that only one site sees failing is a warning about that site
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_region_health{instance="nyc1",region="eu-west",state="unreachable"}', values: '1x5'}
+      - {series: 'pointsman_region_outvoted{instance="nyc1",region="eu-west"}', values: '1x5'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
+      - eval_time: 3m
+        alertname: PointsmanSiteOutvoted
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: nyc1, region: eu-west}
+            exp_annotations:
+              summary: "nyc1 sees region eu-west failing, but most sites see it serving"
+              description: "No failover starts, but that site's answers follow its own checks. Check its network path to the region."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansiteoutvoted"

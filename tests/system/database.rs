@@ -80,6 +80,7 @@ pub(crate) fn bare_op(
         maximum_lag: MaximumLag::default(),
         writer_log: None,
         refusing: Vec::new(),
+        sighted_writers: Vec::new(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -67,6 +67,7 @@ impl Regions {
             maximum_lag: MaximumLag::default(),
             writer_log: None,
             refusing: Vec::new(),
+            sighted_writers: Vec::new(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,

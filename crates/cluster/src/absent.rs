@@ -136,7 +136,7 @@ impl Turnout {
 /// nothing. Nor does it apply if we could not send a probe, which leaves only one observer.
 pub(super) fn may_have_hidden_quorum(case: &Case<'_>, absent: &Absent, turnout: Turnout) -> bool {
     let unheard = turnout.voters.saturating_sub(turnout.answered + absent.refused);
-    let others = match case.cluster.silent_means {
+    let others = match case.cluster.silent_means.unwrap_or_default() {
         SilentMeans::NoQuorum => unheard.min(absent.hidden()),
         SilentMeans::Unknown if case.group.inside.is_some() && absent.hidden() == 0 => 0,
         SilentMeans::Unknown => unheard,

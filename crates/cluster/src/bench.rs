@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, GroupId, RegionId, SourceSpan, SourceText};
-use pointsman_config::{Cluster, ClusterKind, Group, Member, Schedule, SilentMeans};
+use pointsman_config::{Cluster, ClusterKind, Group, Member, Schedule};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
@@ -14,7 +14,7 @@ pub(super) fn cluster(kind: ClusterKind) -> Cluster {
         groups: vec![GroupId(0)],
         schedule: Schedule { interval: SECOND, timeout: SECOND, rise: 2, fall: 2, ..Schedule::DEFAULT },
         time_to_truth: 5 * SECOND,
-        silent_means: SilentMeans::Unknown,
+        silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("", "")),
     }

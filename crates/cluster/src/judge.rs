@@ -16,7 +16,7 @@ use super::{
 
 /// Judges a group by the results of one round. The evidence omits the report of each voter: see [`Memory::member_reports`].
 pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memory, now: Mono) -> Judgement {
-    let Memory { past, family, parts_lost_since, duplicates } = memory;
+    let Memory { past, family, parts_lost_since, duplicates, clues } = memory;
     let unified = horizons::unified(round);
     let round = unified.as_ref().unwrap_or(round);
     if duplicates.note(round) {
@@ -35,7 +35,9 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         SystemFamily::Peers => peers::judge(&case, past, family.peers()),
         SystemFamily::Component => component::judge(&case, past, family.component()),
         SystemFamily::Patroni => patroni::judge(&case, past, family.patroni()),
-        SystemFamily::Database => database::judge(&case, past, family.writer()),
+        SystemFamily::Database => {
+            database::judge(&case, past, family.writer(), &clues.among(group, case.group))
+        }
         SystemFamily::Sentinel => sentinel::judge(&case, past, family.sentinel()),
         SystemFamily::Replicas(options) => replicas::judge(options, &case, past, family.replicas()),
         SystemFamily::Canary => canary::judge(&case, past),

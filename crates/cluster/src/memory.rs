@@ -6,6 +6,7 @@ use pointsman_base::{Mono, RegionId};
 use pointsman_config::{Cluster, Group};
 
 use super::case::Case;
+use super::database::{WriterClues, WriterHistory};
 use super::duplicate_endpoints::DuplicateEndpoints;
 use super::past::Past;
 use super::{MemberReport, Round, component, member_report, patroni, peers, raft, replicas, sentinel};
@@ -21,6 +22,7 @@ pub struct Memory {
     pub(super) parts_lost_since: Option<Mono>,
     /// Used only by the judges of the group's own family.
     pub(super) family: Family,
+    pub(super) clues: WriterClues,
 }
 
 /// What the judges of one family remember beside [`Past`]. A cluster is of one family, and is never judged by
@@ -36,8 +38,7 @@ pub(super) enum Family {
     Sentinel(sentinel::SentinelHistory),
     Replicas(Box<replicas::Notes>),
     Patroni(patroni::PatroniHistory),
-    /// Systems with one writer: the member that was last the writer.
-    Writer(Option<usize>),
+    Writer(WriterHistory),
 }
 
 impl Memory {
@@ -49,6 +50,17 @@ impl Memory {
     /// Whether the group was ever seen with a quorum.
     pub fn seen_well(&self) -> bool {
         self.past.seen_well
+    }
+
+    /// Sets what is known about the writer, for the next round.
+    pub fn inform(&mut self, clues: WriterClues) {
+        self.clues = clues;
+    }
+
+    /// Whether the newest round counts a writer as lost that may still serve its own region, although `silent_means` does
+    /// not accept that risk.
+    pub fn presumes_loss(&self) -> bool {
+        matches!(&self.family, Family::Writer(history) if history.presumes_loss)
     }
 
     /// What each voter reported in this round, which was judged at `now`.
@@ -138,11 +150,11 @@ impl Family {
         }
     }
 
-    pub(super) fn writer(&mut self) -> &mut Option<usize> {
+    pub(super) fn writer(&mut self) -> &mut WriterHistory {
         match self {
             Self::Writer(writer) => writer,
             other => {
-                *other = Self::Writer(None);
+                *other = Self::Writer(WriterHistory::default());
                 other.writer()
             }
         }

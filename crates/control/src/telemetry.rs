@@ -40,6 +40,10 @@ pub(super) fn describe() {
     );
     describe_gauge!("pointsman_region_health", "1 for the current health of a region, else 0.");
     describe_gauge!(
+        "pointsman_region_outvoted",
+        "1 while this site sees a region failing and most sites see it serving."
+    );
+    describe_gauge!(
         "pointsman_service_place_health",
         "1 for the health of a region according to a service's own checks, else 0."
     );

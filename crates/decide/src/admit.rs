@@ -1,7 +1,7 @@
 //! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills, `workflow plan` and
 //! `workflow ready` all call [`Situation::admit`], so the same guards apply to automation and people.
 
-use pointsman_base::{Health, Now, RegionId};
+use pointsman_base::{Now, RegionId};
 use pointsman_config::Trigger;
 use pointsman_region::OverrideKind;
 use pointsman_routing::trigger::{objection, target_objection};
@@ -61,12 +61,12 @@ impl Situation<'_> {
         may: &dyn Fn(RegionId) -> bool,
     ) -> Result<Ends, String> {
         let config = &self.setup.config;
-        let eligibility = |region: RegionId| self.traffic.eligibility_of(region);
+        let eligibility = |region: RegionId| self.agreement().fitness(region);
         let healthy =
             |region: RegionId| eligibility(region).is_some_and(|eligibility| eligibility.fully_fit());
         let serves = |region: RegionId| {
             eligibility(region)
-                .is_some_and(|eligibility| target_objection(config, region, eligibility).is_none())
+                .is_some_and(|eligibility| target_objection(config, region, &eligibility).is_none())
         };
         let ends = workflow.ends(config, wish, &|region| healthy(region) && may(region));
         let ends = ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
@@ -88,9 +88,9 @@ impl Situation<'_> {
         });
         // An operator may promote a region that is unhealthy only because it has no writer. A trigger needs a region
         // that serves.
-        let target = self.traffic.eligibility_of(ends.activate);
-        let target = target.and_then(|eligibility| target_objection(config, ends.activate, eligibility));
-        let whys = [objection(config, trigger, self.turned(trigger.region)), forced, target];
+        let target = self.agreement().fitness(ends.activate);
+        let target = target.and_then(|eligibility| target_objection(config, ends.activate, &eligibility));
+        let whys = [objection(config, trigger, self.agreed(trigger.region)), forced, target];
         whys.into_iter().flatten().map(|why| Objection::new(Obstacle::Unattended, why))
     }
 
@@ -105,11 +105,11 @@ impl Situation<'_> {
         let regions = &self.setup.config.regions;
         let ask = |why: String| Some(Objection::new(Obstacle::NeedsOperator, why));
         if let Some(why) = self.too_few_voting_sites(trigger.region) {
-            let (name, health) = (regions.name(trigger.region), self.turned(trigger.region).health());
+            let (name, health) = (regions.name(trigger.region), self.agreed(trigger.region).last_health());
             return ask(format!("{name} is {health}, and {why}"));
         }
         let (from, to) = (regions.name(ends.deactivate), regions.name(ends.activate));
-        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
+        let health = self.agreement().health(ends.deactivate);
         let drained = self.traffic.override_of(ends.deactivate);
         if let Some(region_override) =
             drained.filter(|region_override| trigger.leaves() && region_override.kind == OverrideKind::Drain)

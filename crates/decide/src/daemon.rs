@@ -629,8 +629,8 @@ impl Daemon {
     }
 
     fn site_reporter(&self) -> SiteReporter<'_> {
-        let Self { anycast, balancer, publisher, triggers, .. } = self;
-        SiteReporter { situation: self.situation(), anycast, balancer, publisher, triggers }
+        let Self { anycast, balancer, oversight, publisher, triggers, .. } = self;
+        SiteReporter { situation: self.situation(), anycast, balancer, oversight, publisher, triggers }
     }
 }
 

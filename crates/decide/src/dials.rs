@@ -90,16 +90,17 @@ impl Situation<'_> {
     /// Whether a region has failed for this service. A region that is only drained still serves the clients that it
     /// has.
     fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
-        self.traffic
-            .place_of(service, region)
+        self.agreement()
+            .fitness_for(service, region)
             .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
     }
 
     /// Why a region must not get more clients of a service. If the region cannot be measured, its last known health
     /// applies.
     fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
-        let place = self.traffic.place_of(service, region).filter(|place| !place.fit() || place.held)?;
-        target_objection(&self.setup.config, region, place)
+        let place =
+            self.agreement().fitness_for(service, region).filter(|place| !place.fit() || place.held)?;
+        target_objection(&self.setup.config, region, &place)
     }
 
     pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {

@@ -88,9 +88,7 @@ impl Situation<'_> {
 
     fn is_bad(&self, region: &str) -> bool {
         let region = self.setup.config.regions.id(region);
-        region
-            .and_then(|region| self.senses.regions[region].known_health())
-            .is_some_and(|health| health.is_bad())
+        region.is_some_and(|region| self.agreement().health(region).is_bad())
     }
 
     /// Turns the plan of a move into that of its drill.

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{ClusterId, Now, RegionId, ServiceId, Token};
+use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_region::Dial;
-use pointsman_routing::{HealthTracker, Setup, Traffic};
+use pointsman_routing::Setup;
 use pointsman_workflow::DialOp;
 
 use crate::arming::Arming;
@@ -14,41 +14,29 @@ use crate::traffic_editor::TrafficEditor;
 
 impl TrafficEditor<'_> {
     /// Runs once, as soon as every node of these databases has been seen after a state directory was created.
-    pub(super) fn follow_forgotten(
-        &mut self,
-        senses: &HealthTracker,
-        arming: &mut Arming,
-        nodes: &Nodes,
-        now: Now,
-    ) {
+    pub(super) fn follow_forgotten(&mut self, arming: &mut Arming, nodes: &Nodes, now: Now) {
         if !arming.forgot_dials {
             return;
         }
-        let seen = nodes.seen(self.setup, senses, self.traffic, []).databases;
+        let seen: BTreeMap<_, _> = nodes.probed().map(|(name, it)| (name.as_str(), it)).collect();
         let config = &self.setup.config;
         if moved_together(self.setup)
             .iter()
             .all(|(_, cluster)| seen.contains_key(&**config.clusters.name(*cluster)))
         {
             arming.forgot_dials = false;
-            self.follow_writers(senses, nodes, false, now);
+            self.follow_writers(nodes, false, now);
         }
     }
 
     /// Dials services to the region of their database's writer, if exactly one node writes and clients are sent
     /// elsewhere. `dialled_too`: also services that have a dial already. Returns what was done, for the operator.
-    pub(super) fn follow_writers(
-        &mut self,
-        senses: &HealthTracker,
-        nodes: &Nodes,
-        dialled_too: bool,
-        now: Now,
-    ) -> Vec<String> {
+    pub(super) fn follow_writers(&mut self, nodes: &Nodes, dialled_too: bool, now: Now) -> Vec<String> {
         let config = &*self.setup.config;
         let mut lines = Vec::new();
         for (service, cluster) in moved_together(self.setup) {
             let (name, database) = (config.services.name(service), config.clusters.name(cluster));
-            let Some(writer) = nodes.only_writer(self.setup, senses, self.traffic, database) else {
+            let Some(writer) = nodes.only_writer(self.setup, database) else {
                 continue;
             };
             let elsewhere = self.traffic.choice(service).is_some_and(|choice| !choice.has(writer));
@@ -61,7 +49,7 @@ impl TrafficEditor<'_> {
             let shares = BTreeMap::from([(region.clone(), 100)]);
             let dial = Dial {
                 shares: shares.clone(),
-                token: Token { epoch: self.storage.epoch(), index: self.storage.head() + 1 },
+                token: self.storage.order_token(),
                 by: "pointsman".to_owned(),
                 reason: format!(
                     "the writer of `{database}` is in {region}, which the state directory had not recorded"
@@ -85,15 +73,8 @@ impl TrafficEditor<'_> {
 impl Nodes {
     /// The region of the only node that accepts writes; `None` unless every node has been seen and exactly one is a
     /// writer.
-    fn only_writer(
-        &self,
-        setup: &Setup,
-        senses: &HealthTracker,
-        traffic: &Traffic,
-        database: &str,
-    ) -> Option<RegionId> {
-        let seen = self.seen(setup, senses, traffic, []);
-        let mut writers = seen.databases.get(database)?.writers();
+    fn only_writer(&self, setup: &Setup, database: &str) -> Option<RegionId> {
+        let mut writers = self.probed().find(|(name, _)| *name == database)?.1.writers();
         let region = writers.next()?.0;
         setup.config.regions.id(region).filter(|_| writers.next().is_none())
     }

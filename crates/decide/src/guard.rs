@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
 use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
 use pointsman_health::Verdict;
-use pointsman_order::Order;
-use pointsman_order::{Guard, OrderKind, Refused, RefusedKind, command};
+use pointsman_order::{Guard, Order, OrderKind, Refused, RefusedKind, command};
 use pointsman_region::{OverrideKind, UNKNOWN};
 use pointsman_routing::trigger::target_objection;
 use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
@@ -356,10 +355,10 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let name = config.regions.name(region);
         let eligibility = match service {
-            Some(service) => self.traffic.place_of(service, region),
-            None => self.traffic.eligibility_of(region),
+            Some(service) => self.agreement().fitness_for(service, region),
+            None => self.agreement().fitness(region),
         }?;
-        let why = target_objection(config, region, eligibility)?;
+        let why = target_objection(config, region, &eligibility)?;
         if let Some(owed) =
             self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
         {
@@ -374,7 +373,7 @@ impl Situation<'_> {
         let details = match (ordered, place) {
             (Some(verb), _) => verb.to_string(),
             (None, Some(place)) if !place.health().serves() => place.why().to_string(),
-            (None, _) => self.senses.regions[region].why().to_string(),
+            (None, _) => self.agreement().why(region).to_string(),
         };
         Some(Objection { why: format!("{why} ({details})"), kind: Obstacle::Guard(Guard::Unfit) })
     }
@@ -382,10 +381,13 @@ impl Situation<'_> {
     /// Whether every check of a region passes, apart from those of these clusters.
     fn fails_only_in(&self, region: RegionId, clusters: &BTreeSet<ClusterId>) -> bool {
         let config = &self.setup.config;
+        let is_of_clusters =
+            |check| matches!(&config.checks[check].kind, CheckKind::Cluster(it) if clusters.contains(it));
+        let failing = self.agreement().consensus(region).filter(|it| it.health.is_bad());
+        let blamed = failing.and_then(|it| config.checks.id(it.why.check.as_ref()?));
         let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
-        checks.all(|check| match &config.checks[check].kind {
-            CheckKind::Cluster(cluster) if clusters.contains(cluster) => true,
-            _ => self.senses.checks[check].verdict() == Verdict::Pass,
-        })
+        blamed.is_none_or(is_of_clusters)
+            && checks
+                .all(|check| is_of_clusters(check) || self.senses.checks[check].verdict() == Verdict::Pass)
     }
 }

@@ -16,6 +16,7 @@ use pointsman_routing::trigger::TriggerState;
 
 mod access;
 mod admit;
+mod agreement;
 mod event_sources;
 mod parked;
 mod part_drains;
@@ -69,6 +70,7 @@ mod writer;
 mod zones;
 
 pub use access::Reach;
+pub use agreement::Agreement;
 pub use alias_state::AliasState;
 pub use aliases::{AliasView, Lookup, Resolved};
 pub use daemon::{Aftermath, Daemon, Effects, Restored};

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Mono, Now};
+use pointsman_base::{Health, Mono, Now, RegionId};
 use pointsman_region::UNKNOWN;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::{LISTED_MAX, LocalFacts, Sighting, SiteReport, SiteView, Sites};
 use pointsman_workflow::State;
 
 use crate::anycast::Anycast;
+use crate::oversight::Oversight;
 use crate::publisher::Publisher;
 use crate::steering::Balancer;
 use crate::watch::Triggers;
@@ -19,6 +20,7 @@ pub(crate) struct SiteReporter<'a> {
     pub(crate) situation: Situation<'a>,
     pub(crate) anycast: &'a Anycast,
     pub(crate) balancer: &'a Balancer,
+    pub(crate) oversight: &'a Oversight,
     pub(crate) publisher: &'a Publisher,
     pub(crate) triggers: &'a Triggers,
 }
@@ -28,15 +30,10 @@ impl SiteReporter<'_> {
         let config = &self.situation.setup.config;
         let regions = config.regions.ids().filter_map(|region| {
             let state = &self.situation.senses.regions[region];
-            let known = state.known()?;
-            let wavers = self.situation.senses.may_be_recovering(config, region)
-                || self.situation.senses.may_be_cut_off(region);
-            let sure = state.measured() && state.unknown_since().is_none() && !wavers;
-            let why = known.why.clone();
-            Some((
-                config.regions.name(region).to_string(),
-                Sighting { health: known.health, since: known.since, why, sure },
-            ))
+            let is_sure = state.measured()
+                && state.unknown_since().is_none()
+                && !self.situation.senses.wavers(config, region);
+            Some((config.regions.name(region).to_string(), Sighting::new(state.known()?, is_sure)))
         });
         let answers = config.services.ids().take(LISTED_MAX).map(|service| {
             let answers = view::answers(config, self.situation.traffic.choice(service), UNKNOWN);
@@ -48,6 +45,8 @@ impl SiteReporter<'_> {
             serving: self.anycast.is_serving,
             blind: self.situation.senses.self_check.blind().map(|blind| blind.description.clone()),
             regions: regions.collect(),
+            databases: self.oversight.reported_roles(),
+            misses_target: self.misses_target(),
             answers: answers.collect(),
             triggers: if sites.leads() { self.trigger_report() } else { BTreeMap::new() },
             held: if sites.leads() { self.situation.automation().because } else { Vec::new() },
@@ -59,6 +58,24 @@ impl SiteReporter<'_> {
             is_successor: self.situation.storage.local().is_held(),
             is_stopping: self.anycast.process.is_stopping,
         }
+    }
+
+    /// Whether another site reaches a region that a failover or a fence needs, and this one does not.
+    fn misses_target(&self) -> bool {
+        let Situation { setup, senses, engine, .. } = self.situation;
+        let regions = &setup.config.regions;
+        let is_missed = |region: &RegionId| {
+            // During a move the sites see its steps at different moments, and that must not replace the leader.
+            let is_dark = engine.is_empty()
+                && matches!(senses.regions[*region].health(), Health::Unknown | Health::Unreachable);
+            self.oversight.misses_database_in(regions.name(*region))
+                || (is_dark
+                    && self.situation.agreement().consensus(*region).is_some_and(|it| it.health.serves()))
+        };
+        let missed: Vec<RegionId> = regions.ids().filter(is_missed).collect();
+        !missed.is_empty()
+            && (self.oversight.misses_needed_server(engine)
+                || self.triggers.targets(self.situation).any(|it| missed.contains(&it)))
     }
 
     /// What this site says about itself; `None` if the sites share no store.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pointsman_base::{Mono, Now, RegionId, no_such};
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{Off, Refused, RefusedKind};
-use pointsman_region::RegionState;
+
 use pointsman_routing::{HealthTracker, Outside, Setup, Traffic};
 use pointsman_sites::Sites;
 use pointsman_workflow::{By, Call, Engine, Gate, ObligationView};
@@ -38,7 +38,7 @@ pub struct Situation<'a> {
     pub(crate) stopping: bool,
 }
 
-impl<'a> Situation<'a> {
+impl Situation<'_> {
     /// Whether workflows may start and continue at this site.
     pub(super) fn gate(&self) -> Gate {
         if self.stopping {
@@ -71,12 +71,6 @@ impl<'a> Situation<'a> {
     /// Whether this site, or another one that it can reach, runs workflows.
     pub(super) fn has_leader(&self) -> bool {
         self.sites.is_none_or(|sites| sites.leads() || sites.leader().is_some())
-    }
-
-    /// The region's health that decides whether workflows start: what enough sites agree on, or what this site sees if
-    /// it shares no store.
-    pub fn turned(&self, region: RegionId) -> &'a RegionState {
-        self.sites.map_or(&self.senses.regions[region], |sites| sites.seen_together(region))
     }
 
     pub(super) fn region(&self, name: &str) -> Result<RegionId, Refused> {

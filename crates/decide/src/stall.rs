@@ -2,10 +2,11 @@
 //!
 //! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the hold-down is over, and no
 //! execution runs. It needs neither a leader nor a store for that. The cause is determined only for the message.
+//! A site that most others contradict reports no stall, because its command would move a writer that works.
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Now, RegionId, Timestamp};
+use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
@@ -170,7 +171,8 @@ impl Triggers {
             }
             _ => "",
         };
-        let why = self.stall_cause(situation, watch, now.mono) + remark;
+        let mut why = self.stall_cause(situation, watch, now.mono) + remark;
+        why.extend(situation.agreement().disagreement(region).map(|it| format!(". {it}")));
         StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
     }
 
@@ -199,7 +201,7 @@ impl Triggers {
             true => situation.describe_watch(watch, now).1,
             false => self.describe_leader_triggers(situation, watch.workflow, now).1,
         };
-        let health = situation.turned(trigger.region).known_health().unwrap_or(Health::Unknown);
+        let health = situation.agreed(trigger.region).last_health();
         if description.is_empty() {
             format!("the region counts as {health}, which does not trigger the workflow")
         } else {
@@ -211,6 +213,9 @@ impl Triggers {
 impl Situation<'_> {
     fn is_stalled(&self, watch: &Watch) -> bool {
         let (workflow, region) = (&self.setup.workflows[watch.workflow], watch.trigger(self.setup).region);
+        if self.agreement().outvotes_this_site(region) {
+            return false;
+        }
         if self.engine.has_open(&workflow.name) {
             // An open execution reports its own problems, but only while some site runs it.
             return !self.has_leader() || self.storage.store_trouble().is_some();
@@ -229,7 +234,7 @@ impl Situation<'_> {
 
     /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.
     fn has_run_for_outage(&self, workflow: &Workflow, region: RegionId) -> bool {
-        let episode = self.turned(region).known().and_then(|known| known.episode);
+        let episode = self.agreed(region).known().and_then(|known| known.episode);
         episode.is_some()
             && self.engine.ran(&workflow.name, self.setup.config.regions.name(region)) >= episode
     }

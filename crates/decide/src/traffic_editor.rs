@@ -8,7 +8,9 @@ use pointsman_base::{Now, RegionId, ServiceId, Token, listed};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{Off, Order, Refused};
 use pointsman_region::{Dial, DrainTarget, Override};
-use pointsman_routing::{DialBook, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable};
+use pointsman_routing::{
+    DialBook, HealthTracker, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable,
+};
 use pointsman_sites::clock_of;
 use pointsman_stored::StateKey;
 use pointsman_workflow::DialOp;
@@ -22,6 +24,7 @@ use crate::writer::Writers;
 pub(crate) struct TrafficEditor<'a> {
     pub(crate) setup: &'a Setup,
     pub(crate) outside: &'a Outside,
+    pub(crate) senses: &'a HealthTracker,
     pub(crate) traffic: &'a mut Traffic,
     pub(crate) writers: &'a mut Writers,
     pub(crate) off: &'a mut Option<Off>,

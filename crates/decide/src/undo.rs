@@ -26,8 +26,8 @@ impl Planner<'_> {
         }
         self.add_capacity_needs(&mut plan);
         let region = self.situation.setup.config.regions.id(&plan.deactivate);
-        let known = region.and_then(|region| self.situation.senses.regions[region].known());
-        plan.note_health(known.map_or(Health::Unknown, |known| known.health));
+
+        plan.note_health(region.map_or(Health::Unknown, |region| self.situation.agreement().health(region)));
         // An execution that starts despite an objection was overridden by an operator, so its dials may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
@@ -135,7 +135,7 @@ impl TrafficEditor<'_> {
         }
         before.shares.iter().filter(|(_, share)| **share > 0).find_map(|(name, _)| {
             let region = config.regions.id(name)?;
-            target_objection(config, region, self.traffic.place_of(id, region)?)
+            target_objection(config, region, &self.agreement().fitness_for(id, region)?)
         })
     }
 }

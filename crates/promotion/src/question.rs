@@ -24,6 +24,9 @@ pub(super) fn promotion(
 ) -> String {
     let new = case.name(id);
     let mut text = suspects(case, &new, unseen);
+    text.extend(unseen.sighted.iter().map(|(region, sites)| {
+        format!("The writer in {region} is alive: it accepts writes, as seen from {}.", sites.join(", "))
+    }));
     text.extend(unseen.connected.iter().map(|(id, connected)| stream(case, *id, connected)));
     if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {
         let (region, since, key) = (&fence.region, fence.since, &fence.key);

@@ -55,6 +55,7 @@ fn op(regions: &str) -> DatabaseOp {
         maximum_lag: MaximumLag::default(),
         writer_log: None,
         refusing: Vec::new(),
+        sighted_writers: Vec::new(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -30,6 +30,8 @@ pub(super) struct UnreachableRisks<'a> {
     pub guarded: bool,
     /// The standbys that are connected to a server which does not answer.
     pub connected: Vec<(ServerId, &'a Stream)>,
+    /// The regions of suspects in which other sites see a writer, each with those sites.
+    pub sighted: Vec<&'a (String, Vec<String>)>,
     /// `None` if nothing is lost.
     pub estimate: Option<Estimate>,
     pub hazards: Vec<Hazard>,
@@ -82,10 +84,12 @@ impl<'a> UnreachableRisks<'a> {
             && elsewhere
                 .iter()
                 .all(|(id, absence)| absence.down && case.region(*id) == case.region(elsewhere[0].0));
+        let is_suspect = |region: &str| elsewhere.iter().any(|(id, _)| case.region(*id) == region);
         let mut unseen = Self {
             suspects: absent.clone().map(|(id, _)| id).collect(),
             guarded,
             connected: connected(case),
+            sighted: op.sighted_writers.iter().filter(|(region, _)| is_suspect(region)).collect(),
             estimate: loss(case, candidate, source),
             hazards: Vec::new(),
         };
@@ -123,7 +127,7 @@ impl<'a> UnreachableRisks<'a> {
     }
 
     pub fn writer_is_alive(&self) -> bool {
-        self.connected.iter().any(|(_, stream)| stream.is_alive())
+        !self.sighted.is_empty() || self.connected.iter().any(|(_, stream)| stream.is_alive())
     }
 
     /// Waits while a message may yet show that the writer is alive.

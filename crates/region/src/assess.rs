@@ -17,14 +17,25 @@ pub struct CheckState {
     /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and fail. Set only for
     /// clusters.
     grade: Option<Box<Window>>,
-    /// At the last failure, the whole group of voters had lost its quorum, not only this region's members.
-    group_lost: bool,
+    /// What kind of loss the last failure was.
+    loss: Loss,
     /// The lag history of a cluster with a `lag` bound.
     lag_history: LagHistory,
     /// How many more replies of the application are needed before a failure counts as one by reply.
     replies_needed: u8,
     /// The newest conclusive result is a failure.
     has_just_failed: bool,
+}
+
+/// What a cluster's failure in a region means for a failover.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Loss {
+    /// Another region can take over.
+    Regional,
+    /// The whole group of voters has lost its quorum, not only this region's members.
+    WholeGroup,
+    /// A silent writer may still serve its own region, so an operator must confirm the loss.
+    Presumed,
 }
 
 /// After a failure without a reply, this many replies in a row are needed: an application that replies only now and
@@ -49,7 +60,7 @@ impl CheckState {
         Self {
             window,
             grade,
-            group_lost: false,
+            loss: Loss::Regional,
             lag_history: LagHistory::default(),
             replies_needed: 0,
             has_just_failed: false,
@@ -95,7 +106,7 @@ impl CheckState {
         standing: Standing,
         reason: &str,
         silent_means: SilentMeans,
-        group_lost: bool,
+        loss: Loss,
         lag: Option<(LagBound, Option<Lag>)>,
         now: Mono,
     ) -> bool {
@@ -121,7 +132,7 @@ impl CheckState {
         }
         // While the region catches up or cannot be measured, the reason of its last failure still holds.
         if matches!(finding, Finding::Fail(_)) {
-            (self.group_lost, self.replies_needed) = (group_lost, REPLIES_NEEDED);
+            (self.loss, self.replies_needed) = (loss, REPLIES_NEEDED);
         }
         self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
     }
@@ -189,6 +200,9 @@ pub struct Why {
     /// A group of voters that spans regions is lost as a whole. No region's role may change because of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster_loss: bool,
+    /// The region fails only by a [`Loss::Presumed`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub presumed: bool,
 }
 
 impl std::fmt::Display for Why {
@@ -224,6 +238,7 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
             check: Some(checks.name(id).to_string()),
             description: checks[id].reason().to_owned(),
             cluster_loss: false,
+            presumed: false,
         };
         // In a vote, the first check that failed is named, with the count.
         let blame = |id: CheckId| match spec.needs_all() {
@@ -267,12 +282,17 @@ pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessmen
                 // If one check is enough to fail the layer, only the first failure counts; in a vote, any group that
                 // is lost as a whole may have tipped it.
                 let lost = match spec.needs_all() {
-                    true => checks[id].group_lost,
-                    false => spec
-                        .deciding()
-                        .any(|id| checks[id].verdict() == Verdict::Fail && checks[id].group_lost),
+                    true => checks[id].loss == Loss::WholeGroup,
+                    false => spec.deciding().any(|id| {
+                        checks[id].verdict() == Verdict::Fail && checks[id].loss == Loss::WholeGroup
+                    }),
                 };
-                return Assessment { health, why: Why { cluster_loss: lost, ..blame(id) } };
+                let certain = Tally::of(spec, |id| match (checks[id].verdict(), checks[id].loss) {
+                    (Verdict::Fail, Loss::Presumed) => Verdict::Unknown,
+                    (verdict, _) => verdict,
+                });
+                let presumed = certain.verdict() != Verdict::Fail;
+                return Assessment { health, why: Why { cluster_loss: lost, presumed, ..blame(id) } };
             }
         }
     }

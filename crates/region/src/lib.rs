@@ -9,6 +9,7 @@
 //! A service's answer is decided in this order: its [`Roster`] says which regions are members, [`Grade::of`] ranks
 //! them, [`choose()`] applies the policy to the best grade, and [`Pick::answerable`] gives the responses.
 
+mod agreed;
 mod assess;
 mod audience;
 mod bounds;
@@ -41,7 +42,8 @@ mod several;
 mod steer;
 mod tree;
 
-pub use assess::{Assessment, CheckState, Why, assess};
+pub use agreed::Agreed;
+pub use assess::{Assessment, CheckState, Loss, Why, assess};
 pub use audience::{Audience, UNKNOWN};
 pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max};
 pub use choice::{Choice, Outcome, Pick, Rule, Sticky};

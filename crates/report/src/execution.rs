@@ -342,6 +342,7 @@ mod tests {
             check: None,
             description: description.to_owned(),
             cluster_loss: false,
+            presumed: false,
         };
         let verdict = |to: Verdict| Event::Verdict {
             check: "eu/reach/tcp".to_owned(),

@@ -1,6 +1,6 @@
 //! Builds the daemon's status, and explains its answers.
 
-use pointsman_base::{Diagnostics, Health, Now, Prefix, ServiceId, listed, show_span};
+use pointsman_base::{Diagnostics, Now, Prefix, ServiceId, listed, show_span};
 use pointsman_config::{Config, StickyPrefix, SwitchedBy};
 use pointsman_decide::{Daemon, moment, other_starts, view};
 use pointsman_region::Duty;
@@ -37,8 +37,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();
         region.load = daemon.situation().load_view(daemon.drains(), id, now.mono);
         region.together = (config.sites.len() > 1 && daemon.storage().is_connected()).then(|| {
-            let together = daemon.situation().turned(id);
-            format!("{}: {}", together.known_health().unwrap_or(Health::Unknown), together.why())
+            let together = daemon.situation().agreed(id);
+            format!("{}: {}", together.last_health(), together.why())
         });
         let stays = if region.duty == Duty::Drained { daemon.situation().stays_in(id) } else { Vec::new() };
         if !stays.is_empty() {

@@ -14,9 +14,16 @@ const NOTHING: &str = "No failover will start without an operator";
 
 /// Whether a service has clients in an unfit region, and health will not move them.
 pub(crate) fn is_stranded(daemon: &Daemon, service: ServiceId, region: RegionId) -> bool {
+    let agreement = daemon.situation().agreement();
+    let is_fit_for_most = || {
+        agreement.outvotes_this_site(region)
+            && agreement.fitness_for(service, region).is_some_and(|it| it.fit())
+    };
+
     daemon.setup().config.services[service].switched_by == SwitchedBy::Workflow
         && daemon.traffic().place_of(service, region).is_some_and(|place| !place.fit())
         && daemon.traffic().choice(service).is_some_and(|choice| choice.has(region))
+        && !is_fit_for_most()
 }
 
 pub(crate) fn stranded(daemon: &Daemon, now: Now) -> Vec<Stranded> {
@@ -93,7 +100,7 @@ fn outlook(daemon: &Daemon, position: usize, region: RegionId, now: Now) -> Opti
         .find(|it| it.region == region && it.leaves() && it.turns.contains(&health))?;
     let (state, description) = daemon.triggers().describe_triggers(situation, position, now.mono);
     let automation = situation.automation();
-    let agreed = situation.turned(region).known().filter(|known| trigger.turns.contains(&known.health));
+    let agreed = situation.agreed(region).known().filter(|known| trigger.turns.contains(&known.health));
     let when = match (state.as_str(), agreed) {
         ("blocked", _) => return Some(Outlook::Blocked { why: description }),
         ("holding", _) | (_, None) if !automation.enabled => {

@@ -12,18 +12,16 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::PoolId;
-use pointsman_base::{CheckId, GroupId, Health, IdSet, Mono, Named, Now, RegionId, ServiceId};
+use pointsman_base::{CheckId, GroupId, Health, IdSet, Mono, Named, Now, PoolId, RegionId, ServiceId};
 use pointsman_cluster::{
-    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, judge, lags, reports_lag,
+    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, WriterClues, judge, lags,
+    reports_lag,
 };
-use pointsman_config::PoolMember;
-use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, SilentMeans};
+use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, PoolMember, SilentMeans};
 use pointsman_health::{Dates, Finding, Sample, Target, Verdict};
-use pointsman_region::PoolHealth;
 use pointsman_region::{
-    Assessment, CheckState, Fault, Flip, Known, ProbeTargets, RegionState, SelfCheckState, Source, Why,
-    assess, breaks_in, recovers_in,
+    Assessment, CheckState, Fault, Flip, Known, Loss, PoolHealth, ProbeTargets, RegionState, SelfCheckState,
+    Source, Why, assess, breaks_in, recovers_in,
 };
 
 use self::hint_state::Hints;
@@ -386,7 +384,7 @@ impl HealthTracker {
 
     /// Processes one round of a group: judges the group, then hands each region's standing to the checks of that
     /// cluster.
-    pub fn round(&mut self, config: &Config, round: &Round, now: Now) -> Vec<Change> {
+    pub fn round(&mut self, config: &Config, round: &Round, clues: WriterClues, now: Now) -> Vec<Change> {
         let mut changes = Vec::new();
         let group = &config.groups[round.group];
         let cluster = &config.clusters[group.cluster];
@@ -397,7 +395,9 @@ impl HealthTracker {
         let (own, others) = doubt.ask.into_iter().partition(is_own);
         self.again.ask(own, now.mono.max(now.mono - round.took + cluster.schedule.falling()));
         self.again.ask(others, now.mono);
-        let silent_means = if doubt.silence { SilentMeans::Unknown } else { cluster.silent_means };
+        let silent_means =
+            if doubt.silence { SilentMeans::Unknown } else { cluster.silent_means.unwrap_or_default() };
+        state.memory.inform(WriterClues { is_doubtful: clues.is_doubtful || doubt.silence, ..clues });
         let mut judgement = judge(cluster, group, round, &mut state.memory, now.mono);
         if let Some(why) = doubt.why {
             hold_back(&mut judgement, why);
@@ -432,6 +432,11 @@ impl HealthTracker {
         };
         let stands = |(standing, _): &(Standing, String)| standing <= &Standing::Degraded;
         let group_lost = group.inside.is_none() && lost && !judgement.regions.values().any(stands);
+        let loss = match (group_lost, state.memory.presumes_loss()) {
+            (true, _) => Loss::WholeGroup,
+            (false, true) => Loss::Presumed,
+            (false, false) => Loss::Regional,
+        };
         for (check, spec) in config.checks.iter() {
             if !matches!(spec.kind, CheckKind::Cluster(cluster) if cluster == group.cluster) {
                 continue;
@@ -451,7 +456,7 @@ impl HealthTracker {
             let lag = lag.map(|bound| (bound, self.groups[round.group].lags.get(&region).copied()));
             let state = &mut self.checks[check];
             let from = state.verdict();
-            state.standing(standing, reason, silent_means, group_lost, lag, now.mono);
+            state.standing(standing, reason, silent_means, loss, lag, now.mono);
             self.stale.insert(region);
             let to = state.verdict();
             if from != to {
@@ -518,6 +523,11 @@ impl HealthTracker {
             let check = &self.checks[check];
             check.verdict() == Verdict::Fail && check.window().may_change_soon()
         })
+    }
+
+    /// Whether the newest results contradict a region's known health, or may be caused by this site's own network.
+    pub fn wavers(&self, config: &Config, region: RegionId) -> bool {
+        self.may_be_recovering(config, region) || self.may_be_cut_off(region)
     }
 
     /// How long a check could not be measured, or its group could not prove a quorum, and why.

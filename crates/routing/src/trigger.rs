@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, RegionId};
 use pointsman_config::{Config, Trigger};
-use pointsman_region::{Eligibility, Known, Readiness, RegionState};
+use pointsman_region::{Agreed, Eligibility, Known, Readiness};
 
 /// The state of a trigger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -79,9 +79,8 @@ impl TriggerState {
         matches!(self, Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. })
     }
 
-    /// Processes the region's current health; returns the turn if the workflow is due. `wavers`: the region's newest
-    /// results contradict its known health.
-    pub fn step(&mut self, trigger: &Trigger, region: &RegionState, wavers: bool, now: Mono) -> Option<u64> {
+    /// Processes the region's current health; returns the turn if the workflow is due.
+    pub fn step(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) -> Option<u64> {
         let Some(occasion) = region.known().and_then(|known| occasion(trigger, known)) else {
             *self = Self::Idle;
             return None;
@@ -105,7 +104,7 @@ impl TriggerState {
         };
         // An unmeasured region may have any health by now, and one that answers again may be back before the role has
         // moved. Both keep their turn, and start nothing.
-        let sure = region.unknown_since().is_none() && region.measured() && !wavers;
+        let sure = region.is_current() && !region.wavers();
         (sure && occasion > 0 && now.since(since) >= trigger.hold).then_some(occasion)
     }
 
@@ -182,7 +181,7 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
 }
 
 /// Why a workflow must not start for this region, as far as the region itself is the reason.
-pub fn objection(config: &Config, trigger: &Trigger, region: &RegionState) -> Option<String> {
+pub fn objection(config: &Config, trigger: &Trigger, region: Agreed<'_>) -> Option<String> {
     let known = region.known()?;
     let flipped = config.regions.name(trigger.region);
     if !known.armed {
@@ -224,7 +223,7 @@ mod tests {
     use pointsman_base::{CheckId, Health, Now, SourceSpan, SourceText, Timestamp};
     use pointsman_config::{self as config, Environment};
     use pointsman_health::{Finding, Sample};
-    use pointsman_region::{Assessment, Why};
+    use pointsman_region::{Assessment, RegionState, Why};
 
     use super::*;
     use crate::HealthTracker;
@@ -286,7 +285,8 @@ mod tests {
                 let why = Why { description: "seen".to_owned(), cluster_loss, ..Why::default() };
                 self.region.take(REGION, Assessment { health, why }, self.now);
                 let wavers = letter == 'U';
-                let due = self.state.step(&self.trigger, &self.region, wavers, self.now.mono);
+                let due =
+                    self.state.step(&self.trigger, Agreed::by_only_site(&self.region, wavers), self.now.mono);
                 let mut mark = None;
                 if let Some(occasion) = due {
                     match against(self) {
@@ -353,7 +353,7 @@ mod tests {
         let mut after = Bench { region: RegionState::restored(known), ..Bench::new() };
         for seconds in [0, 60] {
             let now = after.now.mono + seconds * SECOND;
-            assert_eq!(after.state.step(&after.trigger, &after.region, false, now), None);
+            assert_eq!(after.state.step(&after.trigger, Agreed::by_vote(&after.region), now), None);
             assert_eq!(after.state.as_str(), "holding", "an earlier process's word starts nothing");
         }
         assert_eq!(after.run("???"), "hhh");
@@ -429,7 +429,7 @@ store: {embedded: {path: state}}
     fn a_region_that_was_never_healthy_is_not_armed() {
         let config = config();
         let mut bench = Bench::new();
-        let object = |bench: &Bench| objection(&config, &bench.trigger, &bench.region);
+        let object = |bench: &Bench| objection(&config, &bench.trigger, Agreed::by_vote(&bench.region));
         assert_eq!(object(&bench), None, "nothing is known, so that nothing is due either");
         assert_eq!(bench.run_if("ddnnnn", object), "..hhhh", "never due, so that nothing asks");
         bench.state.block(object(&bench).unwrap());
@@ -441,7 +441,7 @@ store: {embedded: {path: state}}
     #[test]
     fn the_loss_of_a_whole_cluster_moves_no_role() {
         let config = config();
-        let object = |bench: &Bench| objection(&config, &bench.trigger, &bench.region);
+        let object = |bench: &Bench| objection(&config, &bench.trigger, Agreed::by_vote(&bench.region));
         let mut bench = Bench::new();
         assert_eq!(bench.run_if("hNNNN", object), ".hhbb");
         let TriggerState::Blocked { why, .. } = &bench.state else { panic!("{:?}", bench.state) };

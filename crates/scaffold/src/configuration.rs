@@ -182,6 +182,7 @@ fn cluster(plan: &Blueprint, database: &Database) -> String {
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
         out += &if is_postgres { format!("      ca: {ca}\n") } else { format!("      tls: {{ca: {ca}}}\n") };
     }
+    out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover\n";
     out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
 }
 

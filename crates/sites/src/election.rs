@@ -1,7 +1,9 @@
-//! Which site should lead while the sites have different configurations.
+//! Which site should lead.
 //!
-//! A site yields to one that can run strictly more workflows. That is a partial order, so leadership does not
-//! oscillate. If each can run something that the other cannot, a site yields only while the other has a failover to
+//! A site yields to one with a smaller [`Handicap`]. No handicap rules a site out, so some site always leads.
+//!
+//! Among equals, a site yields to one that can run strictly more workflows. That is a partial order, so leadership does
+//! not oscillate. If each can run something that the other cannot, a site yields only while the other has a failover to
 //! start and it has none itself.
 
 use std::collections::BTreeSet;
@@ -39,6 +41,24 @@ impl Offers {
 /// Identifies the triggers of a workflow for one region, at all sites.
 pub fn trigger_name(workflow: &str, region: &str) -> String {
     format!("{workflow}@{region}")
+}
+
+/// What makes a site a worse leader, with the gravest cause first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Handicap {
+    pub is_blind: bool,
+    pub runs_no_workflows: bool,
+    /// It cannot reach a region that a failover or a fence needs, and another site can.
+    pub misses_target: bool,
+    pub is_in_lost_region: bool,
+}
+
+impl Handicap {
+    /// Whether an outage hinders the site, as opposed to its configuration.
+    pub(super) fn is_impaired(self) -> bool {
+        self.is_blind || self.misses_target || self.is_in_lost_region
+    }
 }
 
 /// A site that is fit to lead.

@@ -54,6 +54,7 @@ impl Sites {
             }
             Key::Applied(site) if site != self.name => update(&mut self.peers.applied, site, text),
             Key::Signing(site) => update(&mut self.peers.served_keys, site, text),
+            Key::Guard(key) => self.guards.note(key, text.is_some()),
             Key::Outcome => self.outcomes.note_stored(key.to_owned(), text),
             Key::Offers(site) => update(&mut self.peers.offers, site, text),
             Key::Clock(site) if site != self.name => return Vec::from_iter(self.hear_clock(site, text, now)),
@@ -209,6 +210,7 @@ impl Sites {
     /// Begins again with the store's whole content. Returns the keys that are bound to leases.
     pub fn join(&mut self, config: &Config, content: BTreeMap<String, String>, now: Now) -> Changes {
         (self.link, self.leader, self.last_report) = (Link::Follows, None, None);
+        self.guards = Default::default();
         self.peers.applied.clear();
         self.peers.offers.clear();
         self.peers.served_keys.clear();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::Now;
-use pointsman_region::Known;
+use pointsman_region::{Flip, Known};
 use pointsman_routing::{Setup, StoredDial, Traffic, names_of};
 use pointsman_stored::{Ahead, Head, LeaderWrite, Limit, Outbox, STATE, StateKey, Values, Write, Written};
 use pointsman_workflow::{Engine, Entry, LateOutcome};
@@ -57,20 +57,22 @@ impl Sites {
         self.outbox.set(StateKey::Other(key).shared(), value);
     }
 
-    /// Processes what enough sites agree on about each region.
-    pub fn judge_together(&mut self, setup: &Setup, report: SiteReport, now: Now) {
+    /// Processes what enough sites agree on about each region. Returns the flips.
+    pub fn judge_together(&mut self, setup: &Setup, report: SiteReport, now: Now) -> Vec<Flip> {
+        let mut flips = Vec::new();
         let config = &setup.config;
         self.peers.reports.insert(self.name.clone(), report);
         self.peers.away.remove(&self.name);
         for region in config.regions.ids() {
             let assessment = assess(config, region, &self.peers.reports);
-            self.regions[region].take(region, assessment, now);
+            flips.extend(self.regions[region].take(region, assessment, now));
             let key = StateKey::Health(config.regions.name(region));
             let differs = |known: &&Known| self.sent.get(key).is_none_or(|sent| !same(&sent, known));
             if let Some(known) = self.regions[region].known().filter(differs).cloned() {
                 self.share(key, Some(&known));
             }
         }
+        flips
     }
 
     /// Makes this site the leader. `resumed`: the leader before was an earlier process of this site.

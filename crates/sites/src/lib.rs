@@ -21,6 +21,7 @@
 //! | `signing/SITE` | that site, bound to a lease | the DNSSEC keys that it serves (`signing`) |
 //! | `outcomes/SITE/TOKEN` | that site, bound to a lease | the result of a hook that it ran as the leader (`outcomes`) |
 //! | `orders/SITE/N` | that site, bound to a lease | an order for the leader (`orders`) |
+//! | `guards/…` | guards and promotions | which servers are guarded, and their leases (`databases`) |
 //! | `answers/SITE/N` | the leader | its result |
 //! | `state/…` | the leader | what operators and workflows have ordered, and what the sites have seen together |
 //! | `journal/…`, `ended/…` | the leader | the records of the workflow engine (`journal`) |
@@ -33,11 +34,13 @@
 
 mod announcement;
 mod answered;
+mod candidacy;
 mod anycast;
 mod change;
 mod clocks;
 mod content;
 mod copy_report;
+mod databases;
 mod election;
 mod evidence;
 mod fill;
@@ -66,7 +69,7 @@ use std::collections::{BTreeMap, VecDeque};
 use pointsman_base::{Generation, Mono, Named, RegionId, Timestamp, stable_hash};
 use pointsman_config::Config;
 use pointsman_order::AccessRecord;
-use pointsman_region::RegionState;
+use pointsman_region::{Agreed, RegionState};
 use pointsman_routing::{DialBook, Setup};
 use pointsman_sign::SharedKeys;
 use pointsman_stored::{COPY, Changes, Head, Outbox, STATE, StateKey, StoreUsage};
@@ -77,6 +80,7 @@ use serde_json::Value;
 
 use self::clocks::Clocks;
 use self::content::{Content, read};
+use self::databases::GuardKeys;
 use self::election::Offers;
 use self::journal::Journal;
 use self::knowledge::Assessment;
@@ -87,8 +91,9 @@ use self::recovery::Recovery;
 pub use self::announcement::{Advice, Cause};
 pub use self::answered::tied_subject;
 pub use self::change::{Change, LocalWrite};
+pub use self::databases::{DatabaseRoles, RegionRoles};
 pub use self::election::trigger_name;
-pub use self::evidence::spare_sites;
+pub use self::evidence::{Consensus, spare_sites};
 pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use self::knowledge::{Gap, Knowledge};
 pub use self::late::{Defeat, Precedence, Stamp, subject};
@@ -169,6 +174,7 @@ pub struct Sites {
     spread_done: u64,
     clocks: Clocks,
     peers: Peers,
+    guards: GuardKeys,
     /// What this site can run.
     offers: Offers,
     /// Digest of this site's configuration, workflows included.
@@ -244,6 +250,7 @@ impl Sites {
             spread_done: 0,
             clocks: Clocks::new(read(&local(CLOCKS)).unwrap_or_default()),
             peers: Peers::default(),
+            guards: GuardKeys::default(),
             offers: Offers::default(),
             digest: String::new(),
             reloaded: false,
@@ -306,8 +313,8 @@ impl Sites {
     }
 
     /// A region's health as enough sites agree on it.
-    pub fn seen_together(&self, region: RegionId) -> &RegionState {
-        &self.regions[region]
+    pub fn agreed(&self, region: RegionId) -> Agreed<'_> {
+        Agreed::by_vote(&self.regions[region])
     }
 
     /// The newest write in this site's copy; `None` if the site has never shared a store.

@@ -1,15 +1,15 @@
-//! What this site publishes about itself, and whether it wants to lead.
+//! What this site publishes about itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Generation, Mono, Now};
-use pointsman_config::{Config, Mode};
+use pointsman_base::{Generation, Now};
+use pointsman_config::Config;
 use pointsman_stored::{Changes, Head};
 
 use super::content::{read, text};
-use super::election::Candidate;
-use super::evidence::assess;
+use crate::DatabaseRoles;
+
 use super::site_report::{Sighting, SiteReport};
 use super::{CLOCKS, Sites};
 use crate::change::{Change, LocalWrite, local_write};
@@ -31,6 +31,10 @@ pub struct LocalFacts {
     pub blind: Option<String>,
     /// How it sees each region.
     pub regions: BTreeMap<String, Sighting>,
+    /// How it sees each database.
+    pub databases: DatabaseRoles,
+    /// It cannot reach a region that a failover or a fence needs, and another site can.
+    pub misses_target: bool,
     /// The regions that it answers for its services, as text.
     pub answers: BTreeMap<String, String>,
     /// At the leader: the state and description of each workflow's triggers.
@@ -57,8 +61,10 @@ impl Sites {
     /// What this site says about itself.
     pub fn report(&self, config: &Config, facts: LocalFacts) -> SiteReport {
         let unable = self.unable.iter().take(LISTED_MAX);
+        let handicap = self.handicap(config, &facts).filter(|_| !self.is_retiring(config, &facts));
         SiteReport {
-            eligible: self.is_eligible(config, &facts) && !self.is_retiring(config, &facts),
+            handicap,
+            eligible: handicap.is_some_and(|it| !it.is_impaired()),
             due: self.contested_triggers(&facts),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             config: self.digest.clone(),
@@ -67,6 +73,7 @@ impl Sites {
             serving: facts.serving,
             blind: facts.blind,
             regions: facts.regions,
+            databases: facts.databases,
             answers: facts.answers,
             triggers: facts.triggers,
             held: facts.held,
@@ -83,57 +90,6 @@ impl Sites {
             spill: facts.spill,
             copy: self.recovery.as_ref().and_then(|recovery| recovery.report().cloned()),
         }
-    }
-
-    /// This site's triggers that wait to start and that another site lacks.
-    fn contested_triggers(&self, facts: &LocalFacts) -> Vec<String> {
-        let is_lacked = |name: &str| self.peers.offers.values().any(|offers| !offers.has(name));
-        let contested = facts.waiting.iter().filter(|name| self.offers.has(name) && is_lacked(name));
-        contested.take(LISTED_MAX).cloned().collect()
-    }
-
-    /// Whether this site is fit to lead.
-    pub fn is_eligible(&self, config: &Config, facts: &LocalFacts) -> bool {
-        let home = config.site_regions.get(&self.name);
-        // Not by the stored health: only a leader could correct that, and all sites may be in lost regions.
-        let is_lost = home.is_some_and(|region| assess(config, *region, &self.peers.reports).health.is_bad());
-        let has_others = self.peers.reports.keys().any(|site| *site != self.name);
-        config.mode != Mode::Observe
-            && !facts.is_successor
-            && self.unreadable.is_empty()
-            && !(has_others && (facts.blind.is_some() || is_lost))
-    }
-
-    /// Whether this site leaves the leadership to another one, because it stops when `dns.shutdown_delay` is over.
-    fn is_retiring(&self, config: &Config, facts: &LocalFacts) -> bool {
-        facts.is_stopping && !config.dns_options.shutdown_delay.is_zero() && self.has_heir()
-    }
-
-    /// Whether this site should hold the key `leader`. `is_running`: some execution is not paused.
-    pub fn wants_to_lead(
-        &self,
-        config: &Config,
-        facts: &LocalFacts,
-        is_running: impl Fn() -> bool,
-        now: Mono,
-    ) -> bool {
-        let is_eligible = self.is_eligible(config, facts);
-        let is_retiring = self.is_retiring(config, facts);
-        if let Some(recovery) = &self.recovery {
-            // Any site must be able to write its copy back, but only one that may lead seeds a new store.
-            let may = (is_eligible && !is_retiring) || (recovery.alarm().is_some() && !facts.is_successor);
-            return recovery.fill.is_some() || (may && self.should_fill(config, now));
-        }
-        let here = Candidate { offers: &self.offers, due: &self.contested_triggers(facts) };
-        let others =
-            self.peers.reports.iter().filter(|(site, report)| report.eligible && **site != self.name);
-        let mut others =
-            others.filter(|(_, report)| report.config != self.digest).filter_map(|(site, report)| {
-                Some(Candidate { offers: self.peers.offers.get(site)?, due: &report.due })
-            });
-        // A change of leader would leave a running stage in doubt.
-        let is_busy = || self.leads() && config.mode == Mode::Act && is_running();
-        is_eligible && (!(is_retiring || others.any(|other| here.yields_to(other))) || is_busy())
     }
 
     /// Notices a step of this site's clock, and stores new measurements.

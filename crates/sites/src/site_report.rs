@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_config::Mode;
 use pointsman_order::AccessRecord;
-use pointsman_region::Why;
+use pointsman_region::{Known, Why};
 use serde::{Deserialize, Serialize};
 
 use super::copy_report::CopyReport;
-use crate::{Cause, PoolReport};
+use super::election::Handicap;
+use crate::{Cause, DatabaseRoles, PoolReport};
 
 /// What a site says about itself to all others.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -29,6 +30,9 @@ pub struct SiteReport {
     pub blind: Option<String>,
     /// How it sees each region.
     pub regions: BTreeMap<String, Sighting>,
+    /// How it sees each database.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) databases: DatabaseRoles,
     /// The regions that it answers for its services, as text.
     #[serde(default)]
     pub answers: BTreeMap<String, String>,
@@ -62,7 +66,10 @@ pub struct SiteReport {
     /// The first revocations and reinstatements that it knows and the store lacks, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unshared_access: BTreeMap<String, AccessRecord>,
-    /// Whether it is fit to lead.
+    /// What makes it a worse leader than others; `None` if it cannot lead, or its release does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) handicap: Option<Handicap>,
+    /// Whether it is fit to lead. Earlier releases yield to such a site, so it must not yield to them in turn.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) eligible: bool,
     /// Its triggers that wait to start and that another site lacks.
@@ -99,11 +106,31 @@ impl SiteReport {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sighting {
     /// The region's last known health.
-    pub health: Health,
+    pub(super) health: Health,
     /// Since when it is so.
-    pub since: Timestamp,
+    since: Timestamp,
     /// Reason for it.
-    pub why: Why,
+    pub(super) why: Why,
     /// The site measures it now, and its newest results do not contradict it.
-    pub sure: bool,
+    sure: bool,
+    /// Replaces `sure` for a presumed loss. A leader of an earlier release would fail over without asking.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    presumes: bool,
+}
+
+impl Sighting {
+    /// `is_sure`: the site measures the region now, and its newest results do not contradict the known health.
+    pub fn new(known: &Known, is_sure: bool) -> Self {
+        Self {
+            health: known.health,
+            since: known.since,
+            why: known.why.clone(),
+            sure: is_sure && !known.why.presumed,
+            presumes: is_sure && known.why.presumed,
+        }
+    }
+
+    pub(super) fn counts(&self) -> bool {
+        self.sure || self.presumes
+    }
 }

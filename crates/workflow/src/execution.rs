@@ -516,4 +516,6 @@ pub(super) enum AutomaticOrder {
     AsksAgain(usize, String),
     /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
     NotDone(usize, String),
+    /// A presumed loss has become certain. Holds the position of the stage that asks, and the reason.
+    Confirmed(usize, String),
 }

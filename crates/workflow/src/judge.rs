@@ -191,6 +191,7 @@ mod tests {
             maximum_lag: Default::default(),
             writer_log: None,
             refusing: Vec::new(),
+            sighted_writers: Vec::new(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,

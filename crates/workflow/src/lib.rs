@@ -13,6 +13,7 @@ mod agents;
 mod call;
 mod cause;
 mod condition;
+mod confirmation;
 mod direction;
 mod ends;
 mod engine;
@@ -80,7 +81,8 @@ pub use engine::{
 };
 pub use fence::{Fence, Memory};
 pub use file::{parse, schema};
-pub use hazard::{Approval, Hazard, text::with_phrases};
+pub use hazard::text::with_phrases;
+pub use hazard::{Approval, Hazard};
 pub use headline::headline;
 pub use identity::{Identity, NotAnotherPerson};
 pub use loss::CountedLoss;

@@ -9,8 +9,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::template;
-use super::{DatabaseOp, DatabaseRole, ExecutionId, Only, Op, StagePolicy};
+use super::{DatabaseOp, DatabaseRole, ExecutionId, Only, Op, StagePolicy, template};
 
 /// The resolved operations of an execution. A plan never changes after admission.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -86,6 +85,9 @@ pub struct PlannedStage {
     /// The stage starts only after cached DNS answers have expired; see [`Plan::add_ttl_waits`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_ttls: bool,
+    /// The stage asks whether a presumed loss is real; see [`Plan::add_confirmation`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirms_loss: bool,
 }
 
 impl PlannedStage {
@@ -99,6 +101,7 @@ impl PlannedStage {
             left_out: None,
             only: Only::default(),
             awaits_ttls: false,
+            confirms_loss: false,
         }
     }
 }
@@ -120,6 +123,23 @@ impl Plan {
     pub(super) fn all_stages_mut(&mut self) -> impl Iterator<Item = &mut PlannedStage> {
         let Self { stages, rollback, finally, .. } = self;
         stages.iter_mut().chain(rollback.iter_mut().map(|undo| &mut undo.stage)).chain(finally)
+    }
+
+    /// Updates all references to stages for a new one at this position.
+    pub(super) fn make_room(&mut self, at: usize) {
+        let shift = |position: &mut usize| *position += usize::from(*position >= at);
+        self.stages.iter_mut().flat_map(|stage| &mut stage.needs).for_each(shift);
+        self.all_stages_mut().flat_map(|stage| &mut stage.only.failed).for_each(shift);
+        self.rollback.iter_mut().map(|undo| &mut undo.of).for_each(shift);
+    }
+
+    /// Extends a name by a suffix until no stage has it.
+    pub(super) fn unused_name(&self, name: &str, suffix: &str) -> String {
+        let mut name = name.to_owned();
+        while self.all_stages().any(|stage| stage.name == name) {
+            name.push_str(suffix);
+        }
+        name
     }
 
     /// Skips the stages whose condition excludes this health of the source region.

@@ -69,6 +69,9 @@ impl Execution {
             AutomaticOrder::AsksAgain(stage, why) => {
                 (self.subject(&self.stages[*stage]), OrderVerb::Retry, why)
             }
+            AutomaticOrder::Confirmed(stage, why) => {
+                (self.subject(&self.stages[*stage]), OrderVerb::Approve, why)
+            }
             AutomaticOrder::NotDone(stage, why) => {
                 (self.subject(&self.stages[*stage]), OrderVerb::NotApplied, why)
             }
@@ -111,7 +114,21 @@ impl Execution {
                 )));
             }
         }
-        self.asks_again(seen, now)
+        self.confirmed(seen).or_else(|| self.asks_again(seen, now))
+    }
+
+    /// Answers the question about a presumed loss once the trigger would have started without it.
+    fn confirmed(&self, seen: &Seen) -> Option<AutomaticOrder> {
+        let Cause::Flip { region: name, health, .. } = &self.cause else { return None };
+        let asks = |stage: &Stage| {
+            stage.plan.confirms_loss && matches!(stage.phase, Phase::Asking { .. }) && !stage.was_declined
+        };
+        let position = self.stages.iter().position(asks).filter(|_| !self.held())?;
+        seen.regions.get(name).filter(|it| it.health == *health && !it.wavers && !it.presumed)?;
+        seen.regions
+            .get(&self.plan.activate)
+            .is_none_or(|target| target.health.serves())
+            .then(|| AutomaticOrder::Confirmed(position, format!("the loss of {name} is certain now")))
     }
 
     /// Why the execution's reason no longer holds, and since when; `None` if it still holds.

@@ -20,7 +20,7 @@ pub struct Seen {
     pub services: BTreeMap<String, SeenService>,
 }
 
-/// Observations about a region.
+/// What the sites agree on about a region.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SeenRegion {
     /// The region's health.
@@ -31,6 +31,8 @@ pub struct SeenRegion {
     pub episode: Option<u64>,
     /// Whether the newest results contradict its health.
     pub wavers: bool,
+    /// Its loss starts nothing unattended: a silent writer may still work, or a whole cluster is lost.
+    pub presumed: bool,
 }
 
 /// The nodes of a database, by region.
@@ -81,6 +83,11 @@ impl NodeRole {
     /// Whether it answers as a primary, fenced or not.
     pub fn is_primary(self) -> bool {
         matches!(self, Self::Writer | Self::Stuck | Self::Fenced)
+    }
+
+    /// Whether it has reported its role.
+    pub fn answers(self) -> bool {
+        !matches!(self, Self::Silent | Self::Refuses)
     }
 
     /// A description that follows a region's name.

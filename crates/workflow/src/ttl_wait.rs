@@ -65,10 +65,7 @@ impl Plan {
     }
 
     fn add_ttl_wait(&mut self, at: usize) {
-        let shift = |position: &mut usize| *position += usize::from(*position >= at);
-        self.stages.iter_mut().flat_map(|stage| &mut stage.needs).for_each(shift);
-        self.all_stages_mut().flat_map(|stage| &mut stage.only.failed).for_each(shift);
-        self.rollback.iter_mut().map(|undo| &mut undo.of).for_each(shift);
+        self.make_room(at);
         let policy = StagePolicy {
             timeout: WAIT_MAX,
             attempt_timeout: WAIT_MAX,
@@ -78,10 +75,7 @@ impl Plan {
         let until = Until::Elapsed(Duration::ZERO);
         let op =
             Op::Wait(WaitOp { until, holds: None, interval: Duration::ZERO, consecutive: 1, step: false });
-        let mut name = self.stages[at].name.clone();
-        while self.all_stages().any(|stage| stage.name == name) {
-            name.push_str(".ttl");
-        }
+        let name = self.unused_name(&self.stages[at].name, ".ttl");
         let fence = &mut self.stages[at];
         let wait = PlannedStage::new(name, fence.needs.clone(), policy, op);
         let wait = PlannedStage { only: fence.only.clone(), awaits_ttls: true, ..wait };

@@ -148,28 +148,32 @@ impl Layout {
             5 => self.text.replace("  shop:\n", "  market:\n"),
             _ => self.text.clone(),
         };
-        let around = Environment {
-            directory: PathBuf::from("/etc/pointsman"),
-            state: None,
-            runtime: None,
-            processors: 1,
-            site: Some(self.sites[site].clone()),
-        };
-        let config = match config::parse(&SourceText::new("pointsman.yaml", text.as_str()), &around) {
-            Ok((config, _)) => Arc::new(config),
-            Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
-        };
-        let files = self.workflows();
-        let workflows = files.iter().zip(&config.workflows).map(|(text, use_)| {
-            match parse(&SourceText::new("workflow.yaml", text.as_str()), use_, &config) {
-                Ok((workflow, _)) => workflow,
-                Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
-            }
-        });
-        let workflows = workflows.collect();
-        let zone = zoo::zone("example.com", "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n");
-        let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-        Setup::new(config, image, workflows, Vec::new(), pointsman_rfc2136::evaluate)
-            .armed(Arc::default(), None)
+        load(&self.sites[site], &text, &self.workflows(), "example.com")
     }
+}
+
+/// Reads a configuration with its workflow files and one zone.
+pub fn load(site: &str, text: &str, files: &[String], apex: &str) -> Arc<Setup> {
+    let around = Environment {
+        directory: PathBuf::from("/etc/pointsman"),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: Some(site.to_owned()),
+    };
+    let config = match config::parse(&SourceText::new("pointsman.yaml", text), &around) {
+        Ok((config, _)) => Arc::new(config),
+        Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
+    };
+
+    let workflows = files.iter().zip(&config.workflows).map(|(text, use_)| {
+        match parse(&SourceText::new("workflow.yaml", text.as_str()), use_, &config) {
+            Ok((workflow, _)) => workflow,
+            Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
+        }
+    });
+    let workflows = workflows.collect();
+    let zone = zoo::zone(apex, "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n");
+    let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
+    Setup::new(config, image, workflows, Vec::new(), pointsman_rfc2136::evaluate).armed(Arc::default(), None)
 }

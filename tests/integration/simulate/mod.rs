@@ -18,6 +18,7 @@ mod keys;
 mod layout;
 mod operator;
 mod orders;
+mod outages;
 mod rollback;
 mod rules;
 mod run;

@@ -20,7 +20,7 @@ pub struct Broken {
 
 /// Maximum age of a site's observation of a region when a workflow starts because of it: a report is valid for as long
 /// as its site's lease.
-const SIGHT_LASTS: Duration = Duration::from_secs(12);
+pub const SIGHT_LASTS: Duration = Duration::from_secs(12);
 
 /// Finds a service that has no answer although its policy requires one, or an answer that the site cannot know.
 pub fn answers(daemon: &Daemon) -> Option<String> {

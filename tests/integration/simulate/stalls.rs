@@ -1,5 +1,6 @@
 //! The rule that nothing stalls silently: if a site sees a trigger's region lost and no execution runs 10 s after the
-//! hold-down, its status gives the reason and a command, and the channel is notified within a minute.
+//! hold-down, its status gives the reason and a command, and the channel is notified within a minute. A site may keep
+//! quiet while it hears from another one that the region serves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_workflow::State;
 
-use super::rules::Broken;
+use super::rules::{Broken, SIGHT_LASTS};
 use super::site::Site;
 
 const RULE: &str = "nothing stalls silently";
@@ -21,6 +22,10 @@ pub struct Stalls {
     since: BTreeMap<(usize, String), (Mono, bool)>,
     /// When some site first saw a region lost.
     lost: BTreeMap<String, Mono>,
+    /// When each site last saw a region serving.
+    serving: BTreeMap<(usize, String), Mono>,
+    /// When a site last kept quiet about a region for that reason.
+    contradicted: BTreeMap<String, Mono>,
     /// When the channel was last notified about the workflow.
     notified: Option<Mono>,
     pub shown: usize,
@@ -48,6 +53,9 @@ impl Stalls {
             let trigger = config.workflows[0].when.iter().find(|trigger| trigger.region == region);
             let is_lost =
                 daemon.senses().regions[region].known_health().is_some_and(|health| health.is_bad());
+            if daemon.senses().regions[region].health().serves() {
+                self.serving.insert(key.clone(), mono);
+            }
             let is_used = daemon.traffic().choice(ledger).is_some_and(|choice| choice.has(region));
             // An operator may send clients back after a failover.
             let is_handled = || {
@@ -71,6 +79,20 @@ impl Stalls {
                 .stalls(daemon.situation(), now)
                 .into_iter()
                 .find(|stall| stall.region == name);
+            let mut others = self.serving.iter().filter(|((site, of), _)| *site != nth && of == name);
+            if stall.is_none()
+                && daemon.storage().is_connected()
+                && others.any(|(_, at)| mono.since(*at) <= SIGHT_LASTS)
+            {
+                self.contradicted.insert(name.to_owned(), mono);
+            }
+            let late = self.contradicted.get(name).map_or(late, |at| late.min(mono.since(*at)));
+            // A site looks for stalls once a second.
+            if stall.is_none()
+                && self.contradicted.get(name).is_some_and(|at| mono.since(*at) <= Duration::from_secs(2))
+            {
+                continue;
+            }
             if !stall.is_some_and(|stall| !stall.why.is_empty() && stall.command.starts_with("pointsman ")) {
                 return Err(Broken {
                     rule: RULE,

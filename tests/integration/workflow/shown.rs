@@ -129,7 +129,8 @@ stages:
     assert_eq!(shown.headline, "The clients of `petstore` were not moved");
     let seen = |region: &str, health| {
         let service = SeenService { regions: vec![region.to_owned()], dialled_by: None };
-        let region = SeenRegion { health, since: shown.started, episode: None, wavers: false };
+        let region =
+            SeenRegion { health, since: shown.started, episode: None, wavers: false, presumed: false };
         Seen {
             services: [("petstore".to_owned(), service)].into(),
             regions: [("region-b".to_owned(), region)].into(),

@@ -14,12 +14,16 @@
 //!   for the time to truth.
 
 mod log;
+mod silence;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
 pub use log::{LogGap, LogMark, WriterLog};
+use silence::Witness;
+pub use silence::WriterClues;
+pub(crate) use silence::WriterHistory;
 
 use pointsman_base::RegionId;
 use pointsman_config::{DatabaseTarget, Endpoint};
@@ -32,7 +36,17 @@ use super::{DatabaseFacts, Evidence, Facts, Judgement, NodeView, Standing};
 
 type Server<'a> = (usize, &'a DatabaseFacts);
 
-pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<usize>) -> Judgement {
+pub(super) fn judge(
+    case: &Case<'_>,
+    past: &mut Past,
+    history: &mut WriterHistory,
+    clues: &WriterClues,
+) -> Judgement {
+    let is_silent = |position: &usize| matches!(case.round.views.get(*position), Some(NodeView::Silent(_)));
+    history.writer = history.writer.or(clues.writer.filter(is_silent));
+    history.silent_since = history.writer.filter(is_silent).map(|_| history.silent_since.unwrap_or(case.now));
+    history.presumes_loss = false;
+
     let answered: Vec<Server<'_>> = case.answers(|facts| match facts {
         Facts::Database(facts) => Some(facts),
         _ => None,
@@ -81,7 +95,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
         }
         ([one], None) => {
             past.catching_up = None;
-            *last_writer = Some(one.0);
+            (history.writer, history.silent_since) = (Some(one.0), None);
             let place = case.place(one.0);
             if one.1.commits_wait {
                 let description =
@@ -99,7 +113,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
                 (Standing::Degraded, format!("{place} is the writer; no standby follows"))
             }
         }
-        ([], _) => no_writer(case, past, *last_writer, &answered, &absent),
+        ([], _) => no_writer(case, past, history, clues, &answered, &absent),
         (many, _) => {
             let places: Vec<_> = many.iter().map(|(position, _)| case.place(*position).to_string()).collect();
             let replicas = many.iter().filter(|(_, facts)| facts.source.is_some());
@@ -117,7 +131,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, last_writer: &mut Option<u
             regions(case, writer, (verdict, &reason))
         }
         Standing::NoQuorum | Standing::Unknown if case.group.inside.is_none() => {
-            without_writer(case, *last_writer, (verdict, &reason))
+            without_writer(case, history.writer, (verdict, &reason))
         }
         _ => BTreeMap::new(),
     };
@@ -167,7 +181,8 @@ fn why_fenced(facts: &DatabaseFacts) -> &str {
 fn no_writer(
     case: &Case<'_>,
     past: &mut Past,
-    writer: Option<usize>,
+    history: &mut WriterHistory,
+    clues: &WriterClues,
     answered: &[Server<'_>],
     absent: &Absent,
 ) -> (Standing, String) {
@@ -176,7 +191,7 @@ fn no_writer(
         past.leaderless_since = None;
         return standing_without_answers("server", absent, &case.round.views);
     }
-    let last = writer.map(|position| (&case.round.views[position], case.place(position)));
+    let last = history.writer.map(|position| (&case.round.views[position], case.place(position)));
     let description = match last {
         Some((NodeView::Refused(_), place)) => format!("the writer {place} refuses connections"),
         Some((NodeView::Answered(Facts::Database(DatabaseFacts { trouble: Some(why), .. })), place)) => {
@@ -184,9 +199,16 @@ fn no_writer(
         }
         Some((NodeView::Answered(_), place)) => format!("{place} is no longer the writer, and no other is"),
         Some((_, place)) => {
-            // It may keep writing where we cannot see it.
             past.leaderless_since = None;
-            return (Standing::Unknown, format!("the writer {place} does not answer{error}"));
+            let has_lasted = |_: &Witness| history.silent_since.is_some_and(|since| case.has_lasted(since));
+            let Some(witness) = Witness::find(case, clues, answered).filter(has_lasted) else {
+                return (Standing::Unknown, format!("the writer {place} does not answer{error}"));
+            };
+            history.presumes_loss = witness == Witness::Standbys && case.cluster.silent_means.is_none();
+            return (
+                Standing::NoQuorum,
+                format!("the writer {place} does not answer, and {}{error}", witness.describe()),
+            );
         }
         None if absent.refused == case.group.members.len() => {
             let description =

@@ -590,7 +590,7 @@ fn members_that_deny_access_may_be_the_majority() {
 #[test]
 fn silence_that_is_configured_to_mean_loss_does_not_cover_denials() {
     let mut bench = Bench::new(&[0, 1, 2], false);
-    bench.cluster.silent_means = pointsman_config::SilentMeans::NoQuorum;
+    bench.cluster.silent_means = Some(pointsman_config::SilentMeans::NoQuorum);
     bench.settled("Lff");
     assert_eq!(bench.settled("n--"), Standing::NoQuorum);
     assert_eq!(bench.settled("n?-"), Standing::NoQuorum);

@@ -154,7 +154,7 @@ fn where_nobody_is_left(
 
 /// Whether a silent region may still be working.
 fn may_work_unseen(case: &Case<'_>) -> bool {
-    case.group.inside.is_none() && case.cluster.silent_means == SilentMeans::Unknown
+    case.group.inside.is_none() && case.cluster.silent_means.unwrap_or_default() == SilentMeans::Unknown
 }
 
 /// Members of the cluster that most answers come from.

@@ -72,8 +72,7 @@ pub struct Frame {
     pub jitter: Option<Node>,
     pub source: Option<Node>,
     pub time_to_truth: Option<Span>,
-    #[serde(default)]
-    pub silent_means: SilentMeans,
+    pub silent_means: Option<SilentMeans>,
     pub lag: Option<LagBound>,
 }
 

@@ -6,9 +6,8 @@ use metrics::{counter, gauge};
 use pointsman_base::Health;
 use pointsman_cluster::Standing;
 use pointsman_config::{Config, Mode, SystemFamily};
-use pointsman_decide::Knowledge;
 use pointsman_decide::oversight::AlertKind;
-use pointsman_decide::{AliasState, Daemon};
+use pointsman_decide::{AliasState, Daemon, Knowledge};
 use pointsman_dns::Counter;
 use pointsman_health::Verdict;
 use pointsman_region::{Duty, UNKNOWN};
@@ -133,6 +132,11 @@ fn regions(daemon: &Daemon, config: &Config) {
                 state.health() == health,
             );
         }
+        set(
+            "pointsman_region_outvoted",
+            &[("region", name)],
+            daemon.situation().agreement().outvotes_this_site(region),
+        );
         for each in Duty::ALL {
             set("pointsman_region_duty", &[("region", name), ("state", each.as_str())], *duty == each);
         }

@@ -36,6 +36,7 @@ macro_rules! traffic_editor {
         crate::traffic_editor::TrafficEditor {
             setup: &$daemon.setup,
             outside: &$daemon.outside,
+            senses: &$daemon.senses,
             traffic: &mut $daemon.traffic,
             writers: &mut $daemon.writers,
             off: &mut $daemon.off,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, RegionId};
 use pointsman_config::Mode;
-use pointsman_region::Known;
+use pointsman_region::{Flip, Known};
 use pointsman_routing::{Moved, place_name, return_triggers};
 use pointsman_sites::Sites;
 use pointsman_stored::{SharedWork, StateKey};
@@ -35,7 +35,7 @@ impl Daemon {
         self.amend_if_quick();
         self.storage.assess_knowledge(&self.setup, &self.publisher, &self.updates);
         self.traffic_editor().expire(now);
-        traffic_editor!(self).follow_forgotten(&self.senses, &mut self.arming, &self.nodes, now);
+        traffic_editor!(self).follow_forgotten(&mut self.arming, &self.nodes, now);
         let mut moved = Moved::default();
         for _ in 0..ROUNDS_MAX {
             self.update_outside(now.mono);
@@ -119,12 +119,7 @@ impl Daemon {
         let turns = self.senses.turns(&config, now);
         for flip in turns.regions {
             let region = config.regions.name(flip.region).to_string();
-            if flip.from.is_bad() && flip.to.serves() {
-                self.engine.nudge(&region);
-            }
-            if flip.to.is_bad() {
-                stop_drills(&mut self.engine, &region, &format!("turned {}", flip.to.as_str()));
-            }
+            self.tell_engine(&flip);
             self.events.push(Event::Flip {
                 region,
                 from: flip.from,
@@ -167,6 +162,17 @@ impl Daemon {
                 self.storage.local_mut().put(StateKey::Region(config.regions.name(region)), known);
                 self.kept[region] = Some(known.clone());
             }
+        }
+    }
+
+    /// Retrying an obligation and stopping a drill are cautious, so this site's own flips count as well as agreed ones.
+    fn tell_engine(&mut self, flip: &Flip) {
+        let region = self.setup.config.regions.name(flip.region);
+        if flip.from.is_bad() && flip.to.serves() {
+            self.engine.nudge(region);
+        }
+        if flip.to.is_bad() {
+            stop_drills(&mut self.engine, region, &format!("turned {}", flip.to.as_str()));
         }
     }
 
@@ -228,6 +234,7 @@ impl Daemon {
                         match call.op.inner_mut() {
                             Op::Database(op) => {
                                 self.positions.inform(op);
+                                op.sighted_writers = self.oversight.sighted_writers(&op.cluster);
                                 op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 self.oversight.add_last_promotion(&self.engine, op);
                                 add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));
@@ -373,12 +380,7 @@ impl Daemon {
         self.arming.record_serving_regions(&self.senses);
         if self.engine.needs_observations() {
             let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
-            let seen = self.nodes.seen(
-                &self.setup,
-                &self.senses,
-                &self.traffic,
-                services.iter().map(String::as_str),
-            );
+            let seen = self.nodes.seen(self.situation(), services.iter().map(String::as_str));
             self.engine.observe(seen, now.mono);
         }
     }
@@ -402,7 +404,9 @@ impl Daemon {
         if self.storage.decides()
             && let Some((report, sites)) = self.site_reporter().report().zip(self.storage.sites_mut())
         {
-            sites.judge_together(&self.setup, report, now);
+            for flip in sites.judge_together(&self.setup, report, now) {
+                self.tell_engine(&flip);
+            }
         }
         self.storage.settle_outcomes(&self.setup, &mut self.engine);
     }

@@ -123,6 +123,7 @@ impl Daemon {
     pub fn round(&mut self, round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
         let (group, began) = (round.group, now.mono - round.took);
+        let cluster = config.groups[group].cluster;
         self.positions.round(&config, &round, now);
         self.refusals.round(&config, &round, now.mono);
         // A blind site would wrongly record all nodes as unreachable.
@@ -131,11 +132,19 @@ impl Daemon {
         {
             self.storage.local_mut().put(key, nodes);
         }
-        self.oversight.oversee_round(&self.setup, &self.senses, &mut self.engine, &round, now);
-        let changes = self.senses.round(&config, &round, now);
+        self.oversight.oversee_round(
+            &self.setup,
+            &self.senses,
+            self.storage.sites(),
+            &mut self.engine,
+            &round,
+            now,
+        );
+        let clues = self.oversight.writer_clues(config.clusters.name(cluster), self.storage.sites());
+        let changes = self.senses.round(&config, &round, clues, now);
         self.senses.groups[group].round = Some(round);
         report_changes(&self.setup, &self.senses, &mut self.events, changes);
-        let cluster = config.groups[group].cluster;
+
         let roles = self.situation().roles(cluster);
         self.writers.locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
         if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {

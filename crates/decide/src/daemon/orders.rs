@@ -343,7 +343,7 @@ impl Daemon {
                 &mut self.triggers,
                 &mut self.storage,
             ));
-            lines.extend(traffic_editor!(self).follow_writers(&self.senses, &self.nodes, true, now));
+            lines.extend(traffic_editor!(self).follow_writers(&self.nodes, true, now));
         }
         self.arming.arm();
         self.events.push(Event::Adopted {

@@ -27,6 +27,8 @@ pub(super) struct Database {
     probed: Vec<Probed>,
     /// What the servers have answered in that round.
     views: Vec<NodeView>,
+    /// The regions whose servers answer only other sites.
+    hidden: BTreeMap<String, Hidden>,
     /// When an agent's call to this cluster last ended. Earlier rounds may not show its effect.
     last_call: Option<Mono>,
     /// For each server whose fence was to be restored: when the obligation was opened, and the wait for the next one.
@@ -52,9 +54,22 @@ pub(super) struct Probed {
     pub(super) role: NodeRole,
     /// Its timeline and its position in the log; zero if it does not answer.
     pub(super) progress: (u32, u64),
-    streaming: bool,
+    pub(super) streaming: bool,
     /// It is a standby that streams from a server that does not answer.
     hears_silent: bool,
+}
+
+/// A region whose servers answer other sites, but not this one.
+#[derive(Debug)]
+pub(super) struct Hidden {
+    pub(super) seen_by: Vec<String>,
+    /// Those of these sites that see a writer there.
+    pub(super) writes_for: Vec<String>,
+    pub(super) since: Mono,
+    /// The reports of these sites cannot merely be out of date.
+    pub(super) has_lasted: bool,
+    /// Enough sites for a loss get no answer.
+    pub(super) is_agreed_absent: bool,
 }
 
 /// How a round differs from the one before.
@@ -90,6 +105,7 @@ impl Database {
             alerts: Alerts::default(),
             probed: Vec::new(),
             views: Vec::new(),
+            hidden: BTreeMap::new(),
             last_call: None,
             restored: BTreeMap::new(),
             superseded_since: None,
@@ -113,7 +129,32 @@ impl Database {
     }
 
     pub(super) fn has_hidden_writer(&self) -> bool {
-        self.probed.iter().any(|server| server.hears_silent)
+        self.probed.iter().any(|server| server.hears_silent) || self.writes_for_other_sites()
+    }
+
+    /// Whether the writer works, and too few sites for a loss fail to reach it.
+    pub(super) fn writes_for_other_sites(&self) -> bool {
+        self.hidden.values().any(|it| !it.writes_for.is_empty() && !it.is_agreed_absent)
+    }
+
+    pub(super) fn hidden(&self) -> &BTreeMap<String, Hidden> {
+        &self.hidden
+    }
+
+    /// Completes the newest round. A second writer counts even if only another site sees it.
+    pub(super) fn set_hidden(&mut self, hidden: BTreeMap<String, Hidden>) {
+        let sighted = || hidden.iter().filter(|(_, it)| it.has_lasted && !it.writes_for.is_empty());
+        if sighted().count() + self.having(NodeRole::Writer).count() > 1 {
+            for (region, _) in sighted() {
+                let mut servers = self.scope.op.nodes.iter().zip(&mut self.probed);
+                if let Some((_, server)) =
+                    servers.find(|(node, it)| node.region == *region && !it.role.answers())
+                {
+                    server.role = NodeRole::Writer;
+                }
+            }
+        }
+        self.hidden = hidden;
     }
 
     pub(super) fn call_ended(&mut self, now: Mono) {
@@ -147,14 +188,14 @@ impl Database {
         let probed: Vec<Probed> = probed.collect();
         let mut news = RoundNews::default();
         for (at, server) in probed.iter().enumerate() {
-            let before = self.probed.get(at);
-            news.changed |=
-                before.is_some_and(|it| (it.role, it.streaming) != (server.role, server.streaming));
-            let was = before.map_or(NodeRole::Silent, |before| before.role);
-            let answers = |role| !matches!(role, NodeRole::Silent | NodeRole::Refuses);
+            // Not the earlier `role`, which may be another site's.
+            let before = self.views.get(at).map(seen::role);
+            news.changed |= before
+                .is_some_and(|role| (role, self.probed[at].streaming) != (server.role, server.streaming));
+            let was = before.unwrap_or(NodeRole::Silent);
             if was != server.role
-                && answers(server.role)
-                && (!answers(was) || server.role == NodeRole::Writer)
+                && server.role.answers()
+                && (!was.answers() || server.role == NodeRole::Writer)
             {
                 news.returned.push(at);
             }

@@ -51,6 +51,21 @@ pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
     }
 }
 
+/// Sentences that name the sites which reach a server that this site does not, each followed by a space.
+pub(super) fn disagreement(database: &Database, site: &str) -> String {
+    let each = database.hidden().iter().map(|(region, hidden)| {
+        let (does, sites) = match hidden.writes_for.is_empty() {
+            true => ("answers", &hidden.seen_by),
+            false => ("accepts writes", &hidden.writes_for),
+        };
+        format!(
+            "The sites disagree: {region} {does} as seen from {}, but does not answer {site}. ",
+            sites.join(", ")
+        )
+    });
+    each.collect()
+}
+
 /// The end of an alert. `database` is `None` if the configuration no longer has it.
 pub(super) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKind) -> String {
     let state = match database {

@@ -6,12 +6,15 @@
 //!  round of probes ─► Replication ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
-//! Every site assesses what it sees. Only the leader site notifies, opens obligations and writes the state.
+//! Every site assesses what it sees, and what the others report (`elsewhere`).
+//! Only the leader site notifies, opens obligations and writes the state.
 
 mod alerts;
 mod bars;
 mod database;
 mod describe;
+mod elsewhere;
+mod followers;
 mod history;
 mod losses;
 mod protection;
@@ -22,7 +25,9 @@ mod stored;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use pointsman_sites::DatabaseRoles;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -89,6 +94,11 @@ pub struct Oversight {
     losses: Losses,
     notified: Stored<Notified>,
     protection: Protection,
+    followers: Stored<followers::Followers>,
+    /// What this site tells the others.
+    reported: DatabaseRoles,
+    /// Clusters with a region that only other sites have reached for some time.
+    partly_hidden: BTreeSet<String>,
 }
 
 /// An alert that the channels were notified of, and that has not been resolved there.
@@ -110,6 +120,9 @@ impl Oversight {
             probed: BTreeSet::new(),
             called: BTreeSet::new(),
             role_changes: 0,
+            followers: Stored::read(followers::KEY, own),
+            reported: DatabaseRoles::default(),
+            partly_hidden: BTreeSet::new(),
             history: History::read(state),
             losses: Losses::read(state),
             notified: Stored::read(NOTIFIED, state),
@@ -139,6 +152,7 @@ impl Oversight {
         self.databases = resumed.collect();
         self.protection.retain(|cluster| self.databases.contains_key(cluster));
         self.probed.clear();
+        Arc::make_mut(&mut self.reported).retain(|cluster, _| self.databases.contains_key(cluster));
     }
 
     /// A number that changes whenever a server's role or replication does.

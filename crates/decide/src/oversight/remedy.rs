@@ -49,9 +49,10 @@ impl Planner<'_> {
         let (what, order) = match database.alerts.is_present(kind) {
             true => {
                 let last = self.oversight.history.last(self.situation.engine, cluster);
+                let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
                 let Remedy { advice, order } = self.remedy(database, problem, now);
                 (
-                    format!("{} {advice}", describe::problem(database, problem, last)),
+                    format!("{} {disagreement}{advice}", describe::problem(database, problem, last)),
                     order.map(|order| *order),
                 )
             }

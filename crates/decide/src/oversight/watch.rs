@@ -7,6 +7,7 @@ use pointsman_base::{Now, RegionId};
 use pointsman_cluster::Round;
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_routing::{HealthTracker, Setup};
+use pointsman_sites::Sites;
 use pointsman_workflow::{DatabaseOp, Engine, Gate, Memory, Subject};
 
 use super::alerts::AlertChange;
@@ -41,6 +42,7 @@ impl Oversight {
         &mut self,
         setup: &Setup,
         senses: &HealthTracker,
+        sites: Option<&Sites>,
         engine: &mut Engine,
         round: &Round,
         now: Now,
@@ -61,6 +63,10 @@ impl Oversight {
         }
         for server in news.returned {
             engine.retry_fences(name, &database.scope.op.nodes[server]);
+        }
+        self.note_followers(name);
+        if let Some(sites) = sites {
+            self.compare_with_sites(config, sites, name, now.mono);
         }
     }
 
@@ -249,7 +255,9 @@ impl Oversight {
         events: &mut Vec<Event>,
         now: Now,
     ) {
-        for (key, value) in self.protection.unprotected.take_changes() {
+        for (key, value) in
+            self.protection.unprotected.take_changes().into_iter().chain(self.followers.take_changes())
+        {
             storage.local_mut().set(key, value.as_ref());
         }
         if storage.decides() {

@@ -1,8 +1,9 @@
 //! Passes the observed facts to the workflow engine and to views of executions.
 
 use pointsman_base::Now;
-use pointsman_region::UNKNOWN;
-use pointsman_routing::{HealthTracker, Setup, Traffic};
+use pointsman_region::{Known, UNKNOWN};
+use pointsman_workflow::SeenDatabase;
+
 use pointsman_workflow::{ExecutionView, Moved, Seen, SeenNode, SeenRegion, SeenService, headline};
 
 use crate::oversight::Oversight;
@@ -17,9 +18,14 @@ impl Oversight {
             Moved::Service(name) => Some(name.as_str()),
             Moved::Database(_) => None,
         });
-        let seen = nodes.seen(situation.setup, situation.senses, situation.traffic, services);
+        let seen = nodes.seen(situation, services);
         for view in views.iter_mut() {
-            view.headline = headline(view, &seen);
+            // First, because the headline may end with a command.
+            let regions = [&view.deactivate, &view.activate].into_iter().filter(|_| !view.state.is_over());
+            let mut sentences: Vec<String> =
+                regions.filter_map(|it| situation.agreement().disagreement(it)).collect();
+            sentences.extend(Some(headline(view, &seen)).filter(|line| !line.is_empty()));
+            view.headline = sentences.join(". ");
         }
         self.show_losses(views);
     }
@@ -61,21 +67,23 @@ impl Nodes {
     /// The current facts about every region, every database, and these services.
     pub(crate) fn seen<'a>(
         &self,
-        setup: &Setup,
-        senses: &HealthTracker,
-        traffic: &Traffic,
+        situation: Situation<'_>,
         services: impl IntoIterator<Item = &'a str>,
     ) -> Seen {
+        let Situation { setup, traffic, storage, .. } = situation;
         let config = &setup.config;
+        // Another site only shows executions, by what the leader has written.
+        let follows = storage.is_connected() && !storage.decides();
         let regions = config.regions.ids().filter_map(|id| {
-            let state = &senses.regions[id];
-            let known = state.known().filter(|_| state.measured() && state.unknown_since().is_none())?;
-            let wavers = senses.may_be_recovering(config, id) || senses.may_be_cut_off(id);
-            let (health, since, episode) = (known.health, known.since, known.episode);
-            Some((config.regions.name(id).to_string(), SeenRegion { health, since, episode, wavers }))
+            let agreed = situation.agreed(id);
+            let Known { health, since, episode, ref why, .. } =
+                *agreed.known().filter(|_| follows || agreed.is_current())?;
+            let presumed = why.presumed || why.cluster_loss;
+            Some((
+                config.regions.name(id).to_string(),
+                SeenRegion { health, since, episode, wavers: agreed.wavers(), presumed },
+            ))
         });
-        let seen = |node: &SeenNode| node.seen != Default::default();
-        let databases = self.databases.iter().filter(|(_, database)| database.nodes.values().all(seen));
         let services = services.into_iter().filter_map(|name| {
             let id = config.services.id(name)?;
             let outcome = traffic.choice(id)?.outcome(UNKNOWN)?;
@@ -86,8 +94,14 @@ impl Nodes {
         });
         Seen {
             regions: regions.collect(),
-            databases: databases.map(|(name, database)| (name.clone(), database.clone())).collect(),
+            databases: self.probed().map(|(name, database)| (name.clone(), database.clone())).collect(),
             services: services.collect(),
         }
+    }
+
+    /// The databases of which this process has probed every node.
+    pub(crate) fn probed(&self) -> impl Iterator<Item = (&String, &SeenDatabase)> {
+        let seen = |node: &SeenNode| node.seen != Default::default();
+        self.databases.iter().filter(move |(_, database)| database.nodes.values().all(seen))
     }
 }

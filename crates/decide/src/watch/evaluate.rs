@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Now, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Mono, Now, RegionId, ServiceId, Timestamp};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::{TriggerState, objection};
@@ -45,10 +45,27 @@ impl Triggers {
 
     /// The names of the triggers that have not started their workflow for the current turn of their region.
     pub(crate) fn waiting_triggers(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = String> {
-        self.watches.iter().filter(|watch| watch.state.waits()).filter_map(|watch| {
+        let names = self.unstarted(setup, engine).map(|watch| watch.names(setup));
+        names.map(|(workflow, region)| trigger_name(workflow, region))
+    }
+
+    /// The regions that the waiting triggers would move something to.
+    pub(crate) fn targets(&self, situation: Situation<'_>) -> impl Iterator<Item = RegionId> {
+        let setup = situation.setup;
+        self.unstarted(setup, situation.engine).filter_map(move |watch| {
+            let workflow = &setup.workflows[watch.workflow];
+            let ends = situation.ends(workflow, Wish::of(watch.trigger(setup)), &|_| true).ok()?;
+            situation
+                .still_in(workflow, ends.deactivate)
+                .is_none_or(|it| !it.is_empty())
+                .then_some(ends.activate)
+        })
+    }
+
+    fn unstarted(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = &Watch> {
+        self.watches.iter().filter(|watch| watch.state.waits()).filter(|watch| {
             let (workflow, region) = watch.names(setup);
-            let ran = engine.ran(workflow, region).unwrap_or_default();
-            (watch.state.turn()? > ran).then(|| trigger_name(workflow, region))
+            watch.state.turn() > Some(engine.ran(workflow, region).unwrap_or_default())
         })
     }
 
@@ -99,7 +116,10 @@ impl Triggers {
         let blocked = match watch.state {
             TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
             TriggerState::Holding { .. } => return,
-            _ if watch.notified_as.is_none() => return,
+            _ if watch.notified_as.is_none() => {
+                watch.blocked = None;
+                return;
+            }
             _ => Mono::default(),
         };
         let is_over = !matches!(watch.state, TriggerState::Blocked { .. });
@@ -122,7 +142,13 @@ impl Triggers {
                 format!("{workflow} is no longer blocked: {description}")
             }
             true => format!("{workflow} is no longer blocked: {description}"),
-            false => format!("{workflow} cannot start automatically: {description}"),
+            false => {
+                let disagreement = situation.agreement().disagreement(region).map(|it| format!("\n{it}."));
+                format!(
+                    "{workflow} cannot start automatically: {description}{}",
+                    disagreement.unwrap_or_default()
+                )
+            }
         };
         notices.notify(&about, &state, &message, is_over);
         let watch = &mut self.watches[position];
@@ -133,19 +159,14 @@ impl Triggers {
     pub(crate) fn step(&mut self, situation: Situation<'_>, position: usize, now: Now) -> Option<u64> {
         let setup = situation.setup;
         let trigger = self.watches[position].trigger(setup);
-        // With a shared store, each site's report already excludes a region whose newest results contradict its
-        // known health.
-        let wavers = situation.sites.is_none()
-            && (situation.senses.may_be_recovering(&setup.config, trigger.region)
-                || situation.senses.may_be_cut_off(trigger.region));
-        let region = situation.turned(trigger.region).clone();
-        let due = self.watches[position].state.step(trigger, &region, wavers, now.mono);
+        let region = situation.agreed(trigger.region);
+        let due = self.watches[position].state.step(trigger, region, now.mono);
         if situation.sites.is_some_and(|sites| !sites.leads()) {
             // The leader starts the workflow, and reports what prevents it.
             return None;
         }
         if self.watches[position].state.is_of_turn_0()
-            && let Some(why) = objection(&setup.config, trigger, &region)
+            && let Some(why) = objection(&setup.config, trigger, region)
         {
             self.watches[position].state.block(why);
         }
@@ -215,7 +236,7 @@ impl Triggers {
         let watch = &self.watches[position];
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
         let (region, name) =
-            (planner.situation.turned(trigger.region), setup.config.regions.name(trigger.region));
+            (planner.situation.agreed(trigger.region), setup.config.regions.name(trigger.region));
         if let Some(generation) =
             planner.situation.engine.ran(&workflow.name, name).filter(|ran| *ran >= occasion)
         {
@@ -230,7 +251,7 @@ impl Triggers {
         let fresh =
             |region| planner.situation.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
         let ends = planner.situation.ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
-        let plan =
+        let mut plan =
             planner.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
         let objections = planner.situation.admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
         // The engine refuses a busy workflow itself, and names the execution that is in the way.
@@ -238,6 +259,12 @@ impl Triggers {
             return Err(Refusal::Unfit(first.why));
         }
         let known = region.known().expect("a region that has flipped has a known health");
+        if let Some(why) = planner.oversight.reason_to_wait(&setup.config, &plan, known.since, now) {
+            return Err(Refusal::Unfit(why));
+        }
+        if known.why.presumed {
+            plan.add_confirmation(name, &known.why.description);
+        }
         let cause = Cause::Flip {
             region: name.to_string(),
             health: known.health,
@@ -252,12 +279,12 @@ impl Situation<'_> {
     fn forecast(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
         let (setup, config) = (self.setup, &self.setup.config);
         let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
-        let (region, name) = (self.turned(trigger.region), config.regions.name(trigger.region));
+        let (region, name) = (self.agreed(trigger.region), config.regions.name(trigger.region));
         // No question is asked about a workflow that has already started, automatically or by an operator.
         let ran = self.engine.ran(&workflow.name, name);
         if turn == 0
             || ran.is_some_and(|ran| ran >= turn)
-            || !region.measured()
+            || !region.was_measured()
             || objection(config, trigger, region).is_some()
             || self.engine.runs(&workflow.name)
             // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
@@ -287,13 +314,13 @@ impl Situation<'_> {
         };
         let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
         let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
-        let health = self.senses.regions[ends.deactivate].known_health().unwrap_or(Health::Unknown);
+        let health = self.agreement().health(ends.deactivate);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
         TriggerForecast::Asks(format!("{why}{}; to move anyway: `{run}`", String::from_iter(against)))
     }
 
     fn describe_health(&self, region: RegionId) -> String {
-        let health = self.turned(region).known_health().unwrap_or(Health::Unknown);
+        let health = self.agreed(region).last_health();
         format!("{} is {health}", self.setup.config.regions.name(region))
     }
 }

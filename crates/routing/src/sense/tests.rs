@@ -128,7 +128,7 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
         });
         let linearizable = Some(Linearizable { at: now.mono, member: 0, result });
         let round = Round { linearizable, ..Round::of(GroupId(0), views.collect()) };
-        senses.round(&config, &round, now);
+        senses.round(&config, &round, Default::default(), now);
         assert_eq!(senses.checks[check].verdict(), Verdict::Pass);
         senses.unmeasured(&config, check, now.mono)
     };
@@ -176,7 +176,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             let facts = if well { CanaryFacts::Passed } else { CanaryFacts::Failed("no answer".to_owned()) };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
             let round = Round::of(GroupId(0), views);
-            senses.round(&config, &round, now);
+            senses.round(&config, &round, Default::default(), now);
             senses.settle(now.mono);
             found.push(senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict);
         }
@@ -365,7 +365,7 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
         views[0] = NodeView::Answered(Facts::Raft(facts));
         let round = Round { took: second * 2, waited: second * 2, ..Round::of(GroupId(0), views) };
         let now = Now { mono: Mono(start + round.took), wall: pointsman_base::Timestamp::UNIX_EPOCH };
-        senses.round(&config, &round, now);
+        senses.round(&config, &round, Default::default(), now);
         let verdict = senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict;
         if verdict == Standing::NoQuorum || start > second * 120 {
             return starts;

@@ -124,6 +124,11 @@ impl Store {
         self.commit(&self.keys.keys().map(|key| (key.clone(), None)).collect::<Changes>(), 0);
     }
 
+    /// Writes or deletes a key as another program would, such as a guard.
+    pub fn set(&mut self, key: &str, text: Option<&str>) {
+        self.commit(&[(key.to_owned(), text.map(str::to_owned))], 0);
+    }
+
     /// A clone of a site's running machine claims the site's name, and then stops responding.
     pub fn clone_site(&mut self, site: &str, now: Mono) {
         let key = format!("names/{site}");

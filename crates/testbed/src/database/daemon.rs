@@ -111,6 +111,7 @@ impl Daemon {
             },
             writer_log: None,
             refusing: Vec::new(),
+            sighted_writers: Vec::new(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,

@@ -43,8 +43,9 @@ pub struct Cluster {
     pub schedule: Schedule,
     /// How long a system that elects may be without a leader before its quorum counts as lost.
     pub time_to_truth: Duration,
-    /// What to conclude of a group whose voters are all silent while lower layers pass.
-    pub silent_means: SilentMeans,
+    /// What to conclude of a group whose voters are all silent while lower layers pass, and of a silent writer. If it
+    /// is unset, only other evidence makes a silent writer count as lost.
+    pub silent_means: Option<SilentMeans>,
     /// How far a region may be behind if the cluster is in its `replication` layer.
     pub lag: Option<LagBound>,
     /// Where the configuration declares it.

@@ -173,6 +173,7 @@ pub(crate) fn plan(
         maximum_lag: failover.maximum_lag,
         writer_log: None,
         refusing: Vec::new(),
+        sighted_writers: Vec::new(),
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -69,6 +69,10 @@ pub struct DatabaseOp {
     /// call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusing: Vec<HostPort>,
+    /// The regions in which other sites see a writer that the leader site cannot reach, each with those sites. The daemon
+    /// sets this for each call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sighted_writers: Vec<(String, Vec<String>)>,
     /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
@@ -144,6 +148,7 @@ impl DatabaseOp {
         Self {
             writer_log: None,
             refusing: Vec::new(),
+            sighted_writers: Vec::new(),
             rejoins: Vec::new(),
             poolers: Vec::new(),
             ..self.clone()

@@ -1,0 +1,125 @@
+//! Compares this site's view of each database with those of the other sites.
+//!
+//! An answer proves more than silence. So one site that sees a writer is enough to make a promotion ask, and to have a
+//! second writer fenced.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, Now, Timestamp, listed};
+use pointsman_config::Config;
+use pointsman_sites::{DatabaseRoles, RegionRoles, Sites};
+use pointsman_workflow::{Engine, NodeRole, Plan};
+
+use super::Oversight;
+use super::database::{Database, Hidden};
+
+/// Maximum number of databases whose roles a site reports, so that its report fits into one request to etcd.
+const REPORTED_MAX: usize = 5000;
+
+/// How long another site may report a role that a server has lost: until its next round has ended, or until its lease
+/// has expired if it was lost with the server.
+fn report_lifetime(config: &Config, database: &Database) -> Duration {
+    let schedule = config.clusters[database.scope.id].schedule;
+    let lease = config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease);
+    schedule.interval + schedule.timeout + lease
+}
+
+impl Oversight {
+    /// Publishes the newest round of a database, and adds what only other sites see.
+    pub(super) fn compare_with_sites(&mut self, config: &Config, sites: &Sites, cluster: &str, now: Mono) {
+        let Some(database) = self.databases.get_mut(cluster) else { return };
+        let mut roles = RegionRoles::new();
+        for (server, probed) in database.probed().iter().enumerate() {
+            let role = roles.entry(database.region_of(server).to_owned()).or_insert(probed.role);
+            *role = probed.role.max(*role);
+        }
+        let mut hidden = BTreeMap::new();
+        for (region, _) in roles.iter().filter(|(_, role)| !role.answers()) {
+            let seen_by = sites.others_seeing(cluster, region, NodeRole::answers);
+            let writes_for = sites.others_seeing(cluster, region, |role| role == NodeRole::Writer);
+            let has_standby = database.having(NodeRole::Standby).any(|at| database.region_of(at) == region);
+            if seen_by.is_empty() || (has_standby && writes_for.is_empty()) {
+                continue;
+            }
+            let since = database.hidden().get(region).map_or(now, |before| before.since);
+            let has_lasted = now.since(since) >= report_lifetime(config, database);
+            let is_agreed_absent = sites.agree_on_absence(config, cluster, region);
+            hidden
+                .insert(region.clone(), Hidden { seen_by, writes_for, since, has_lasted, is_agreed_absent });
+        }
+        match hidden.values().any(|it| it.has_lasted) {
+            true => self.partly_hidden.insert(cluster.to_owned()),
+            false => self.partly_hidden.remove(cluster),
+        };
+        database.set_hidden(hidden);
+        if self.reported.get(cluster).map_or(self.reported.len() < REPORTED_MAX, |known| *known != roles) {
+            Arc::make_mut(&mut self.reported).insert(cluster.to_owned(), roles);
+        }
+    }
+
+    /// The roles that this site has seen itself.
+    pub(crate) fn reported_roles(&self) -> DatabaseRoles {
+        Arc::clone(&self.reported)
+    }
+
+    /// The regions in which only other sites see a writer, each with those sites.
+    pub(crate) fn sighted_writers(&self, cluster: &str) -> Vec<(String, Vec<String>)> {
+        let hidden = self.databases.get(cluster).into_iter().flat_map(Database::hidden);
+        let writers = hidden.filter(|(_, hidden)| !hidden.writes_for.is_empty());
+        writers.map(|(region, hidden)| (region.clone(), hidden.writes_for.clone())).collect()
+    }
+
+    /// Why a trigger should not start this plan at this site yet. `lost_at`: when the sites agreed on the loss.
+    pub(crate) fn reason_to_wait(
+        &self,
+        config: &Config,
+        plan: &Plan,
+        lost_at: Timestamp,
+        now: Now,
+    ) -> Option<String> {
+        plan.clusters().find_map(|cluster| {
+            let database = self.databases.get(cluster)?;
+            let target = plan.writer_target();
+            if let Some(hidden) = database.hidden().get(target) {
+                return Some(format!(
+                    "the leader site {} cannot reach `{cluster}` in {target}, although {} can",
+                    config.site.name,
+                    listed(&hidden.seen_by)
+                ));
+            }
+            // The promotion would ask because of a report that is about to expire.
+            let source = database.hidden().get(&plan.deactivate).filter(|it| !it.writes_for.is_empty())?;
+            (now.wall.duration_since(lost_at).unsigned_abs() < report_lifetime(config, database)).then(|| {
+                format!(
+                    "waiting for {} to confirm that `{cluster}` still accepts writes",
+                    listed(&source.writes_for)
+                )
+            })
+        })
+    }
+
+    /// Whether only other sites reach some database in a region.
+    pub(crate) fn misses_database_in(&self, region: &str) -> bool {
+        self.missed().any(|(_, missed)| missed == region)
+    }
+
+    /// Whether only other sites reach a server that an execution promotes, or one of several writers.
+    pub(crate) fn misses_needed_server(&self, engine: &Engine) -> bool {
+        self.missed().any(|(database, region)| {
+            let plan = engine.holder(&database.scope.op.cluster).and_then(|holder| engine.plan(holder.id));
+            let writers: Vec<&str> =
+                database.having(NodeRole::Writer).map(|at| database.region_of(at)).collect();
+            plan.is_some_and(|plan| plan.writer_target() == region)
+                || (writers.len() > 1 && writers.contains(&region))
+        })
+    }
+
+    fn missed(&self) -> impl Iterator<Item = (&Database, &str)> {
+        self.partly_hidden.iter().filter_map(|cluster| self.databases.get(cluster)).flat_map(|database| {
+            let lasting = database.hidden().iter().filter(|(_, hidden)| hidden.has_lasted);
+            lasting.map(move |(region, _)| (database, region.as_str()))
+        })
+    }
+}

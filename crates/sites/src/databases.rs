@@ -1,0 +1,62 @@
+//! What the other sites and the guards know about databases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use pointsman_config::Config;
+use pointsman_workflow::NodeRole;
+
+use crate::Sites;
+use crate::evidence::has_vote;
+
+/// The role of a database in each of its regions, as one site sees it.
+pub type RegionRoles = BTreeMap<String, NodeRole>;
+/// The same for each database. It is shared, so that an unchanged report costs nothing to make and to compare.
+pub type DatabaseRoles = Arc<BTreeMap<String, RegionRoles>>;
+
+/// The keys below `guards/`.
+#[derive(Debug, Default)]
+pub(super) struct GuardKeys(BTreeSet<String>);
+
+impl GuardKeys {
+    pub(super) fn note(&mut self, key: &str, exists: bool) {
+        match exists {
+            true => self.0.insert(key.to_owned()),
+            false => self.0.remove(key),
+        };
+    }
+
+    fn count(&self, prefix: String) -> usize {
+        self.0.range(prefix.clone()..).take_while(|key| key.starts_with(&prefix)).count()
+    }
+}
+
+impl Sites {
+    /// Whether each of a region's servers has a guard, and all their leases have expired. This only starts a failover:
+    /// the promotion proves it again, behind a bar.
+    pub fn guards_have_stopped(&self, cluster: &str, region: &str, servers: usize) -> bool {
+        let count = |kind: &str| self.guards.count(format!("{cluster}/{region}/{kind}/"));
+        self.cut_off().is_none() && count("guard") >= servers && count("lease") == 0
+    }
+
+    /// The other sites that see a database in a region with such a role.
+    pub fn others_seeing(&self, cluster: &str, region: &str, is: fn(NodeRole) -> bool) -> Vec<String> {
+        let others = self.roles(cluster, region).filter(|(site, role)| *site != self.name && is(*role));
+        others.map(|(site, _)| site.to_owned()).collect()
+    }
+
+    /// Whether as many sites as a loss needs get no answer from a database in a region.
+    pub fn agree_on_absence(&self, config: &Config, cluster: &str, region: &str) -> bool {
+        let Some(id) = config.regions.id(region) else { return false };
+        let votes =
+            self.roles(cluster, region).filter(|(site, role)| !role.answers() && has_vote(config, site, id));
+        votes.count() >= config.evidence
+    }
+
+    fn roles(&self, cluster: &str, region: &str) -> impl Iterator<Item = (&str, NodeRole)> {
+        let reports = self.peers.reports.iter().filter(|(_, report)| report.blind.is_none());
+        reports.filter_map(move |(site, report)| {
+            Some((site.as_str(), *report.databases.get(cluster)?.get(region)?))
+        })
+    }
+}

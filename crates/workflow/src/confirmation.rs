@@ -1,0 +1,34 @@
+//! The stage in which an operator confirms that a silent writer is lost.
+//!
+//! It is an ordinary `approval`, so a leader site of an earlier release reads the journal and asks too.
+
+use std::time::Duration;
+
+use super::{ApprovalOp, OnFailure, Op, Plan, PlannedStage, RetryPolicy, StagePolicy};
+
+/// After this time without an answer, the stage fails and waits for a retry.
+const ANSWER_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Plan {
+    /// Adds the stage `confirm`, for which all others wait. `evidence`: why the writer in `region` is presumed lost.
+    pub fn add_confirmation(&mut self, region: &str, evidence: &str) {
+        let question = format!(
+            "The writer in {region} is probably lost ({evidence}), but it may still serve its own region. Nothing has \
+             been changed yet; `silent_means: no_quorum` omits this question. Fail over to {}?",
+            self.activate
+        );
+        let policy = StagePolicy {
+            timeout: ANSWER_WITHIN,
+            attempt_timeout: CALL_TIMEOUT,
+            retry: RetryPolicy::DEFAULT,
+            on_failure: OnFailure::Pause,
+        };
+        let op = Op::Approval(ApprovalOp { question, persons: 1 });
+        let stage = PlannedStage::new(self.unused_name("confirm", ".loss"), Vec::new(), policy, op);
+        self.make_room(0);
+        // Not only the first stages, because those can be skipped.
+        self.stages.iter_mut().for_each(|stage| stage.needs.push(0));
+        self.stages.insert(0, PlannedStage { confirms_loss: true, ..stage });
+    }
+}

@@ -1,0 +1,321 @@
+//! A failover happens when it should, and only then. These tests judge by the servers' true state, by DNS and by pages.
+//! `make outages` plays the same faults on real hosts.
+
+mod installation;
+
+use std::time::Duration;
+
+use fastrand::Rng;
+use pointsman_decide::{EvenIf, Guard, OrderKind};
+use pointsman_test_support::seeds;
+use pointsman_workflow::OrderVerb;
+
+use self::installation::Host::{Database, Web};
+use self::installation::Layout::{self, OneSite, ThreeSites, TwoDataCentres};
+use self::installation::Server::{Crashed, Fenced, PoweredOff, Standby, Writer};
+use self::installation::{EU, FRA, Installation, LON, NYC, REGIONS, US};
+
+const LAYOUTS: [Layout; 3] = [OneSite, ThreeSites, TwoDataCentres];
+const KEY_UNSET: (&str, &str) = ("silent_means: no_quorum", "");
+const KEY_UNKNOWN: (&str, &str) = ("silent_means: no_quorum", "silent_means: unknown");
+const UNATTENDED: (&str, &str) = ("unreachable_writer: ask", "unreachable_writer: promote");
+const GUARD: &str = "guards/db/eu-west/guard/server";
+const GUARD_LEASE: &str = "guards/db/eu-west/lease/server";
+/// The seconds in which a loss is detected and held down.
+const STARTS_WITHIN: u64 = 40;
+
+impl Installation {
+    #[track_caller]
+    fn is_asked_by(&mut self, stage: &str) {
+        self.within(STARTS_WITHIN, |it| it.asking().as_deref() == Some(stage));
+        self.pass(2);
+    }
+
+    /// The operator takes a while, so that an execution has time to cancel itself.
+    #[track_caller]
+    fn fails_over_when_approved(&mut self, to: usize) {
+        self.is_asked_by("promote");
+        self.pass(15);
+        self.answer(OrderVerb::Approve);
+        self.within(5, |it| it.commits_in(to));
+    }
+
+    #[track_caller]
+    fn starts_nothing(&mut self) {
+        let before = self.executions().len();
+        self.pass(2 * STARTS_WITHIN);
+        assert_eq!(self.executions().len(), before, "{:#?}", self.pages);
+    }
+
+    fn blip(&mut self, site: usize, region: usize) {
+        self.cut.insert((site, Web(region)));
+        self.pass(12);
+        self.cut.clear();
+        self.pass(12);
+    }
+
+    fn install_guard(&mut self) {
+        self.store.set(GUARD, Some(r#"{"lease":20}"#));
+        self.store.set(GUARD_LEASE, Some("7"));
+    }
+}
+
+fn run_failover() -> OrderKind {
+    OrderKind::Run {
+        workflow: "failover".to_owned(),
+        activate: Some(REGIONS[US].to_owned()),
+        deactivate: REGIONS[EU].to_owned(),
+        parameters: Default::default(),
+        even_if: EvenIf::default(),
+    }
+}
+
+#[test]
+fn a_power_cut_fails_over_in_every_layout() {
+    for layout in LAYOUTS {
+        let mut it = Installation::new(layout, &[UNATTENDED]);
+        it.servers[EU] = PoweredOff;
+        it.within(STARTS_WITHIN, |it| it.commits_in(US));
+    }
+}
+
+#[test]
+fn without_silent_means_an_operator_confirms_the_loss_first() {
+    for layout in LAYOUTS {
+        let mut it = Installation::new(layout, &[KEY_UNSET, UNATTENDED]);
+        it.servers[EU] = PoweredOff;
+        it.is_asked_by("confirm");
+        it.restart(NYC);
+        it.pass(30);
+        assert!(it.servers[US] == Standby && it.was_paged("no standby hears from it"), "{:#?}", it.pages);
+        it.answer(OrderVerb::Approve);
+        it.within(5, |it| it.commits_in(US));
+    }
+}
+
+#[test]
+fn the_confirmation_ends_when_the_writer_returns() {
+    let mut it = Installation::new(ThreeSites, &[KEY_UNSET, UNATTENDED]);
+    it.servers[EU] = PoweredOff;
+    it.is_asked_by("confirm");
+    it.servers[EU] = Writer;
+    it.within(30, |it| it.executions()[0].state.is_over());
+    assert!(it.commits_in(EU));
+}
+
+#[test]
+fn a_leader_of_an_earlier_release_gets_no_vote_that_needs_a_confirmation() {
+    for (edits, is_counted) in [(&[][..], true), (&[KEY_UNSET], false)] {
+        let mut it = Installation::new(ThreeSites, edits);
+        it.servers[EU] = PoweredOff;
+        it.pass(STARTS_WITHIN);
+        let report: serde_json::Value = serde_json::from_str(it.store.text("sites/lon1").unwrap()).unwrap();
+        assert_eq!(report["regions"]["eu-west"]["health"], "no_quorum");
+        assert_eq!(report["regions"]["eu-west"]["sure"], is_counted);
+    }
+}
+
+#[test]
+fn an_expired_guard_replaces_the_confirmation_unless_an_operator_has_declined() {
+    for declines in [false, true] {
+        let mut it = Installation::new(TwoDataCentres, &[KEY_UNSET, UNATTENDED]);
+        it.install_guard();
+        it.servers[EU] = PoweredOff;
+        it.is_asked_by("confirm");
+        if declines {
+            it.answer(OrderVerb::Decline);
+        }
+        it.store.set(GUARD_LEASE, None);
+        it.pass(15);
+        assert_eq!(it.commits_in(US), !declines);
+    }
+}
+
+#[test]
+fn a_standby_that_had_stopped_streaming_proves_nothing_but_a_guard_does() {
+    let mut it = Installation::new(ThreeSites, &[KEY_UNSET]);
+    it.install_guard();
+    it.replicates = false;
+    it.pass(10);
+    it.servers[EU] = PoweredOff;
+    it.starts_nothing();
+    assert!(it.was_paged("Applications cannot write"));
+    it.store.set(GUARD_LEASE, None);
+    it.is_asked_by("promote");
+}
+
+#[test]
+fn silent_means_unknown_only_pages() {
+    let mut it = Installation::new(ThreeSites, &[KEY_UNKNOWN]);
+    it.install_guard();
+    it.servers[EU] = PoweredOff;
+    it.store.set(GUARD_LEASE, None);
+    it.starts_nothing();
+    assert!(it.was_paged("Applications cannot write"));
+}
+
+#[test]
+fn a_restart_during_the_outage_does_not_hide_it() {
+    let mut it = Installation::new(OneSite, &[KEY_UNSET]);
+    it.servers[EU] = PoweredOff;
+    it.restart(NYC);
+    it.is_asked_by("confirm");
+}
+
+#[test]
+fn a_writer_that_its_standby_hears_stays() {
+    let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+    it.cut.extend([NYC, FRA, LON].map(|site| (site, Database(EU))));
+    it.starts_nothing();
+}
+
+#[test]
+fn a_blip_that_only_the_leader_saw_does_not_cancel_a_later_failover() {
+    let mut it = Installation::new(ThreeSites, &[]);
+    it.blip(NYC, EU);
+    it.servers[EU] = Crashed;
+    it.fails_over_when_approved(US);
+}
+
+#[test]
+fn a_cut_link_pages_nobody_while_most_sites_see_the_writer() {
+    for hosts in [&[Database(EU)][..], &[Database(EU), Web(EU)]] {
+        let mut it = Installation::new(TwoDataCentres, &[UNATTENDED]);
+        it.replicates = false;
+        it.cut.extend(hosts.iter().map(|host| (NYC, *host)));
+        it.starts_nothing();
+        assert_eq!((it.leader(), it.pages), (Some(NYC), Vec::new()));
+    }
+}
+
+#[test]
+fn sites_that_cannot_outvote_each_other_page_and_name_both_sides() {
+    let mut it = Installation::new(TwoDataCentres, &[]);
+    it.sites[LON].kill(true);
+    it.cut.insert((NYC, Web(EU)));
+    it.starts_nothing();
+    assert!(it.was_paged("unreachable as seen from nyc1, but healthy as seen from fra1"), "{:#?}", it.pages);
+}
+
+#[test]
+fn one_site_that_sees_the_writer_makes_the_promotion_ask() {
+    let mut it = Installation::new(TwoDataCentres, &[UNATTENDED]);
+    it.replicates = false;
+    it.cut.extend([NYC, LON].map(|site| (site, Database(EU))));
+    it.is_asked_by("promote");
+    assert!(it.commits_in(EU) && it.was_paged("accepts writes, as seen from fra1"), "{:#?}", it.pages);
+}
+
+#[test]
+fn the_last_report_of_a_lost_data_centre_does_not_make_the_promotion_ask() {
+    let mut it = Installation::new(TwoDataCentres, &[UNATTENDED, ("for: 10s", "for: 0s")]);
+    it.sites[FRA].kill(true);
+    it.servers[EU] = PoweredOff;
+    it.web_works[EU] = false;
+    it.within(STARTS_WITHIN, |it| it.commits_in(US));
+}
+
+#[test]
+fn a_site_leads_although_both_regions_are_lost() {
+    let mut it = Installation::new(TwoDataCentres, &[UNATTENDED]);
+    it.servers[EU] = Crashed;
+    it.web_works = [false; 2];
+    it.pass(STARTS_WITHIN);
+    it.order(run_failover().overriding(Guard::Unfit));
+    it.within(30, |it| it.commits_in(US));
+}
+
+#[test]
+fn a_site_in_a_healthy_region_is_preferred_as_leader() {
+    let mut it = Installation::new(TwoDataCentres, &[]);
+    it.web_works[US] = false;
+    it.within(20, |it| it.leader() == Some(FRA));
+    it.sites[FRA].kill(true);
+    it.within(20, |it| it.leader() == Some(NYC));
+}
+
+#[test]
+fn a_leader_whose_region_fails_finishes_its_running_execution() {
+    let mut it = Installation::new(TwoDataCentres, &[]);
+    it.stages_take = Duration::from_secs(40);
+    it.order(run_failover());
+    it.web_works[US] = false;
+    it.pass(30);
+    assert_eq!(it.leader(), Some(NYC));
+    it.within(60, |it| it.leader() == Some(FRA));
+}
+
+#[test]
+fn an_old_writer_that_returns_is_fenced_even_if_the_leader_cannot_see_it() {
+    for cut in [None, Some((NYC, Database(EU)))] {
+        let mut it = Installation::new(TwoDataCentres, &[]);
+        it.servers[EU] = PoweredOff;
+        it.fails_over_when_approved(US);
+        it.pass(20);
+        it.cut.extend(cut);
+        it.servers[EU] = Writer;
+        it.within(25, |it| it.servers == [Fenced, Writer]);
+    }
+}
+
+#[test]
+fn a_leader_that_cannot_reach_the_target_yields() {
+    for host in [Web(US), Database(US)] {
+        let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+        it.cut.insert((NYC, host));
+        it.pass(20);
+        assert_eq!(it.leader(), Some(NYC), "nothing needs the target yet");
+        it.servers[EU] = PoweredOff;
+        it.within(STARTS_WITHIN, |it| it.commits_in(US));
+        assert_ne!(it.leader(), Some(NYC));
+    }
+}
+
+#[test]
+fn a_target_that_only_the_leader_reaches_is_unfit() {
+    let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+    it.cut.extend([FRA, LON].map(|site| (site, Web(US))));
+    it.servers[EU] = Crashed;
+    it.starts_nothing();
+}
+
+#[test]
+fn no_history_changes_the_outcome_of_an_outage() {
+    for seed in seeds(6) {
+        eprintln!("seed {seed}");
+        let mut rng = Rng::with_seed(seed);
+        let layout = rng.choice(LAYOUTS).unwrap();
+        let mut it = Installation::new(layout, &[]);
+        for (earlier, (from, to)) in [(EU, US), (US, EU), (EU, US)].into_iter().enumerate() {
+            for _ in 0..rng.usize(..4) {
+                let site = rng.usize(..it.sites.len());
+                match rng.u8(..4) {
+                    0 | 1 if layout != OneSite => it.blip(site, rng.usize(..2)),
+                    2 => it.reload(site),
+                    _ => {
+                        it.sites[site].kill(rng.bool());
+                        it.pass(rng.u64(..12));
+                        it.restart(site);
+                    }
+                }
+                it.pass(rng.u64(1..12));
+            }
+            assert!(it.commits_in(from) && it.executions().len() == earlier, "{:#?}", it.pages);
+            if layout == ThreeSites {
+                it.cut.insert((
+                    rng.usize(..3),
+                    rng.choice([Web(EU), Web(US), Database(EU), Database(US)]).unwrap(),
+                ));
+            }
+            it.servers[from] = rng.choice([Crashed, PoweredOff]).unwrap();
+            it.fails_over_when_approved(to);
+            it.cut.clear();
+            it.pass(rng.u64(..30));
+            it.servers[from] = Writer;
+            it.within(10, |it| it.servers[from] == Fenced);
+            it.servers[from] = Standby;
+            it.pass(20);
+            it.order(OrderKind::Release { region: REGIONS[from].to_owned() });
+        }
+    }
+}
