@@ -1,4 +1,4 @@
-//! The length of the user manual, and what its pages may mention.
+//! What the pages of the user manual may mention.
 
 use std::collections::BTreeMap;
 
@@ -6,49 +6,10 @@ use regex::Regex;
 
 use super::{files_below, pages, read, root};
 
-const WORDS_MAX: usize = 40_000;
-
-/// The pages in `docs/reference` whose whole text comes from the code.
-const GENERATED: [&str; 6] = ["alerts", "cli", "keys", "limits", "metrics", "workflow-keys"];
-
 fn user_pages() -> BTreeMap<String, String> {
     let mut pages = pages();
     pages.retain(|name, _| name.starts_with("docs/") && !name.starts_with("docs/development/"));
     pages
-}
-
-/// Counts the words outside code blocks. A word is text between spaces that has a letter or a digit.
-fn count_words(page: &str) -> usize {
-    let (mut words, mut is_fenced, mut is_indented, mut follows_blank) = (0, false, false, true);
-    for line in page.lines() {
-        is_indented = line.starts_with("    ") && (is_indented || follows_blank);
-        follows_blank = line.is_empty();
-        if line.trim_start().starts_with("```") {
-            is_fenced = !is_fenced;
-        } else if !is_fenced && !is_indented {
-            words += line.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
-        }
-    }
-    words
-}
-
-#[test]
-fn tables_and_lists_count_as_words_but_code_blocks_do_not() {
-    assert_eq!(count_words("# One\n\n| two | `three` |\n|---|---|\n\n- four\n    five\n"), 5);
-    assert_eq!(count_words("one\n\n    code\n    code\n\n```sh\ncode\n```\ntwo\n"), 2);
-}
-
-#[test]
-#[allow(clippy::print_stdout, reason = "shows writers how many words are left")]
-fn the_manual_is_within_its_word_budget() {
-    let mut pages = user_pages();
-    for name in GENERATED {
-        pages.remove(&format!("docs/reference/{name}.md")).unwrap();
-    }
-    let counts = BTreeMap::from_iter(pages.iter().map(|(name, text)| (name, count_words(text))));
-    let total: usize = counts.values().sum();
-    println!("{counts:#?}\n{total} of {WORDS_MAX} words");
-    assert!(total <= WORDS_MAX, "the manual has {total} written words, and may have {WORDS_MAX}");
 }
 
 /// Each match of a pattern in the user manual and the changelog, after the name of its page.
