@@ -8,8 +8,9 @@ use super::rejoin::{
     ON_RETURN, approve, assert_follows, output, read_saved, rejoin, rejoin_stage, start, start_when,
 };
 use crate::common::daemon::binary;
+use crate::common::postgres::give_away;
 use crate::common::replicated::{insert, is_standby, names, orders, postgres, question, set};
-use crate::common::{PATIENCE, until};
+use crate::common::{PATIENCE, copy_directory, until};
 
 #[test]
 fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
@@ -132,4 +133,63 @@ fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
     assert_eq!(fra.sql("SELECT count(*) FROM sessions"), "7");
     ams.block_promotion(false);
     assert_follows(ams, fra);
+}
+
+/// Saves two copies with unique data and a spare copy, which the binary under test has kept, without their database files.
+fn record_copies(sample: &Path) {
+    let servers = postgres::<2>(&["autovacuum = off"]).unwrap();
+    let [fra, ams] = &servers;
+    set(ams, "autovacuum", "off");
+    let (world, hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
+    world.move_to_ams();
+    fra.sql("CREATE UNLOGGED TABLE sessions AS SELECT 1 AS id");
+    fra.sql("BEGIN; INSERT INTO orders (note) VALUES ('paid'); PREPARE TRANSACTION 'payment-1'");
+    assert_ne!(output(&rejoin(&world, "fra", "ams"), "only_there"), "");
+    world.until_seen_as_writer(ams);
+    world.daemon.until_health("fra", "healthy");
+    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    world.succeeds("fra");
+    assert_eq!(output(&rejoin(&world, "ams", "fra"), "only_there"), "");
+    for copy in hosts.iter().flat_map(|host| host.kept()) {
+        let name = copy.file_name().unwrap().to_str().unwrap();
+        fs::create_dir_all(sample.join(name)).unwrap();
+        for file in [format!("{name}/PG_VERSION"), format!("{name}.json"), "lock".to_owned()] {
+            fs::write(sample.join(&file), fs::read(copy.with_file_name(&file)).unwrap()).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/3c1bba51/kept");
+    if std::env::var_os("POINTSMAN_BLESS").is_some() && !sample.exists() {
+        record_copies(&sample);
+    }
+    let Some(servers) = postgres::<2>(&[]) else { return };
+    let (world, mut hosts) = start(&servers, &rejoin_stage(""));
+    let work = hosts[0].file().with_file_name("work");
+    hosts[0].stop_agent();
+    for entry in fs::read_dir(sample).unwrap().map(Result::unwrap) {
+        copy_directory(&entry.path(), &work);
+        give_away(&work.join(entry.file_name()));
+    }
+    hosts[0].start_agent();
+
+    // The spare copy has an expiry time, or is already removed: that depends on the date and on the free space.
+    let mut permanent = Vec::new();
+    until("the status to list the copies", PATIENCE, || {
+        world.cli(&["workflow", "ready"]);
+        let findings = world.daemon.status().readiness.into_iter().flat_map(|it| it.findings);
+        permanent = findings.filter_map(|it| it.kept).filter(|copy| copy.expires.is_none()).collect();
+        !permanent.is_empty()
+    });
+    permanent.sort();
+    permanent.dedup();
+    assert_eq!(permanent.len(), 2, "{permanent:#?}");
+    let contents = [&["1 unlogged table"][..], &["2 transactions", "payment-1"]];
+    for (copy, parts) in permanent.iter().zip(contents) {
+        assert!(parts.iter().all(|part| copy.contents.as_ref().unwrap().contains(part)), "{copy:?}");
+        world.daemon.run(&["agent", "discard", &copy.path]);
+        assert!(!Path::new(&copy.path).exists());
+    }
 }

@@ -5,47 +5,44 @@
 mod c53c162f;
 mod fe94a44;
 mod mixed;
+mod r3c1bba51;
+mod sample;
 
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
-use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::common::daemon::Daemon;
 use crate::common::postgres::Postgres;
-use crate::common::until;
+use crate::common::replicated::{has_succeeded, insert};
+use crate::common::{PATIENCE, until};
 
-#[derive(Clone, Copy, PartialEq)]
-enum Store {
-    Embedded,
-    Etcd,
-}
-
-impl Store {
-    fn archive(self, samples: &Path) -> PathBuf {
-        samples.join(if self == Self::Etcd { "etcd.tar.gz" } else { "embedded.tar.gz" })
-    }
-}
-
-/// Waits until no other test uses an address, and keeps them off it until the result is dropped.
-fn reserve(address: &str) -> UnixListener {
-    let name = SocketAddr::from_abstract_name(format!("pointsman-test-{address}")).unwrap();
-    let mut reservation = None;
-    until("the address to be free", Duration::from_secs(300), || {
-        reservation = UnixListener::bind_addr(&name).ok();
-        reservation.is_some()
-    });
-    reservation.unwrap()
-}
-
-/// The only execution of a workflow, or null.
+/// The newest execution of a workflow, or null.
 fn execution(daemon: &Daemon, workflow: &str) -> Value {
     let executions = daemon.get("/v1/executions");
-    let mut executions = executions.as_array().unwrap().iter();
-    executions.find(|it| it["workflow"] == workflow).cloned().unwrap_or_default()
+    let executions = executions.as_array().unwrap().iter().filter(|it| it["workflow"] == workflow);
+    let number = |it: &&Value| it["id"].as_str().unwrap().split('-').nth(1).unwrap().parse::<u64>().unwrap();
+    executions.max_by_key(number).cloned().unwrap_or_default()
+}
+
+/// Approves the waiting execution of a workflow, which must then succeed without another question.
+#[track_caller]
+fn approve(daemon: &Daemon, workflow: &str) {
+    let asked = execution(daemon, workflow)["decisions"].clone();
+    daemon.run(&["workflow", "approve", workflow, "--reason", "gone", "--owner", "ops"]);
+    let mut newest = Value::Null;
+    until("the execution to end or to need an operator", PATIENCE, || {
+        newest = execution(daemon, workflow);
+        newest["ended"].is_string() || (newest["decisions"].is_array() && newest["decisions"] != asked)
+    });
+    assert!(has_succeeded(&newest), "{newest:#}");
+}
+
+/// Gives a standby all of the log that a sample has seen, whatever the version of PostgreSQL.
+fn advance_log(primary: &Postgres, standby: &Postgres) {
+    primary.sql("SELECT pg_switch_wal()");
+    insert(primary, 1).unwrap();
+    primary.wait_for(standby);
 }
 
 #[track_caller]

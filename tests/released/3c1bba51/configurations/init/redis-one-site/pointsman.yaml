@@ -1,0 +1,49 @@
+# Written by `pointsman init`. After a change, run `pointsman diff` and then `pointsman reload`.
+version: 1
+mode: act                       # observe: only report · answer: also serve DNS · act: also run workflows
+reload_guard: {enforce: true, strict: true}   # refuses changes that are likely to hurt
+
+site: {name: lon1}
+
+listen:
+  dns: ["0.0.0.0:53"]           # if a local resolver uses port 53, list this machine's addresses
+  http: "127.0.0.1:8053"        # status page and metrics, without a login
+zones: [{name: gtm.example.com, file: gtm.example.com.zone}]
+
+regions:                        # a region is healthy while all of its layers pass
+  eu-west:
+    layers:
+      service: [{http: {url: "https://shop.gtm.example.com/", connect: "192.0.2.10:443"}}]
+      quorum: [db]
+  us-east:
+    layers:
+      service: [{http: {url: "https://shop.gtm.example.com/", connect: "198.51.100.10:443"}}]
+      quorum: [db]
+
+clusters:
+  db:
+    redis:
+      across:
+        eu-west: ["db1.example.com:5432"]
+        us-east: ["db2.example.com:5432"]
+      user: pointsman
+      password: {file: db.password}
+      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval
+
+services:
+  shop:
+    names: [shop.gtm.example.com]
+    policy: {failover: [eu-west, us-east]}
+    switched_by: workflow       # clients move only after the writer has moved
+    answers:
+      eu-west: {a: [192.0.2.10]}
+      us-east: {a: [198.51.100.10]}
+
+workflows:
+  - file: failover.yaml
+    when:
+      - {region: eu-west, turns: [no_quorum, unreachable], for: 10s}
+      - {region: us-east, turns: [no_quorum, unreachable], for: 10s}
+
+# Add a channel, so that somebody is notified when a workflow needs an operator:
+# channels: {on-call: {slack: {url: {file: slack.url}}}}
