@@ -32,6 +32,15 @@ fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
 }
 
+/// The binary of a released commit. `None`: it is not available; the reason was printed.
+pub fn release(commit: &str) -> Option<PathBuf> {
+    let variable = format!("POINTSMAN_TEST_{}", commit.to_uppercase());
+    let given = std::env::var_os(&variable).map(PathBuf::from);
+    given.or_else(|| {
+        find_foreign(&format!("pointsman-{commit}"), &format!("{variable} or a build of that commit"))
+    })
+}
+
 /// Prepares a daemon with the released state. `which` selects the state after an orderly stop or after a kill.
 fn on_the_state(name: &str, which: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
@@ -387,7 +396,7 @@ fn a_successor_that_fails_with_the_store_open_leaves_it_as_it_was() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
-    let Some(released) = find_foreign("pointsman-90f9a3a", "the released version") else { return };
+    let Some(released) = release("90f9a3a") else { return };
     // That release cannot be kept from asking the system's resolver.
     let Some(net) = Net::start(1) else { return };
     net.host(0).run(|| {

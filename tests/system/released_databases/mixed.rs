@@ -11,14 +11,14 @@ use crate::common::postgres::Postgres;
 use crate::common::replicated::{
     DIAL, Replicated, Setup, disconnect, insert, is_fenced, is_standby, obligations, postgres,
 };
-use crate::common::{PATIENCE, Program, Scratch, find_foreign, ports, until};
+use crate::common::{PATIENCE, Program, Scratch, ports, until};
 use crate::failovers::returns::add_rejoin;
 use crate::history::{explain, history, moment, owners};
+use crate::released::release;
 
 /// The binary of fe94a44. `None`: it is not available; the reason was printed.
 fn released() -> Option<PathBuf> {
-    let given = std::env::var_os("POINTSMAN_TEST_FE94A44").map(PathBuf::from);
-    given.or_else(|| find_foreign("pointsman-fe94a44", "POINTSMAN_TEST_FE94A44 or a build of that commit"))
+    release("fe94a44")
 }
 
 /// With this setup only the loss is a reason to ask.

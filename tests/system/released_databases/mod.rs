@@ -5,6 +5,7 @@
 mod c53c162f;
 mod fe94a44;
 mod mixed;
+mod mixed_sites;
 mod r3c1bba51;
 mod sample;
 
