@@ -3,14 +3,15 @@
 use super::interrupted::overtake_unanswered_order;
 use super::link::LinkState;
 use super::rollover::{ROLLOVER, is_blocked_by, roll, sign, signer, until_keys_are_in_force};
-use super::trio::{ADDED, EU, Trio, US, release};
+use super::trio::{ADDED, EU, Trio, US};
 use crate::common::daemon::command_of;
 use crate::common::until;
+use crate::released::release;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
-    ["fe94a44", "c53c162f"].into_iter().for_each(upgrade_from);
+    ["fe94a44", "c53c162f", "3c1bba51"].into_iter().for_each(upgrade_from);
 }
 
 #[tokio::test(flavor = "multi_thread")]

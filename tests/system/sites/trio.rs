@@ -15,8 +15,9 @@ use super::world::PATIENCE;
 use crate::common::daemon::{CommandOutput, Daemon, binary, complete};
 use crate::common::etcd::Etcd;
 use crate::common::shop::Shop;
-use crate::common::{Scratch, find_foreign, now, until};
+use crate::common::{Scratch, now, until};
 use crate::dnssec::resolvers::resolve;
+use crate::released::release;
 use crate::transfer::world::{tool, write_key};
 use crate::updates::nsupdate;
 
@@ -297,13 +298,4 @@ pub fn throughout(what: &str, span: Duration, mut holds: impl FnMut() -> bool) {
 /// The binary of the first release. `None`: it is not available; the reason was printed.
 pub fn first_release() -> Option<PathBuf> {
     release("fe94a44")
-}
-
-/// The same for any released commit.
-pub fn release(commit: &str) -> Option<PathBuf> {
-    let variable = format!("POINTSMAN_TEST_{}", commit.to_uppercase());
-    let given = std::env::var_os(&variable).map(PathBuf::from);
-    given.or_else(|| {
-        find_foreign(&format!("pointsman-{commit}"), &format!("{variable} or a build of that commit"))
-    })
 }

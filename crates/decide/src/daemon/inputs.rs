@@ -488,6 +488,7 @@ impl Daemon {
         self.arming = Arming::new(&state, self.storage.head());
         self.notices.reread(&state);
         self.oversight.reread(&state);
+        self.oversight.retry_fences(&mut self.engine);
         if self.arming.is_unverified() {
             self.arming.begin_reading_fences(
                 &mut self.engine,

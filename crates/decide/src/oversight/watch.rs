@@ -70,6 +70,16 @@ impl Oversight {
         }
     }
 
+    /// Retries the fences of the servers that answer. A new leader would otherwise begin their backoff again.
+    pub(crate) fn retry_fences(&self, engine: &mut Engine) {
+        for (name, database) in &self.databases {
+            let servers = database.scope.op.nodes.iter().zip(database.probed());
+            servers
+                .filter(|(_, probed)| probed.role.answers())
+                .for_each(|(node, _)| engine.retry_fences(name, node));
+        }
+    }
+
     /// Adds the token of its cluster's last promotion to an operation.
     pub(crate) fn add_last_promotion(&self, engine: &Engine, op: &mut DatabaseOp) {
         op.promoted = self.history.last(engine, &op.cluster).and_then(|last| last.token);
