@@ -330,8 +330,9 @@ clusters:
       rise: 3
       fall: 2
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
-      silent_means: no_quorum   # no_quorum: a silent writer that no standby hears is lost; unknown: it never is.
-                                # By default, an operator confirms the loss unless a guard has stopped the writer
+      silent_means: no_quorum   # no_quorum: a silent writer that no standby hears is lost; unknown: it
+                                # never is. By default, an operator confirms the loss unless a guard has
+                                # stopped the writer
       patroni:                  # Patroni manages and promotes the servers; `{}` uses all defaults;
                                 # default: no Patroni
         spans_regions: false    # true: one Patroni cluster spans all regions, and `unreachable_writer` and

@@ -274,6 +274,8 @@ pub struct DatabaseFacts {
     pub replayed: u64,
     /// Standby: it streams from its writer. Writer: at least one standby streams from it, if it can tell.
     pub streaming: bool,
+    /// Standby: it receives the log, but does not count as streaming, because it has stopped applying it.
+    pub only_receives: bool,
     /// The `name` of the server that it replicates from, where the system has such names.
     pub source: Option<String>,
     /// The host and port that it replicates from, where the system has no such names.

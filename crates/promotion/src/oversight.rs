@@ -65,6 +65,8 @@ pub struct Route {
 pub enum Problem {
     /// No server that answers accepts writes.
     NoWriter,
+    /// No site reaches a writer, but a standby is connected to one. [`assess`] knows only one site, so the daemon adds this.
+    UnreachableWriter,
     /// These servers all accept writes.
     SeveralWriters(Vec<usize>),
     /// This server accepts writes in place of the recorded successor, which is down, fenced or unreachable.

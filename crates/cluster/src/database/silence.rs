@@ -20,6 +20,8 @@ pub struct WriterClues {
     pub is_stopped: bool,
     /// The silence may be caused by this site's own network.
     pub is_doubtful: bool,
+    /// Patroni or Sentinels replace a lost writer within its region.
+    pub is_managed: bool,
 }
 
 impl WriterClues {
@@ -59,11 +61,16 @@ impl Witness {
     pub(super) fn find(case: &Case<'_>, clues: &WriterClues, answered: &[Server<'_>]) -> Option<Self> {
         let standbys = || answered.iter().filter(|(_, facts)| facts.standby);
         // A standby that streams from a server which answers says nothing about the silent one.
-        let is_heard = standbys().any(|(_, facts)| facts.streaming && sender(case, facts).is_none());
+        let is_heard = standbys()
+            .any(|(_, facts)| (facts.streaming || facts.only_receives) && sender(case, facts).is_none());
         let has_followed = standbys().any(|(position, _)| clues.followers.contains(position));
+        // A promotion elsewhere would race with that election, whose timeout is unknown here, and leave two writers.
+        let region = |position: usize| case.group.members[position].region;
+        let has_local_successor = clues.is_managed
+            && standbys().any(|(position, _)| clues.writer.map(region) == Some(region(*position)));
         match case.cluster.silent_means {
             Some(SilentMeans::Unknown) => None,
-            _ if clues.is_doubtful => None,
+            _ if clues.is_doubtful || has_local_successor => None,
             _ if clues.is_stopped => Some(Self::Guard),
             _ if is_heard => None,
             Some(SilentMeans::NoQuorum) => Some(Self::Standbys),

@@ -51,11 +51,11 @@ impl Bench {
     /// One round; each letter is a server: `W`riter, `R`ead-only writer, `H`anging one whose commits
     /// wait, `O`ld writer of an older timeline, `F`enced one, `f` a fenced one on a newer timeline, `S`tandby
     /// that follows, `s` one that does not, `N` one that follows a newer timeline, `l` one that follows the
-    /// old one, `x` refused, `-` silent, `?` denied.
+    /// old one, `r` one that receives and does not apply, `x` refused, `-` silent, `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let views = states.chars().map(|state| {
-            let standby = matches!(state, 'S' | 's' | 'N' | 'l');
+            let standby = matches!(state, 'S' | 's' | 'r' | 'N' | 'l');
             let facts = DatabaseFacts {
                 system: 7,
                 started: 0,
@@ -63,6 +63,7 @@ impl Bench {
                 read_only: state == 'R',
                 fenced: matches!(state, 'F' | 'f'),
                 commits_wait: state == 'H',
+                only_receives: state == 'r',
                 timeline: match state {
                     'O' | 'F' | 'l' => 1,
                     'N' | 'f' => 3,
@@ -492,4 +493,28 @@ fn a_replica_that_accepts_writes_is_a_second_writer() {
     let judgement = well(2).hear(&[mysql(1, None), writable]);
     assert_eq!(judgement.verdict, Standing::SplitBrain);
     assert!(judgement.reason.contains("db1:5432 replicates from another server"), "{}", judgement.reason);
+}
+
+#[test]
+fn a_silent_writer_is_not_lost_while_a_standby_receives_or_its_manager_can_replace_it() {
+    for (states, is_managed, expected) in [
+        ("-ss", false, Standing::NoQuorum),
+        ("-sr", false, Standing::Unknown),
+        ("?ss", false, Standing::Unknown),
+        ("-ss", true, Standing::Unknown),
+        ("--s", true, Standing::NoQuorum),
+    ] {
+        let mut bench = Bench::new(3);
+        bench.group.members[1].region = RegionId(0);
+        bench.memory.inform(WriterClues {
+            writer: Some(0),
+            followers: vec![1, 2],
+            is_managed,
+            ..WriterClues::default()
+        });
+        bench.round("WSS");
+        assert_eq!(bench.round(states).verdict, Standing::Unknown, "within the time to truth");
+        bench.now = bench.now + bench.cluster.time_to_truth;
+        assert_eq!(bench.round(states).verdict, expected, "{states}, managed: {is_managed}");
+    }
 }

@@ -19,6 +19,8 @@ const RESOLVED_AFTER: Duration = Duration::from_secs(3);
 pub enum AlertKind {
     /// No server that answers accepts writes.
     NoWriter,
+    /// The sites cannot reach the writer, but a standby is still connected to it.
+    UnreachableWriter,
     /// More than one server accepts writes.
     SeveralWriters,
     /// A server that a promotion has replaced is the only one that is seen to accept writes.
@@ -38,8 +40,9 @@ pub enum AlertKind {
 
 impl AlertKind {
     /// All kinds that this release raises.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoWriter,
+        Self::UnreachableWriter,
         Self::SeveralWriters,
         Self::ReplacedWriter,
         Self::MisdirectedClients,
@@ -52,6 +55,7 @@ impl AlertKind {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NoWriter => "no_writer",
+            Self::UnreachableWriter => "unreachable_writer",
             Self::SeveralWriters => "several_writers",
             Self::ReplacedWriter => "replaced_writer",
             Self::MisdirectedClients => "misdirected_clients",
@@ -65,6 +69,7 @@ impl AlertKind {
     fn of(problem: &Problem) -> Self {
         match problem {
             Problem::NoWriter => Self::NoWriter,
+            Problem::UnreachableWriter => Self::UnreachableWriter,
             Problem::SeveralWriters(_) => Self::SeveralWriters,
             Problem::ReplacedWriter(_) => Self::ReplacedWriter,
             Problem::MisdirectedClients(_) => Self::MisdirectedClients,

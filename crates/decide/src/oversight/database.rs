@@ -132,6 +132,14 @@ impl Database {
         self.probed.iter().any(|server| server.hears_silent) || self.writes_for_other_sites()
     }
 
+    pub(super) fn only_standbys_hear_writer(&self) -> bool {
+        let lets_applications_in =
+            |server: &Probed| matches!(server.role, NodeRole::Writer | NodeRole::Stuck);
+        self.has_hidden_writer()
+            && !self.writes_for_other_sites()
+            && !self.probed.iter().any(lets_applications_in)
+    }
+
     /// Whether the writer works, and too few sites for a loss fail to reach it.
     pub(super) fn writes_for_other_sites(&self) -> bool {
         self.hidden.values().any(|it| !it.writes_for.is_empty() && !it.is_agreed_absent)

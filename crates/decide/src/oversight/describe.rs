@@ -15,6 +15,10 @@ pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
                 roles(database, 0..database.probed().len())
             )
         }
+        Problem::UnreachableWriter => format!(
+            "Applications may be unable to connect to `{cluster}`: {}.",
+            roles(database, 0..database.probed().len())
+        ),
         Problem::SeveralWriters(servers) => format!(
             "Writes to `{cluster}` can be lost: it has more than one writer, in {}.",
             names(database, servers.iter().copied())

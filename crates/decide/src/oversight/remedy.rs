@@ -79,7 +79,12 @@ impl Planner<'_> {
                 // A replaced server may have accepted writes last, between its return and its fence.
                 let successor = promoted.iter().find(|at| database.probed()[**at].role != NodeRole::Standby);
                 let last_writer = successor.map(|at| region(*at)).or(last_writer);
-                let Some(to) = self.situation.next_writer(database, last_writer) else {
+                // This site hands the leadership over if it still cannot reach that server during the move.
+                let answers_elsewhere = |at: &usize| {
+                    Some(region(*at)) != last_writer && database.hidden().contains_key(region(*at))
+                };
+                let next = self.situation.next_writer(database, last_writer);
+                let Some(to) = next.or_else(|| (0..database.probed().len()).find(answers_elsewhere)) else {
                     return Remedy::none(
                         "No standby can take over: start or repair the last writer.".to_owned(),
                     );
@@ -125,6 +130,11 @@ impl Planner<'_> {
                         (Err(first), None) => first,
                     },
                 };
+            }
+            Problem::UnreachableWriter => {
+                let advice = "A standby is still connected to the writer, so no failover starts. Repair the network path, \
+                              or stop the writer if it hangs.";
+                return Remedy::none(advice.to_owned());
             }
             Problem::StrandedStandbys(_) => {
                 return Remedy::none(

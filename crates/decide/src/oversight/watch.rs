@@ -12,7 +12,9 @@ use pointsman_workflow::{DatabaseOp, Engine, Gate, Memory, Subject};
 
 use super::alerts::AlertChange;
 use super::database::Database;
-use super::{AlertKind, Assessment, DatabaseEvent, KnownRoles, Notified, Route, Server, assess, describe};
+use super::{
+    AlertKind, Assessment, DatabaseEvent, KnownRoles, Notified, Problem, Route, Server, assess, describe,
+};
 use crate::notices::Notices;
 use crate::oversight::{AlertView, Oversight};
 use crate::planner::Planner;
@@ -27,6 +29,9 @@ const UNFENCED_GRACE: Duration = Duration::from_secs(5);
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 /// The same while a move is under way or about to start. A promotion may wait 60 s for a standby's timeout.
 const MOVE_GRACE: Duration = Duration::from_secs(120);
+
+/// How long a standby stays connected to a dead writer by default.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a standby may be without the writer's log, which leaves time to restart it or to copy a small Redis server.
 const STRANDED_GRACE: Duration = Duration::from_secs(30);
 
@@ -160,6 +165,7 @@ impl Oversight {
                 restart + MOVE_GRACE
             }
             AlertKind::NoWriter => restart + OUTAGE_GRACE,
+            AlertKind::UnreachableWriter => restart + STANDBY_TIMEOUT,
             AlertKind::MisdirectedClients if is_moving() => MOVE_GRACE,
             // One of two writers has become unreachable. The new alert must begin before the old one ends.
             AlertKind::ReplacedWriter if database.alerts.raised(AlertKind::SeveralWriters).is_some() => {
@@ -287,7 +293,10 @@ impl Oversight {
         cluster: &str,
     ) -> Option<Review> {
         let database = self.databases.get(cluster)?;
-        let assessment = assess(&self.known_roles(situation, triggers, database));
+        let mut assessment = assess(&self.known_roles(situation, triggers, database));
+        if database.only_standbys_hear_writer() && situation.engine.holder(cluster).is_none() {
+            assessment.problems.push(Problem::UnreachableWriter);
+        }
         let grace = AlertKind::ALL
             .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));
         Some(Review { assessment, grace })

@@ -72,6 +72,7 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
         received: state.received.count(),
         replayed: state.executed.count(),
         streaming: state.source.as_ref().is_some_and(Source::runs),
+        only_receives: state.source.as_ref().is_some_and(|source| source.connected && !source.applies),
         replays_late: state
             .source
             .as_ref()

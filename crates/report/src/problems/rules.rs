@@ -165,6 +165,7 @@ fn databases(status: &Status) -> Vec<Problem> {
     let alerts = status.database_alerts.iter().map(|alert| {
         let what = match alert.kind {
             AlertKind::NoWriter => "has no writer",
+            AlertKind::UnreachableWriter => "has a writer that only its standbys reach",
             AlertKind::SeveralWriters => "has several writers",
             AlertKind::ReplacedWriter => "accepts writes on a replaced server",
             AlertKind::MisdirectedClients => "cannot be written where DNS points",
@@ -175,7 +176,10 @@ fn databases(status: &Status) -> Vec<Problem> {
         };
         let (about, summary) =
             (Subject::Cluster(alert.cluster.clone()), format!("`{}` {what}", alert.cluster));
-        let is_risk = matches!(alert.kind, AlertKind::StrandedStandbys | AlertKind::LoweredDurability);
+        let is_risk = matches!(
+            alert.kind,
+            AlertKind::UnreachableWriter | AlertKind::StrandedStandbys | AlertKind::LoweredDurability
+        );
         let problem =
             Problem::new(Kind::DatabaseAlert, if is_risk { Warning } else { Critical }, about, summary);
         let affects_clients = !is_risk && alert.kind != AlertKind::UnfencedServers;

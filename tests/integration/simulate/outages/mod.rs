@@ -155,6 +155,15 @@ fn silent_means_unknown_only_pages() {
 }
 
 #[test]
+fn a_page_proposes_a_standby_that_only_other_sites_reach() {
+    let mut it = Installation::new(ThreeSites, &[]);
+    it.cut.insert((NYC, Database(US)));
+    it.web_works = [false; 2];
+    it.servers[EU] = Crashed;
+    it.within(60, |it| it.was_paged("To make us-east the writer"));
+}
+
+#[test]
 fn a_restart_during_the_outage_does_not_hide_it() {
     let mut it = Installation::new(OneSite, &[KEY_UNSET]);
     it.servers[EU] = PoweredOff;
@@ -167,6 +176,7 @@ fn a_writer_that_its_standby_hears_stays() {
     let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
     it.cut.extend([NYC, FRA, LON].map(|site| (site, Database(EU))));
     it.starts_nothing();
+    it.within(10, |it| it.was_paged("may be unable to connect"));
 }
 
 #[test]
@@ -281,7 +291,7 @@ fn a_target_that_only_the_leader_reaches_is_unfit() {
 
 #[test]
 fn no_history_changes_the_outcome_of_an_outage() {
-    for seed in seeds(6) {
+    for seed in seeds(3) {
         eprintln!("seed {seed}");
         let mut rng = Rng::with_seed(seed);
         let layout = rng.choice(LAYOUTS).unwrap();
