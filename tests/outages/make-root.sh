@@ -1,0 +1,58 @@
+#!/bin/sh
+# Installs the tools of the outage suite, makes the Debian 12 root that its hosts share, and prints the root's path.
+# The path has the checksum of this file, so a change here makes a new root.
+set -eu
+root=/var/cache/pointsman-tests/outages-$(cksum <"$0" | cut -d' ' -f1)
+exec 3>&1 1>&2
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 TMPDIR=/tmp PATH="$PATH:/usr/sbin:/sbin"
+[ "$(id -u)" = 0 ] || { echo "outages: run this as root"; exit 2; }
+
+for program in debootstrap dh ip systemd-nspawn /usr/bin/python3; do
+    command -v $program >/dev/null && continue
+    apt-get update -qq
+    apt-get install -y -qq --no-install-recommends debootstrap debhelper iproute2 systemd-container python3
+done
+
+in_root() {
+    unshare --pid --fork --mount-proc --root="$root" "$@"
+}
+
+make_root() {
+    apt-get update -qq
+    # shellcheck disable=SC2016 # apt expands it
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+    rm -rf --one-file-system "$root"
+    unshare --mount debootstrap --variant=minbase --include=ca-certificates bookworm "$root" "${mirror%/}"
+
+    # apt in the root reaches the mirror in the same way as on this machine.
+    apt-config dump Acquire >"$root/etc/apt/apt.conf.d/50-machine"
+    cp /etc/hosts "$root/etc"
+    [ ! -e /etc/ssl/certs/ca-certificates.crt ] || cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs"
+    mkdir -p "$root/etc/postgresql-common/createcluster.d"
+    echo 'create_main_cluster = false' >"$root/etc/postgresql-common/createcluster.d/outages.conf"
+    in_root apt-get update
+    in_root apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
+        systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server
+
+    # Guards need a later etcd than Debian 12 has. Debian 13's program runs with Debian 12's libraries.
+    echo "deb ${mirror%/} trixie main" >"$root/etc/apt/sources.list"
+    in_root sh -ec 'cd /tmp; apt-get update; apt-get download etcd-server/trixie
+        dpkg -x etcd-server_*.deb etcd; cp etcd/usr/bin/etcd /usr/bin; rm -r etcd*; etcd --version; apt-get clean'
+
+    # Each host enables its own services. Timers and the update of the root's trust anchor would contact the internet.
+    in_root systemctl disable etcd nsd prometheus unbound unbound-resolvconf
+    in_root systemctl mask timers.target getty.target systemd-logind
+    rm "$root"/etc/unbound/unbound.conf.d/* "$root/etc/apt/apt.conf.d/50-machine"
+    truncate -s 0 "$root/etc/machine-id" "$root/etc/resolv.conf" "$root/etc/hosts" "$root/etc/apt/sources.list"
+    rm -f "$root/var/lib/dbus/machine-id"
+    touch "$root/complete"
+}
+
+mkdir -p "${root%/*}"
+exec 4>"$root.lock"
+flock 4
+if [ ! -e "$root/complete" ]; then
+    echo "outages: making a Debian 12 root, which takes some minutes; see $root.log"
+    make_root >"$root.log" 2>&1
+fi
+echo "$root" >&3

@@ -1,0 +1,98 @@
+"""The network of one scenario. Each node has a namespace, and the scenario's own namespace routes between them."""
+
+import ctypes
+import itertools
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from commands import StepError, run
+from layouts import ROUTER, Node, Place
+
+ROUND_TRIP = 0.080
+# Large packets make a copy of the database cheap for the delay line.
+MTU = 9000
+DELAY_TABLE = 100
+DELAY_PRIORITY = 30000
+CLONE_NEWNET = 0x40000000
+LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def ip(*commands: str, at: Node | None = None) -> None:
+    run("ip", *(["-netns", at.name] if at else []), "-batch", "-", stdin="\n".join(commands) + "\n")
+
+
+def namespace(node: Node) -> Path:
+    return Path("/run/netns") / node.name
+
+
+def start_router() -> None:
+    if run("ip", "link", "show", "up"):
+        raise StepError("a scenario needs a new network namespace; start it with `make outages`")
+    for key, value in {"ip_forward": 1, "conf/all/rp_filter": 0, "conf/default/rp_filter": 0}.items():
+        Path("/proc/sys/net/ipv4", key).write_text(str(value))
+    distant = itertools.permutations([place for place in Place if place is not Place.OUTSIDE], 2)
+    ip(
+        "link set lo up",
+        f"address add {ROUTER}/32 dev lo",
+        "route add blackhole default",
+        "tuntap add delay mode tun",
+        f"link set delay mtu {MTU} txqueuelen 10000 up",
+        f"route add default dev delay table {DELAY_TABLE}",
+        f"rule add priority {DELAY_PRIORITY - 1} iif delay table main",
+        *(
+            f"rule add priority {DELAY_PRIORITY} from {a.network} to {b.network} table {DELAY_TABLE}"
+            for a, b in distant
+        ),
+    )
+    script = Path(__file__).with_name("delay_line.py")
+    subprocess.Popen(
+        ["nice", "-n", "-15", sys.executable, script, "delay", str(ROUND_TRIP / 2)], start_new_session=True
+    )
+
+
+def attach(node: Node) -> None:
+    ip(
+        f"netns add {node.name}",
+        f"link add {node.name} mtu {MTU} up type veth peer name eth0 mtu {MTU} netns {node.name}",
+        f"route add {node.address}/32 dev {node.name}",
+    )
+    ip(
+        "link set lo up",
+        "link set eth0 up",
+        f"address add {node.address}/32 dev eth0",
+        f"route add default via {ROUTER} dev eth0 onlink",
+        at=node,
+    )
+
+
+def detach(node: Node) -> None:
+    ip(f"link delete {node.name}", f"netns delete {node.name}")
+
+
+@contextmanager
+def cut(one: str, *others: str) -> Iterator[None]:
+    """Drops all packets between an address or network and the others, without an ICMP error."""
+    pairs = [pair for other in others for pair in [(one, other), (other, one)]]
+    rules = [f"priority 1 from {source} to {target} blackhole" for source, target in pairs]
+    ip(*(f"rule add {rule}" for rule in rules))
+    yield
+    ip(*(f"rule delete {rule}" for rule in rules))
+
+
+@contextmanager
+def inside(node: Node) -> Iterator[None]:
+    """The sockets that this thread opens meanwhile belong to the node."""
+
+    def enter(descriptor: int) -> None:
+        if LIBC.setns(descriptor, CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), f"cannot enter the network of {node.name}")
+
+    with Path("/proc/thread-self/ns/net").open() as previous, namespace(node).open() as target:
+        enter(target.fileno())
+        try:
+            yield
+        finally:
+            enter(previous.fileno())
