@@ -1,0 +1,73 @@
+"""What can be observed from outside. All times are seconds on one monotonic clock."""
+
+import re
+from dataclasses import dataclass
+
+from layouts import Place
+
+COMMAND = re.compile(
+    r"""pointsman workflow (?:approve|run|retry) [^\n`]*?--reason (?:"[^"]*"|'[^']*'|\w+)(?: --even-if-[a-z-]+)*"""
+)
+
+
+@dataclass(frozen=True)
+class Commit:
+    order: int
+    region: Place
+    sent: float
+    acknowledged: float
+    # True for the customer, who follows DNS; false for a job on a database host.
+    by_name: bool
+
+
+@dataclass(frozen=True)
+class Page:
+    time: float
+    text: str
+    from_prometheus: bool = False
+
+    @property
+    def command(self) -> str | None:
+        """The command that the page offers to end an outage, preferably an approval."""
+        commands: list[str] = COMMAND.findall(self.text)
+        return min(commands, key=lambda command: " approve " not in command, default=None)
+
+    @property
+    def is_question(self) -> bool:
+        return " approve " in (self.command or "")
+
+    @property
+    def lost_commits(self) -> int | None:
+        """The number of lost commits that the page reports."""
+        count = re.search(r"(\d+) (?:or more )?transactions? of `\S+` (?:is|are) lost", self.text)
+        return int(count[1]) if count else None
+
+
+@dataclass(frozen=True)
+class Action:
+    """The operator has run the command of a page."""
+
+    time: float
+    page: Page
+
+
+@dataclass(frozen=True)
+class Evidence:
+    ledger: list[Commit]
+    # The orders that the writer has at the end; None if there is no writer.
+    rows: set[int] | None
+    pages: list[Page]
+    actions: list[Action]
+    # The time within which clients can commit again, if `pointsman check` prints one.
+    printed_bound: float | None
+    planned_moves: int
+    fault: float
+    repair: float
+    end: float
+    # The errors of the scenario's `commands`.
+    failed_commands: tuple[str, ...] = ()
+
+
+def printed_bound(check_output: str) -> float | None:
+    found = re.search(r"clients can commit again within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?", check_output)
+    return 60 * int(found[1] or 0) + float(found[2] or 0) if found else None

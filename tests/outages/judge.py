@@ -1,0 +1,203 @@
+"""Decides from the evidence alone whether an outage ended as it should."""
+
+import itertools
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+
+from evidence import Commit, Evidence, Page
+from layouts import STANDBY, WRITER
+
+# Without a printed bound, the other rules are still checked with this one.
+ASSUMED_BOUND = 90
+# A resolver needs some seconds to give up on a lost name server.
+HARMLESS_PAUSE = 5
+# The default of `maximum_lag_time_on_failover`.
+MAXIMUM_LAG = 10
+# The time to fence an unguarded old writer after its return.
+FENCE_TIME = 30
+# A page may describe what was true this long ago.
+PAGE_DELAY = 20
+CLAIM_OF_OUTAGE = re.compile(
+    rf"(Applications|Clients) cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
+)
+
+
+class Outcome(StrEnum):
+    STAY = "stay"
+    MOVE = "move"
+    ASK = "ask"
+    # No question came, but a page offered a command.
+    MANUAL = "manual"
+    DOWN = "down"
+
+
+class Flag(StrEnum):
+    """docs/development/outages.md explains each."""
+
+    ERROR = "error"
+    FAILED_COMMAND = "failed-command"
+    WRONG_OUTCOME = "wrong-outcome"
+    NO_RECOVERY = "no-recovery"
+    NO_BOUND = "no-bound"
+    SLOW = "slow"
+    LOST_COMMITS = "lost-commits"
+    UNREPORTED_LOSS = "unreported-loss"
+    TWO_WRITERS = "two-writers"
+    UNPLANNED_MOVE = "unplanned-move"
+    NO_CAUSE = "no-cause"
+    FALSE_PAGE = "false-page"
+    FALSE_ALERT = "false-alert"
+
+
+Findings = Iterator[tuple[Flag, str]]
+
+
+@dataclass(frozen=True)
+class Measurements:
+    outcome: Outcome
+    seconds_without_commit: float
+    printed_bound: float | None
+    lost_commits: int
+    seconds_with_two_writers: float
+
+
+@dataclass(frozen=True)
+class Verdict:
+    findings: dict[Flag, str]
+    # None if the scenario could not be played to its end.
+    measurements: Measurements | None = None
+
+
+def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
+    """`cause` is a regular expression that a page must match."""
+    findings = itertools.chain(
+        ((Flag.FAILED_COMMAND, error) for error in evidence.failed_commands),
+        check_outcome(evidence, right),
+        check_time(evidence, right),
+        check_loss(evidence),
+        check_writers(evidence),
+        check_pages(evidence, right, cause),
+    )
+    late = commits_of_replaced_writer(evidence)
+    measurements = Measurements(
+        outcome(evidence),
+        longest_pause(evidence, evidence.fault, evidence.end),
+        evidence.printed_bound,
+        len(lost_commits(evidence)),
+        late[-1].acknowledged - late[0].sent if late else 0,
+    )
+    return Verdict(dict(findings), measurements)
+
+
+def longest_pause(evidence: Evidence, start: float, end: float) -> float:
+    """The longest part of a period in which the customer had no commit."""
+    times = [commit.acknowledged for commit in evidence.ledger if commit.by_name and start < commit.acknowledged < end]
+    return max(later - earlier for earlier, later in itertools.pairwise([start, *times, end]))
+
+
+def is_down(evidence: Evidence, time: float) -> bool:
+    return not any(commit.by_name and time - HARMLESS_PAUSE < commit.acknowledged < time for commit in evidence.ledger)
+
+
+def promotion_time(evidence: Evidence) -> float | None:
+    times = (it.acknowledged for it in evidence.ledger if it.region is STANDBY.place and it.sent > evidence.fault)
+    return min(times, default=None)
+
+
+def commits_of_replaced_writer(evidence: Evidence) -> list[Commit]:
+    promoted = promotion_time(evidence)
+    return [it for it in evidence.ledger if promoted is not None and it.region is WRITER.place and it.sent > promoted]
+
+
+def lost_commits(evidence: Evidence) -> list[Commit]:
+    return [commit for commit in evidence.ledger if evidence.rows is not None and commit.order not in evidence.rows]
+
+
+def pages_since_fault(evidence: Evidence) -> list[Page]:
+    return [page for page in evidence.pages if page.time > evidence.fault]
+
+
+def outcome(evidence: Evidence) -> Outcome:
+    if is_down(evidence, evidence.repair):
+        return Outcome.DOWN
+    if any(not action.page.is_question for action in evidence.actions):
+        return Outcome.MANUAL
+    if any(page.is_question for page in pages_since_fault(evidence)):
+        return Outcome.ASK
+    return Outcome.STAY if promotion_time(evidence) is None else Outcome.MOVE
+
+
+def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
+    actual = outcome(evidence)
+    if actual is Outcome.DOWN:
+        yield (
+            Flag.NO_RECOVERY,
+            f"the customer could not commit {evidence.repair - evidence.fault:.0f} s after the fault",
+        )
+    elif actual is not right:
+        yield Flag.WRONG_OUTCOME, f"the outcome was `{actual}` instead of `{right}`"
+    if is_down(evidence, evidence.end):
+        yield Flag.NO_RECOVERY, "the customer could not commit after the repair"
+    promoted = promotion_time(evidence)
+    if right is Outcome.ASK and promoted is not None and not any(it.time < promoted for it in evidence.actions):
+        yield Flag.WRONG_OUTCOME, "the standby was promoted without an approval"
+
+
+def check_time(evidence: Evidence, right: Outcome) -> Findings:
+    if right is not Outcome.STAY and evidence.printed_bound is None:
+        yield Flag.NO_BOUND, "`pointsman check` does not print when clients can commit again"
+    limit = HARMLESS_PAUSE if right is Outcome.STAY else evidence.printed_bound or ASSUMED_BOUND
+    start = evidence.fault
+    if right is Outcome.ASK and evidence.actions:
+        first = evidence.actions[0]
+        if (waited := first.page.time - evidence.fault) > limit:
+            yield Flag.SLOW, f"the operator was asked after {waited:.1f} s; the limit is {limit:g} s"
+        start = first.time
+    if outcome(evidence) is Outcome.DOWN:
+        return
+    if (pause := longest_pause(evidence, start, evidence.repair)) > limit:
+        yield Flag.SLOW, f"the customer waited {pause:.1f} s for the automation; the limit is {limit:g} s"
+    elif (pause := longest_pause(evidence, evidence.repair, evidence.end)) > HARMLESS_PAUSE:
+        yield Flag.SLOW, f"the customer could not commit for {pause:.1f} s after the repair"
+
+
+def check_loss(evidence: Evidence) -> Findings:
+    lost = lost_commits(evidence)
+    has_moved = promotion_time(evidence) is not None
+
+    def is_accepted(commit: Commit) -> bool:
+        return has_moved and commit.region is WRITER.place and commit.acknowledged > evidence.fault - MAXIMUM_LAG
+
+    if wrongly_lost := [commit.order for commit in lost if not is_accepted(commit)]:
+        yield Flag.LOST_COMMITS, f"no failover explains {len(wrongly_lost)} lost commits, such as {wrongly_lost[0]}"
+    reported = max((page.lost_commits or 0 for page in pages_since_fault(evidence)), default=0)
+    if reported < len(lost):
+        yield Flag.UNREPORTED_LOSS, f"{len(lost)} commits are lost, and the pages report {reported}"
+
+
+def check_writers(evidence: Evidence) -> Findings:
+    late = commits_of_replaced_writer(evidence)
+    if any(action.page.is_question for action in evidence.actions):
+        # The operator has accepted that the old writer works until it can be fenced.
+        late = [commit for commit in late if commit.sent > evidence.repair + FENCE_TIME]
+    if late:
+        yield Flag.TWO_WRITERS, f"the replaced writer committed {late[-1].sent - evidence.fault:.0f} s after the fault"
+    regions = [commit.region for commit in evidence.ledger if commit.acknowledged < evidence.fault]
+    moves = sum(one is not other for one, other in itertools.pairwise(regions))
+    if moves != evidence.planned_moves:
+        yield Flag.UNPLANNED_MOVE, f"the writer changed {moves} times in the history, not {evidence.planned_moves}"
+
+
+def check_pages(evidence: Evidence, right: Outcome, cause: str | None) -> Findings:
+    pages = pages_since_fault(evidence)
+    if cause and not any(page.time < evidence.repair and re.search(cause, page.text) for page in pages):
+        yield Flag.NO_CAUSE, f"no page during the outage matches `{cause}`"
+    if right is not Outcome.STAY:
+        return
+    for page in pages:
+        worked = longest_pause(evidence, page.time - PAGE_DELAY, page.time) < HARMLESS_PAUSE
+        if worked and (CLAIM_OF_OUTAGE.search(page.text) or page.command):
+            flag = Flag.FALSE_ALERT if page.from_prometheus else Flag.FALSE_PAGE
+            yield flag, f"while the customer committed: {' '.join(page.text.split())}"

@@ -1,0 +1,98 @@
+"""Small clients for PostgreSQL and DNS, and an HTTP server. Unlike libpq, the clients time out at a frozen server."""
+
+import random
+import socket
+import struct
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
+
+import network
+from layouts import RESOLVER, Node
+
+TIMEOUT = 1.5
+PROTOCOL_VERSION = 3 << 16
+
+
+class Session:
+    """A connection of the role `app`, which needs no password. It reconnects when the connection has failed."""
+
+    def __init__(self, source: Node, server: Node) -> None:
+        self._source, self._server = source, server
+        self._socket: socket.socket | None = None
+        self._lock = threading.Lock()
+
+    def execute(self, statement: str) -> bool:
+        """Returns whether the server has acknowledged the statement."""
+        if not self._lock.acquire(timeout=TIMEOUT):
+            return False
+        try:
+            if self._socket is None:
+                with network.inside(self._source):
+                    self._socket = socket.create_connection((self._server.address, 5432), TIMEOUT)
+                exchange(self._socket, b"", struct.pack("!I", PROTOCOL_VERSION) + b"user\0app\0database\0postgres\0\0")
+            return exchange(self._socket, b"Q", statement.encode() + b"\0")
+        except OSError:
+            if self._socket is not None:
+                self._socket.close()
+            self._socket = None
+            return False
+        finally:
+            self._lock.release()
+
+
+def exchange(connection: socket.socket, kind: bytes, body: bytes) -> bool:
+    """Sends a message, and returns whether ReadyForQuery follows without an ErrorResponse."""
+    connection.sendall(kind + struct.pack("!I", len(body) + 4) + body)
+    succeeded = True
+    with connection.makefile("rb") as stream:
+        while len(header := stream.read(5)) == 5:
+            reply, length = struct.unpack("!cI", header)
+            stream.read(length - 4)
+            if reply == b"Z":
+                return succeeded
+            succeeded = succeeded and reply != b"E"
+    raise ConnectionError("the server has closed the connection")
+
+
+def resolve(name: str) -> str:
+    """Asks the resolver for a name that has one IPv4 address."""
+    question = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0\0\1\0\1"
+    query = struct.pack("!6H", random.getrandbits(16), 0x0100, 1, 0, 0, 0) + question
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.settimeout(TIMEOUT)
+        udp.sendto(query, (RESOLVER.address, 53))
+        reply = udp.recv(512)
+    if reply[6:8] != b"\0\1":
+        raise OSError(f"the resolver has no single address for {name} (response code {reply[3] & 15})")
+    # The record starts with a compressed name, type, class, TTL and length.
+    (address,) = struct.unpack_from("!12x4s", reply, len(query))
+    return socket.inet_ntoa(address)
+
+
+def serve_http(node: Node, port: int, respond: Callable[[str, bytes], bool]) -> None:
+    """Serves in the background. `respond` gets the path and the body, and chooses between the statuses 200 and 503."""
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def handle(self) -> None:
+            with suppress(OSError):
+                super().handle()
+
+        def do_GET(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.send_response_only(HTTPStatus.OK if respond(self.path, body) else HTTPStatus.SERVICE_UNAVAILABLE)
+            self.send_header("Date", self.date_time_string())
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        do_POST = do_HEAD = do_GET
+
+    with network.inside(node):
+        server = ThreadingTCPServer((node.address, port), Handler)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -1,0 +1,105 @@
+"""Shows that each rule of the judge can fail."""
+
+import unittest
+from dataclasses import replace
+
+from evidence import Action, Commit, Evidence, Page, printed_bound
+from judge import Flag, Outcome, judge
+from layouts import Place
+
+FAULT, REPAIR, END = 100, 200, 250
+APPROVE = 'pointsman workflow approve failover-1 promote --question 7 --reason "…"'
+CAUSE = Page(120, "Applications cannot write to `db`: eu-west does not answer.")
+QUESTION = Page(130, f'Promote?\n  pointsman workflow retry failover-1 --reason "…"\n  {APPROVE}')
+ADVICE = Page(130, 'Run `pointsman workflow run failover --from eu-west --to us-east --reason "…"`.')
+
+
+def commits(region: Place, start: int, end: int, by_name: bool = True) -> list[Commit]:
+    """One commit per second. The number of a customer's order is its time."""
+    return [Commit(time if by_name else -time, region, time, time + 0.1, by_name) for time in range(start, end)]
+
+
+def evidence(ledger: list[Commit], *pages: Page) -> Evidence:
+    rows = {commit.order for commit in ledger}
+    return Evidence(ledger, rows, [*pages], [], printed_bound=60, planned_moves=0, fault=FAULT, repair=REPAIR, end=END)
+
+
+def stayed(*pages: Page) -> Evidence:
+    return evidence(commits(Place.EU_WEST, 0, END), *pages)
+
+
+def moved(*pages: Page, at: int = 140, old_writer_until: int = FAULT) -> Evidence:
+    job = commits(Place.EU_WEST, FAULT, old_writer_until, by_name=False)
+    return evidence(commits(Place.EU_WEST, 0, FAULT) + job + commits(Place.US_EAST, at, END), *pages)
+
+
+def following(page: Page, base: Evidence) -> Evidence:
+    return replace(base, pages=[*base.pages, page], actions=[Action(page.time + 3, page)])
+
+
+def losing(base: Evidence, *orders: int) -> Evidence:
+    return replace(base, rows={commit.order for commit in base.ledger} - set(orders))
+
+
+class JudgeTest(unittest.TestCase):
+    def expect(self, given: Evidence, right: Outcome, *flags: Flag, cause: str | None = None) -> None:
+        self.assertEqual(set(judge(given, right, cause).findings), set(flags))
+
+    def test_the_right_outcomes_pass(self) -> None:
+        self.expect(stayed(), Outcome.STAY)
+        self.expect(moved(CAUSE), Outcome.MOVE, cause="eu-west does not answer")
+        self.expect(following(QUESTION, moved()), Outcome.ASK)
+
+    def test_other_outcomes_fail(self) -> None:
+        self.expect(moved(at=101), Outcome.STAY, Flag.WRONG_OUTCOME)
+        self.expect(following(QUESTION, moved()), Outcome.MOVE, Flag.WRONG_OUTCOME)
+        self.expect(following(ADVICE, moved()), Outcome.ASK, Flag.WRONG_OUTCOME)
+
+    def test_a_promotion_must_wait_for_the_approval(self) -> None:
+        self.expect(following(QUESTION, moved(at=131)), Outcome.ASK, Flag.WRONG_OUTCOME)
+
+    def test_the_customer_must_commit_before_and_after_the_repair(self) -> None:
+        self.expect(moved(at=REPAIR + 1), Outcome.MOVE, Flag.NO_RECOVERY)
+        self.expect(evidence(commits(Place.EU_WEST, 0, REPAIR)), Outcome.STAY, Flag.NO_RECOVERY, Flag.SLOW)
+
+    def test_the_printed_bound_is_a_limit(self) -> None:
+        self.expect(moved(at=161), Outcome.MOVE, Flag.SLOW)
+        self.expect(following(replace(QUESTION, time=161), moved(at=170)), Outcome.ASK, Flag.SLOW)
+        self.expect(following(QUESTION, moved(at=195)), Outcome.ASK, Flag.SLOW)
+        self.expect(replace(moved(), printed_bound=None), Outcome.MOVE, Flag.NO_BOUND)
+
+    def test_a_loss_must_be_recent_and_reported(self) -> None:
+        count = Page(220, "1 transaction of `db` is lost: it exists only in eu-west")
+        self.expect(losing(moved(count), 99), Outcome.MOVE)
+        self.expect(losing(moved(count), 98, 99), Outcome.MOVE, Flag.UNREPORTED_LOSS)
+        self.expect(losing(moved(count), 50), Outcome.MOVE, Flag.LOST_COMMITS)
+        self.expect(losing(moved(count), 150), Outcome.MOVE, Flag.LOST_COMMITS)
+        self.expect(losing(stayed(count), 99), Outcome.STAY, Flag.LOST_COMMITS)
+
+    def test_a_second_writer_needs_an_approval_and_must_be_fenced(self) -> None:
+        self.expect(moved(old_writer_until=142), Outcome.MOVE, Flag.TWO_WRITERS)
+        self.expect(following(QUESTION, moved(old_writer_until=REPAIR + 5)), Outcome.ASK)
+        self.expect(following(QUESTION, moved(old_writer_until=END)), Outcome.ASK, Flag.TWO_WRITERS)
+
+    def test_the_history_moves_the_writer_only_as_planned(self) -> None:
+        ledger = commits(Place.EU_WEST, 0, 20) + commits(Place.US_EAST, 20, 40) + commits(Place.EU_WEST, 40, END)
+        self.expect(evidence(ledger), Outcome.STAY, Flag.UNPLANNED_MOVE)
+        self.expect(replace(evidence(ledger), planned_moves=2), Outcome.STAY)
+
+    def test_a_page_during_the_outage_must_name_the_cause(self) -> None:
+        self.expect(moved(CAUSE), Outcome.MOVE, Flag.NO_CAUSE, cause="refuses")
+        for time in [FAULT - 1, REPAIR + 1]:
+            self.expect(moved(replace(CAUSE, time=time)), Outcome.MOVE, Flag.NO_CAUSE, cause="does not answer")
+
+    def test_no_page_may_condemn_a_working_writer(self) -> None:
+        self.expect(stayed(CAUSE), Outcome.STAY, Flag.FALSE_PAGE)
+        self.expect(stayed(ADVICE), Outcome.STAY, Flag.FALSE_PAGE)
+        self.expect(stayed(replace(CAUSE, from_prometheus=True)), Outcome.STAY, Flag.FALSE_ALERT)
+
+    def test_the_commands_of_a_scenario_must_succeed(self) -> None:
+        self.expect(replace(stayed(), failed_commands=("doctor",)), Outcome.STAY, Flag.FAILED_COMMAND)
+
+    def test_commands_and_bounds_are_read_from_text(self) -> None:
+        self.assertEqual(QUESTION.command, APPROVE)
+        for text, seconds in [("45.5 s", 45.5), ("1 min", 60), ("  1 min 5 s (guards)", 65), ("no time", None)]:
+            self.assertEqual(printed_bound(f"db: clients can commit again within {text}"), seconds)
