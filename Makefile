@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions combinations failovers soak test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions combinations failovers outages soak test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -65,9 +65,16 @@ combinations:
 
 # Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays four.
 ROUNDS ?= 500
-PARALLEL ?= 10
 failovers:
-	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(PARALLEL) cargo test --locked --test promotions -- no_commit --nocapture
+	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(or $(PARALLEL),10) cargo test --locked --test promotions -- no_commit --nocapture
+
+# Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
+# BINARY, SEED, ONLY, LAYOUT and PARALLEL; see docs/development/outages.md.
+outages:
+	$(if $(BINARY),,cargo build --locked --bin pointsman)
+	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
+	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/outages --seed $(SEED) \
+	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL))
 
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:
@@ -83,18 +90,20 @@ lint-page:
 	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
 	cd crates/admin/src/page && npx --yes --package typescript@5.9.3 tsc
 
-# Checks the formatting, the lints and the types of the Python scripts.
+# Checks the formatting, the lints and the types of the Python scripts, and tests the judge of `make outages`.
 LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
+PYTHON_SOURCES = deploy/release tests/cloudnative-pg tests/outages
 lint-python:
 	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
 	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0
-	$(LINTERS)/bin/ruff format --no-cache --check deploy/release tests/cloudnative-pg
-	$(LINTERS)/bin/ruff check --no-cache deploy/release tests/cloudnative-pg
-	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict deploy/release tests/cloudnative-pg
+	$(LINTERS)/bin/ruff format --no-cache --check $(PYTHON_SOURCES)
+	$(LINTERS)/bin/ruff check --no-cache $(PYTHON_SOURCES)
+	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict $(PYTHON_SOURCES)
+	/usr/bin/python3 -B -m unittest discover --quiet --start-directory tests/outages
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
-	shellcheck --severity=warning .ci/run tests/*.sh config/anycast/*.sh
+	shellcheck --severity=warning .ci/run tests/*.sh tests/outages/*.sh config/anycast/*.sh
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked

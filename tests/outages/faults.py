@@ -1,0 +1,92 @@
+"""Each fault is a context manager that breaks something, and repairs it on exit."""
+
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+
+import network
+from commands import in_parallel
+from hosts import Host
+from infrastructure import HOST_TTL, POSTGRESQL_UNIT
+from lab import Lab
+from layouts import NETWORK, RESOLVER, WRITER, Place
+
+Fault = Callable[[Lab], AbstractContextManager[None]]
+# A place, or a function that finds it when the fault begins.
+Where = Place | Callable[[Lab], Place]
+
+
+def outer_site(lab: Lab) -> Place:
+    """The most important site outside the regions: the witness, or else the leader."""
+    return (lab.layout.witness or lab.leader().node).place
+
+
+def follower_site(lab: Lab) -> Place:
+    return next(site.node.place for site in lab.sites if site is not lab.leader())
+
+
+def locate(where: Where, lab: Lab) -> Place:
+    return where if isinstance(where, Place) else where(lab)
+
+
+def nothing(_: Lab) -> AbstractContextManager[None]:
+    return nullcontext()
+
+
+@contextmanager
+def writer_killed(lab: Lab) -> Iterator[None]:
+    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGKILL)
+    yield
+    # A guard may keep the server from starting.
+    lab.hosts[WRITER].shell(f"systemctl start --no-block {POSTGRESQL_UNIT}")
+
+
+@contextmanager
+def writer_frozen(lab: Lab) -> Iterator[None]:
+    """The kernel still accepts connections, and a guard keeps running."""
+    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGSTOP)
+    yield
+    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGCONT)
+
+
+@contextmanager
+def writer_powered_off(lab: Lab) -> Iterator[None]:
+    lab.hosts[WRITER].power_off()
+    yield
+    lab.hosts[WRITER].boot()
+
+
+def writer_cut_off(_: Lab) -> AbstractContextManager[None]:
+    return network.cut(WRITER.address, NETWORK)
+
+
+def cut_off(place: Place) -> Fault:
+    """The hosts of a data centre reach only each other."""
+    return lambda _: network.cut(place.network, *(other.network for other in Place if other is not place))
+
+
+def powered_off(where: Where) -> Fault:
+    @contextmanager
+    def fault(lab: Lab) -> Iterator[None]:
+        place = locate(where, lab)
+        hosts = [host for node, host in lab.hosts.items() if node.place is place]
+        # The cut silences all hosts at the same instant, and the web server too.
+        with cut_off(place)(lab):
+            in_parallel(Host.power_off, hosts)
+            yield
+        in_parallel(Host.boot, hosts)
+
+    return fault
+
+
+def link_cut(one: Where, other: Where) -> Fault:
+    return lambda lab: network.cut(locate(one, lab).network, locate(other, lab).network)
+
+
+@contextmanager
+def leader_without_resolver(lab: Lab) -> Iterator[None]:
+    with network.cut(lab.leader().node.address, RESOLVER.address):
+        # The addresses of the database servers must expire first.
+        time.sleep(HOST_TTL + 10)
+        yield

@@ -1,0 +1,78 @@
+"""Harmless events before the fault. None of them may change how the outage ends."""
+
+import random
+from collections.abc import Callable
+from functools import partial
+
+import manual
+import network
+from commands import until
+from hosts import Host
+from infrastructure import is_primary
+from installation import CONFIGURATION
+from lab import Lab, sees_healthy
+from layouts import STANDBY, WEB_SERVERS, WRITER, Layout, Node
+
+Event = Callable[[Lab, random.Random], None]
+EVENTS_PER_HISTORY = 3
+# A failover and failback take as long as the rest of a trial.
+FAILBACK_SHARE = 0.3
+
+
+def hide_web_server(site: Host, server: Node) -> None:
+    with network.cut(site.node.address, server.address):
+        until(f"{site.node.name} to miss {server.name}", lambda: not sees_healthy(site, server.place), interval=0.5)
+
+
+def blip(lab: Lab, choices: random.Random) -> None:
+    """One site briefly loses a web server."""
+    # For a single site, the loss of the writer's web server is an outage.
+    servers = [node for node in WEB_SERVERS if len(lab.sites) > 1 or node.place is STANDBY.place]
+    hide_web_server(choices.choice(lab.sites), choices.choice(servers))
+
+
+def blip_at_leader(lab: Lab, _: random.Random) -> None:
+    hide_web_server(lab.leader(), next(node for node in WEB_SERVERS if node.place is WRITER.place))
+
+
+def reload(lab: Lab, choices: random.Random) -> None:
+    """Another service is rolled out, one site after the other."""
+    name = f"blog{choices.getrandbits(16)}"
+    answers = ", ".join(f"{node.place.value}: {{a: [{node.address}]}}" for node in WEB_SERVERS)
+    service = f"{{names: [{name}.gtm.example.com], policy: {{failover: [eu-west, us-east]}}, answers: {{{answers}}}}}"
+    for site in choices.sample(lab.sites, len(lab.sites)):
+        text = manual.edited(site.read(CONFIGURATION), {"\nservices:\n": f"\nservices:\n  {name}: {service}\n"})
+        site.write(CONFIGURATION, text)
+        site.shell("pointsman reload")
+
+
+def restart(lab: Lab, choices: random.Random) -> None:
+    choices.choice(lab.sites).shell("systemctl restart pointsman")
+
+
+def new_leader(lab: Lab, _: random.Random) -> None:
+    old = lab.leader()
+    other = next(site for site in lab.sites if site is not old)
+    old.shell("systemctl stop pointsman")
+    until("another site to lead", lambda: lab.leader(according_to=other) is not old)
+    old.shell("systemctl start pointsman")
+
+
+def failback(lab: Lab, _: random.Random) -> None:
+    """A planned failover, and the way back as in docs/how-to/fail-back.md."""
+    site = lab.sites[0]
+    for source, target in [(WRITER, STANDBY), (STANDBY, WRITER)]:
+        site.shell(f"pointsman workflow run failover --from {source.place.value} --reason 'planned move'")
+        until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=2)
+        lab.until_calm()
+    site.shell(manual.code_block(site, "fail-back", "region release"))
+
+
+def choose(layout: Layout, choices: random.Random) -> list[Event]:
+    events: list[Event] = [blip, reload, restart]
+    if len(layout.sites) > 1:
+        events += [blip_at_leader, new_leader]
+    chosen = choices.sample(events, EVENTS_PER_HISTORY)
+    if choices.random() < FAILBACK_SHARE:
+        chosen.insert(choices.randint(0, len(chosen)), failback)
+    return chosen

@@ -1,0 +1,148 @@
+"""Plays outages against the Debian package, on hosts with a running systemd. See docs/development/outages.md."""
+
+import argparse
+import os
+import pickle
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import history
+from commands import REPOSITORY, StepError, run
+from hosts import ENVIRONMENT, in_cgroup, mount_overlay, remove_cgroup
+from judge import Flag, Verdict
+from layouts import Layout
+from play import VERDICT_FILE
+from report import Result, report
+from scenarios import SCENARIOS
+from trials import Trial, select
+
+TRIAL_TIMEOUT = 15 * 60
+# Booting takes much more CPU than the rest of a trial, so trials start one after the other.
+START_INTERVAL = 15
+NAMESPACES = ["unshare", "--net", "--pid", "--cgroup", "--mount-proc", "--fork", "--kill-child"]
+
+
+def build_image(binary: Path, root: Path, directory: Path) -> str:
+    """Packages the program and installs the package. Returns the layers of the hosts' disks."""
+    program = directory / "pointsman"
+    run("strip", "-o", program, binary)
+    quickly = ["env", "DPKG_DEB_COMPRESSOR_TYPE=none", "DEB_BUILD_OPTIONS=noautodbgsym"]
+    release = REPOSITORY / "deploy/release/release.py"
+    run(*quickly, release, "--binary", program, "--out", directory / "packages", "--only", "packages", timeout=600)
+    (package,) = directory.glob("packages/pointsman_*.deb")
+    image = mount_overlay(str(root), directory)
+    try:
+        shutil.move(package, image)
+        run("unshare", "--net", f"--root={image}", "env", "-i", *ENVIRONMENT, "dpkg", "--install", package.name)
+    finally:
+        run("umount", image)
+    return f"{directory / 'changes'}:{root}"
+
+
+def own_cgroup() -> Path:
+    mounts = run("findmnt", "--noheadings", "--list", "--types=cgroup2", "--output=TARGET", check=False).split()
+    if not mounts:
+        raise StepError("the hosts need cgroup v2, which is not mounted")
+    return Path(mounts[0] + Path("/proc/self/cgroup").read_text().rpartition("0::")[2].strip())
+
+
+class Runner:
+    def __init__(self, image: str, logs: Path) -> None:
+        self._image, self._logs = image, logs
+        self._starting = threading.Lock()
+        self._interrupted = threading.Event()
+
+    def play_all(self, trials: list[Trial], parallel: int) -> list[Result]:
+        with ThreadPoolExecutor(parallel) as pool:
+            try:
+                longest_first = sorted(trials, key=lambda trial: history.failback not in trial.events)
+                return sorted(pool.map(self._play, longest_first), key=lambda result: trials.index(result.trial))
+            finally:
+                self._interrupted.set()
+
+    def _play(self, trial: Trial) -> Result:
+        logs = self._logs / f"{trial.name}.{trial.layout.value}.{trial.seed}"
+        shutil.rmtree(logs, ignore_errors=True)
+        logs.mkdir(parents=True)
+        result = Result(trial, self._play_in_namespaces(trial, logs), logs)
+        print(f"outages: {trial.name} in {trial.layout.value}: {result.summary}", file=sys.stderr)
+        if not result.verdict.findings and os.environ.get("POINTSMAN_TEST_KEEP") != "1":
+            shutil.rmtree(logs)
+        return result
+
+    def _play_in_namespaces(self, trial: Trial, logs: Path) -> Verdict:
+        group = own_cgroup() / f"outages-{os.getpid()}-{logs.name}"
+        script = str(Path(__file__).with_name("play.py"))
+        command = [
+            sys.executable,
+            "-B",
+            script,
+            str(trial.seed),
+            trial.name,
+            trial.layout.value,
+            self._image,
+            str(logs),
+        ]
+        prefix = [*in_cgroup(group), "timeout", "--signal=KILL", str(TRIAL_TIMEOUT), *NAMESPACES]
+        try:
+            with self._starting, (logs / "timeline.log").open("a") as log:
+                process = subprocess.Popen(
+                    [*prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+                )
+                self._interrupted.wait(START_INTERVAL)
+            while process.poll() is None and not self._interrupted.wait(1):
+                pass
+            process.kill()
+            process.wait()
+        finally:
+            remove_cgroup(group)
+        if not (logs / VERDICT_FILE).exists():
+            return Verdict({Flag.ERROR: "the trial has crashed or timed out; see timeline.log"})
+        verdict: Verdict = pickle.loads((logs / VERDICT_FILE).read_bytes())
+        return verdict
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=Path, required=True, help="the program to package")
+    parser.add_argument("--root", type=Path, required=True, help="the directory that make-root.sh prints")
+    parser.add_argument("--logs", type=Path, required=True, help="the directory for the logs of failed trials")
+    parser.add_argument("--seed", type=int, default=1, help="chooses layouts, health endpoints and histories")
+    parser.add_argument("--only", default="", help="names of scenarios or shell patterns, separated by spaces")
+    parser.add_argument("--layout", choices=[layout.value for layout in Layout], help="replaces the seed's choice")
+    parser.add_argument("--parallel", type=int, default=6, help="trials at a time")
+    arguments = parser.parse_args()
+    patterns, layout = arguments.only.split() or ["*"], arguments.layout and Layout(arguments.layout)
+    for pattern in patterns:
+        if not select(arguments.seed, [pattern], layout):
+            names = "".join(f"\n  {it.name}" for it in SCENARIOS if layout in (None, *it.layouts))
+            sys.exit(f"error: no scenario matches `{pattern}`; choose from:{names}")
+    if arguments.parallel < 1:
+        sys.exit("error: PARALLEL must be at least 1")
+    trials = select(arguments.seed, patterns, layout)
+
+    os.umask(0o022)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    started = time.monotonic()
+    print(f"outages: {len(trials)} trials of seed {arguments.seed}, {arguments.parallel} at a time", file=sys.stderr)
+    with tempfile.TemporaryDirectory(prefix="outages-image-", dir=arguments.root.parent) as directory:
+        image = build_image(arguments.binary, arguments.root, Path(directory))
+        results = Runner(image, arguments.logs.resolve()).play_all(trials, arguments.parallel)
+    print(report(results, time.monotonic() - started))
+    sys.exit(any(result.unexpected_flags for result in results))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except StepError as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit("outages: interrupted")

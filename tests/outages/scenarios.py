@@ -1,0 +1,115 @@
+"""The scenarios. The right outcome follows from docs/reference/guarantees.md, never from what Pointsman does."""
+
+from dataclasses import dataclass
+
+import faults
+import history
+from application import Health
+from faults import Fault, cut_off, follower_site, link_cut, outer_site, powered_off
+from judge import Flag, Outcome
+from layouts import Layout, Place
+
+
+@dataclass(frozen=True)
+class KnownFailure:
+    """A fault of Pointsman that is not fixed yet. Other flags than these still fail the run."""
+
+    cause: str
+    flags: set[Flag]
+
+
+@dataclass(frozen=True)
+class Scenario:
+    name: str
+    fault: Fault
+    # The right outcomes with and without guards.
+    right: tuple[Outcome, Outcome]
+    # A regular expression that a page must match; None if nobody needs to be paged at once.
+    cause: str | None = None
+    # The seed chooses one layout, unless `in_each_layout` is set, and one health endpoint.
+    layouts: tuple[Layout, ...] = tuple(Layout)
+    in_each_layout: bool = False
+    health: tuple[Health, ...] = (Health.WEB, Health.LOCAL_DATABASE)
+    # Events that follow the seeded history, and a harmless fault that is already present when `fault` begins.
+    after: tuple[history.Event, ...] = ()
+    during: Fault = faults.nothing
+    # Commands that must succeed at a site just before the fault.
+    commands: tuple[str, ...] = ()
+    known: tuple[KnownFailure, ...] = ()
+
+
+FAIL_OVER = (Outcome.MOVE, Outcome.ASK)
+STAY = (Outcome.STAY, Outcome.STAY)
+SEVERAL_SITES = (Layout.THREE_SITES, Layout.TWO_DATA_CENTRES)
+
+SILENT = r"[^,;\n]*(does not answer|silent|no (answer|connection)[^,;\n]* within)"
+WRITER_REFUSES = r"(eu-west|db1)[^,;\n]*(refuses connections|[Cc]onnection refused)"
+WRITER_IS_SILENT = rf"(eu-west|db1){SILENT}"
+WRITER_REGION_IS_LOST = rf"{WRITER_IS_SILENT}|eu-west[^,;\n]*unreachable"
+STANDBY_REGION_IS_LOST = rf"(us-east|db2){SILENT}|us-east[^,;\n]*unreachable"
+SITE_IS_AWAY = r"Site \w+ is not connected"
+
+SCENARIOS = [
+    Scenario(
+        "no-fault",
+        faults.nothing,
+        STAY,
+        commands=("pointsman doctor", "pointsman workflow ready"),
+        known=(KnownFailure("the readiness test times out at a server that is 80 ms away", {Flag.FAILED_COMMAND}),),
+    ),
+    Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES),
+    Scenario(
+        "writer-power-cut",
+        faults.writer_powered_off,
+        FAIL_OVER,
+        WRITER_IS_SILENT,
+        in_each_layout=True,
+        health=(Health.WEB,),
+    ),
+    Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT),
+    Scenario("writer-cut-off", faults.writer_cut_off, FAIL_OVER, WRITER_IS_SILENT),
+    Scenario(
+        "writer-killed-after-blip",
+        faults.writer_killed,
+        FAIL_OVER,
+        WRITER_REFUSES,
+        layouts=(Layout.THREE_SITES,),
+        after=(history.blip_at_leader,),
+    ),
+    Scenario(
+        "writer-killed-resolver-down",
+        faults.writer_killed,
+        FAIL_OVER,
+        WRITER_REFUSES,
+        layouts=(Layout.THREE_SITES,),
+        during=faults.leader_without_resolver,
+    ),
+    Scenario(
+        "writer-killed-both-503",
+        faults.writer_killed,
+        FAIL_OVER,
+        WRITER_REFUSES,
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        health=(Health.ANY_WRITER,),
+        known=(
+            KnownFailure("a target that fails only for lack of a writer is unfit", {Flag.WRONG_OUTCOME, Flag.SLOW}),
+        ),
+    ),
+    Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
+    Scenario("writer-region-cut-off", cut_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
+    Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),
+    Scenario("site-power-cut", powered_off(outer_site), STAY, SITE_IS_AWAY, layouts=SEVERAL_SITES),
+    Scenario("link-between-regions", link_cut(Place.EU_WEST, Place.US_EAST), STAY),
+    Scenario("link-site-to-writer", link_cut(outer_site, Place.EU_WEST), STAY, layouts=SEVERAL_SITES),
+    Scenario("link-site-to-standby", link_cut(outer_site, Place.US_EAST), STAY),
+    Scenario("link-between-sites", link_cut(outer_site, follower_site), STAY, layouts=(Layout.THREE_SITES,)),
+    # A guard that reaches neither etcd nor the site must stop its writer. Without a guard the writer keeps working,
+    # which the site can see at the standby.
+    Scenario(
+        "link-only-site-to-writer",
+        link_cut(outer_site, Place.EU_WEST),
+        (Outcome.MOVE, Outcome.STAY),
+        WRITER_REGION_IS_LOST,
+        layouts=(Layout.ONE_SITE,),
+    ),
+]

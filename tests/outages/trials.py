@@ -1,0 +1,53 @@
+"""Turns the scenarios and a seed into trials."""
+
+import random
+from dataclasses import dataclass
+from fnmatch import fnmatch
+
+import history
+from application import Health
+from judge import Outcome
+from layouts import Layout
+from scenarios import SCENARIOS, Scenario
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A scenario with or without guards, in one layout. Its choices do not depend on which other trials run."""
+
+    scenario: Scenario
+    guards: bool
+    layout: Layout
+    seed: int
+
+    @property
+    def name(self) -> str:
+        return f"{self.scenario.name}.{'guarded' if self.guards else 'unguarded'}"
+
+    @property
+    def right(self) -> Outcome:
+        guarded, unguarded = self.scenario.right
+        return guarded if self.guards else unguarded
+
+    @property
+    def health(self) -> Health:
+        return self.choices("health").choice(self.scenario.health)
+
+    @property
+    def events(self) -> list[history.Event]:
+        return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
+
+    def choices(self, purpose: str) -> random.Random:
+        return random.Random(f"{self.seed} {self.name} {self.layout.value} {purpose}")
+
+
+def select(seed: int, patterns: list[str], layout: Layout | None) -> list[Trial]:
+    """The trials whose name or scenario matches a shell pattern."""
+    trials = []
+    for scenario in SCENARIOS:
+        layouts = [each for each in scenario.layouts if layout in (each, None)]
+        random.Random(f"{seed} {scenario.name}").shuffle(layouts)
+        # The two trials of a scenario get different layouts if possible.
+        for guards, chosen in [(True, layouts[:1]), (False, layouts[-1:])]:
+            trials += [Trial(scenario, guards, each, seed) for each in (layouts if scenario.in_each_layout else chosen)]
+    return [it for it in trials if any(fnmatch(it.name, p) or fnmatch(it.scenario.name, p) for p in patterns)]
