@@ -138,14 +138,14 @@ def install_agent(lab: Lab, host: Host) -> None:
 def install_guards(lab: Lab) -> None:
     """docs/how-to/guard-a-database.md"""
     logging.info("installing the guards")
-    asks = " ".join(f"--ask http://{site.node.address}:{HTTP_PORT}" for site in lab.sites)
+    options = " ".join(f"--ask http://{site.node.address}:{HTTP_PORT}" for site in lab.sites)
+    if len(lab.sites) > 1:
+        options += f" --site {lab.sites[0].node.name}"
 
     def install_guard(host: Host) -> None:
         unit = "pointsman-guard.service"
-        arguments = {"guard db eu-west": f"guard db {host.node.place.value} {asks}"}
+        arguments = {"guard db eu-west": f"guard db {host.node.place.value} {options}"}
         host.write(f"{UNITS}/{unit}", manual.edited(manual.example(host, unit), arguments))
-        # The configuration of several sites loads only with the name of one.
-        host.write(f"{UNITS}/{unit}.d/site.conf", f"[Service]\nEnvironment=POINTSMAN_SITE={lab.sites[0].node.name}\n")
         drop_in = manual.code_block(host, "guard-a-database", "BindsTo")
         host.write(f"{UNITS}/{POSTGRESQL_UNIT}.service.d/override.conf", drop_in)
         host.shell(f"systemctl daemon-reload; systemctl enable --now {unit}")
