@@ -19,7 +19,7 @@ class Result:
 
     @property
     def unexpected_flags(self) -> set[Flag]:
-        return set(self.verdict.findings).difference(*(known.flags for known in self.trial.scenario.known))
+        return set(self.verdict.findings).difference(*(known.flags for known in self.trial.known_failures))
 
     @property
     def summary(self) -> str:
@@ -62,7 +62,7 @@ def details(result: Result) -> str:
     lines = [
         f"make outages SEED={trial.seed} ONLY={trial.name} LAYOUT={trial.layout.value}",
         *(f"{flag}: {shorten(finding, 300)}" for flag, finding in findings.items()),
-        *(f"known cause: {known.cause}" for known in trial.scenario.known if known.flags & set(findings)),
+        *(f"known cause: {known.cause}" for known in trial.known_failures if known.flags & set(findings)),
         f"history: {', '.join(event.__name__ for event in trial.events)}",
         f"logs: {result.logs}",
     ]

@@ -16,6 +16,8 @@ class KnownFailure:
 
     cause: str
     flags: set[Flag]
+    # Limits the entry to the trial with or without guards.
+    guards: bool | None = None
 
 
 @dataclass(frozen=True)
@@ -111,5 +113,12 @@ SCENARIOS = [
         (Outcome.MOVE, Outcome.STAY),
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
+        known=(
+            KnownFailure(
+                "a single site takes its own cut link for the loss of the region",
+                {Flag.WRONG_OUTCOME, Flag.FALSE_PAGE, Flag.FALSE_ALERT},
+                guards=False,
+            ),
+        ),
     ),
 ]

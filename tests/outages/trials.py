@@ -8,7 +8,7 @@ import history
 from application import Health
 from judge import Outcome
 from layouts import Layout
-from scenarios import SCENARIOS, Scenario
+from scenarios import SCENARIOS, KnownFailure, Scenario
 
 
 @dataclass(frozen=True)
@@ -36,6 +36,10 @@ class Trial:
     @property
     def events(self) -> list[history.Event]:
         return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
+
+    @property
+    def known_failures(self) -> list[KnownFailure]:
+        return [known for known in self.scenario.known if known.guards in (self.guards, None)]
 
     def choices(self, purpose: str) -> random.Random:
         return random.Random(f"{self.seed} {self.name} {self.layout.value} {purpose}")
