@@ -17,7 +17,7 @@ from layouts import DATABASES, OFFICE, SERVICE_NAME, WEB_SERVERS, Node, Place
 from protocols import TIMEOUT, Session, resolve, serve_http
 
 WEB_PORT = 8080
-COMMIT_INTERVAL = 0.25
+COMMIT_INTERVAL = 0.5
 
 
 class Health(Enum):

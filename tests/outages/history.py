@@ -10,7 +10,7 @@ from commands import until
 from hosts import Host
 from infrastructure import is_primary
 from installation import CONFIGURATION
-from lab import Lab, sees_healthy
+from lab import Lab, Metrics
 from layouts import STANDBY, WEB_SERVERS, WRITER, Layout, Node
 
 Event = Callable[[Lab, random.Random], None]
@@ -21,7 +21,7 @@ FAILBACK_SHARE = 0.3
 
 def hide_web_server(site: Host, server: Node) -> None:
     with network.cut(site.node.address, server.address):
-        until(f"{site.node.name} to miss {server.name}", lambda: not sees_healthy(site, server.place), interval=0.5)
+        until(f"{site.node.name} to miss {server.name}", lambda: not Metrics(site).is_healthy(server.place))
 
 
 def blip(lab: Lab, choices: random.Random) -> None:
@@ -63,7 +63,7 @@ def failback(lab: Lab, _: random.Random) -> None:
     site = lab.sites[0]
     for source, target in [(WRITER, STANDBY), (STANDBY, WRITER)]:
         site.shell(f"pointsman workflow run failover --from {source.place.value} --reason 'planned move'")
-        until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=2)
+        until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=5)
         lab.until_calm()
     site.shell(manual.code_block(site, "fail-back", "region release"))
 

@@ -12,7 +12,7 @@ from pager import PAGER_PORT
 
 POSTGRESQL_UNIT = "postgresql@15-main"
 PASSWORD = "outages"
-PSQL = "runuser -u postgres -- psql -qAt -v ON_ERROR_STOP=1"
+PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
 PARENT_ZONE = "/etc/nsd/example.com.zone"
 HOST_TTL = 30
 
@@ -36,7 +36,7 @@ def start_dns(lab: Lab) -> None:
             zonefile: {PARENT_ZONE}
         """
     parent.write("/etc/nsd/nsd.conf", dedent(nsd))
-    parent.shell("systemctl enable --now nsd")
+    parent.shell("systemctl start nsd")
     unbound = f"""\
         server:
             interface: {RESOLVER.address}
@@ -48,7 +48,7 @@ def start_dns(lab: Lab) -> None:
     resolver.write("/etc/unbound/root.hints", f". NS {server}\n{server} A {MONITOR.address}\n")
     resolver.write("/etc/unbound/unbound.conf", dedent(unbound))
     resolver.write("/etc/default/unbound", "ROOT_TRUST_ANCHOR_UPDATE=false\n")
-    resolver.shell("systemctl enable --now unbound")
+    resolver.shell("systemctl start unbound")
 
 
 def delegate(lab: Lab, records: str) -> None:
@@ -57,7 +57,7 @@ def delegate(lab: Lab, records: str) -> None:
 
 
 def start_postgresql(lab: Lab) -> None:
-    in_parallel(create_server, lab.databases)
+    in_parallel(configure_server, lab.databases)
     schema = f"""
         ALTER ROLE postgres PASSWORD '{PASSWORD}';
         CREATE ROLE replicator LOGIN REPLICATION PASSWORD '{PASSWORD}';
@@ -65,6 +65,8 @@ def start_postgresql(lab: Lab) -> None:
         CREATE TABLE orders (id bigint PRIMARY KEY);
         GRANT ALL ON orders TO app;
         """
+    # A rejoin renames the data directory, which an overlay allows only for a directory that is not in the image.
+    lab.hosts[WRITER].shell("cd /var/lib/postgresql/15; cp -a main copy; rm -r main; mv copy main")
     lab.hosts[WRITER].shell(f"systemctl start {POSTGRESQL_UNIT}; {PSQL}", stdin=schema)
     lab.hosts[STANDBY].shell(
         "cd /var/lib/postgresql/15; rm -r main\n"
@@ -73,8 +75,8 @@ def start_postgresql(lab: Lab) -> None:
     )
 
 
-def create_server(host: Host) -> None:
-    host.shell("pg_createcluster 15 main; systemctl daemon-reload")
+def configure_server(host: Host) -> None:
+    host.shell("systemctl enable --no-reload postgresql")
     settings = manual.code_block(host, "fail-over-postgresql", "wal_receiver_timeout")
     host.write(
         "/etc/postgresql/15/main/conf.d/local.conf", f"listen_addresses = '*'\nshared_buffers = 16MB\n{settings}"
@@ -101,10 +103,12 @@ def start_etcd(lab: Lab) -> None:
             "LISTEN_PEER_URLS": etcd_url(site, 2380),
             "INITIAL_ADVERTISE_PEER_URLS": etcd_url(site, 2380),
             "INITIAL_CLUSTER": ",".join(f"{peer.node.name}={etcd_url(peer, 2380)}" for peer in lab.sites),
+            # Halves the idle load. The election timeout keeps its default.
+            "HEARTBEAT_INTERVAL": "200",
             "AUTO_COMPACTION_RETENTION": "1h",
         }
         site.write("/etc/default/etcd", "".join(f"ETCD_{key}={value}\n" for key, value in settings.items()))
-        site.shell("systemctl enable --now etcd")
+        site.shell("systemctl enable --no-reload etcd; systemctl start etcd")
 
     in_parallel(start_member, lab.sites)
 
@@ -119,4 +123,4 @@ def start_prometheus(lab: Lab) -> None:
         "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"{OFFICE.address}:{PAGER_PORT}"]}]}]},
     }
     lab.hosts[MONITOR].write("/etc/prometheus/prometheus.yml", json.dumps(configuration))
-    lab.hosts[MONITOR].shell("systemctl enable --now prometheus")
+    lab.hosts[MONITOR].shell("systemctl start prometheus")

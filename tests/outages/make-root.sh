@@ -28,8 +28,8 @@ make_root() {
     apt-config dump Acquire >"$root/etc/apt/apt.conf.d/50-machine"
     cp /etc/hosts "$root/etc"
     [ ! -e /etc/ssl/certs/ca-certificates.crt ] || cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs"
-    mkdir -p "$root/etc/postgresql-common/createcluster.d"
-    echo 'create_main_cluster = false' >"$root/etc/postgresql-common/createcluster.d/outages.conf"
+    # Packages must not start their services on this machine's network.
+    printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
     in_root apt-get update
     in_root apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
         systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server
@@ -40,11 +40,13 @@ make_root() {
         dpkg -x etcd-server_*.deb etcd; cp etcd/usr/bin/etcd /usr/bin; rm -r etcd*; etcd --version; apt-get clean'
 
     # Each host enables its own services. Timers and the update of the root's trust anchor would contact the internet.
-    in_root systemctl disable etcd nsd prometheus unbound unbound-resolvconf
+    in_root systemctl disable etcd nsd postgresql prometheus unbound unbound-resolvconf
     in_root systemctl mask timers.target getty.target systemd-logind
+    # These make each boot and each `systemctl enable` more expensive, and the hosts need none of them.
+    rm "$root"/etc/init.d/* "$root"/lib/systemd/system-generators/systemd-*
     rm "$root"/etc/unbound/unbound.conf.d/* "$root/etc/apt/apt.conf.d/50-machine"
     truncate -s 0 "$root/etc/machine-id" "$root/etc/resolv.conf" "$root/etc/hosts" "$root/etc/apt/sources.list"
-    rm -f "$root/var/lib/dbus/machine-id"
+    rm -f "$root/var/lib/dbus/machine-id" "$root/usr/sbin/policy-rc.d"
     touch "$root/complete"
 }
 

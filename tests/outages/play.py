@@ -108,9 +108,9 @@ class Play:
         patience = bound + SETTLING_TIME
         while len(actions := self.operator.actions) <= ACTIONS_MAX:
             waited = time.monotonic() - (actions[-1].time if actions else fault)
-            if waited > max(patience + SETTLING_TIME, SHORTEST_WATCH):
-                return
             region = self.clients.serving_region()
+            if waited > (max(bound, SHORTEST_WATCH) if region is WRITER.place else patience + SETTLING_TIME):
+                return
             if region is None:
                 self.operator.attend(self.pages_since(fault), is_overdue=waited > patience)
             elif region is STANDBY.place:

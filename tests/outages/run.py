@@ -25,7 +25,7 @@ from trials import Trial, select
 
 TRIAL_TIMEOUT = 15 * 60
 # Booting takes much more CPU than the rest of a trial, so trials start one after the other.
-START_INTERVAL = 15
+START_INTERVAL = 25
 NAMESPACES = ["unshare", "--net", "--pid", "--cgroup", "--mount-proc", "--fork", "--kill-child"]
 
 

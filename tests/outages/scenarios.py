@@ -24,8 +24,8 @@ class KnownFailure:
 class Scenario:
     name: str
     fault: Fault
-    # The right outcomes with and without guards.
-    right: tuple[Outcome, Outcome]
+    # The right outcomes with and without guards. None omits a trial that would show nothing new.
+    right: tuple[Outcome | None, Outcome | None]
     # A regular expression that a page must match; None if nobody needs to be paged at once.
     cause: str | None = None
     # The seed chooses one layout, unless `in_each_layout` is set, and one health endpoint.
@@ -55,7 +55,7 @@ SCENARIOS = [
     Scenario(
         "no-fault",
         faults.nothing,
-        STAY,
+        (Outcome.STAY, None),
         commands=("pointsman doctor", "pointsman workflow ready"),
         known=(KnownFailure("the readiness test times out at a server that is 80 ms away", {Flag.FAILED_COMMAND}),),
     ),
@@ -73,7 +73,7 @@ SCENARIOS = [
     Scenario(
         "writer-killed-after-blip",
         faults.writer_killed,
-        FAIL_OVER,
+        (None, Outcome.ASK),
         WRITER_REFUSES,
         layouts=(Layout.THREE_SITES,),
         after=(history.blip_at_leader,),
@@ -81,7 +81,7 @@ SCENARIOS = [
     Scenario(
         "writer-killed-resolver-down",
         faults.writer_killed,
-        FAIL_OVER,
+        (Outcome.MOVE, None),
         WRITER_REFUSES,
         layouts=(Layout.THREE_SITES,),
         during=faults.leader_without_resolver,

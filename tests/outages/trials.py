@@ -17,17 +17,13 @@ class Trial:
 
     scenario: Scenario
     guards: bool
+    right: Outcome
     layout: Layout
     seed: int
 
     @property
     def name(self) -> str:
         return f"{self.scenario.name}.{'guarded' if self.guards else 'unguarded'}"
-
-    @property
-    def right(self) -> Outcome:
-        guarded, unguarded = self.scenario.right
-        return guarded if self.guards else unguarded
 
     @property
     def health(self) -> Health:
@@ -52,6 +48,8 @@ def select(seed: int, patterns: list[str], layout: Layout | None) -> list[Trial]
         layouts = [each for each in scenario.layouts if layout in (each, None)]
         random.Random(f"{seed} {scenario.name}").shuffle(layouts)
         # The two trials of a scenario get different layouts if possible.
-        for guards, chosen in [(True, layouts[:1]), (False, layouts[-1:])]:
-            trials += [Trial(scenario, guards, each, seed) for each in (layouts if scenario.in_each_layout else chosen)]
+        guarded, unguarded = scenario.right
+        for guards, right, seeded in [(True, guarded, layouts[:1]), (False, unguarded, layouts[-1:])]:
+            chosen = layouts if scenario.in_each_layout else seeded
+            trials += [Trial(scenario, guards, right, each, seed) for each in chosen if right]
     return [it for it in trials if any(fnmatch(it.name, p) or fnmatch(it.scenario.name, p) for p in patterns)]
