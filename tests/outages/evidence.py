@@ -58,7 +58,7 @@ class Evidence:
     rows: set[int] | None
     pages: list[Page]
     actions: list[Action]
-    # The time within which clients can commit again, if `pointsman check` prints one.
+    # None if `pointsman check` prints no bound.
     printed_bound: float | None
     planned_moves: int
     fault: float
@@ -68,6 +68,8 @@ class Evidence:
     failed_commands: tuple[str, ...] = ()
 
 
-def printed_bound(check_output: str) -> float | None:
-    found = re.search(r"clients can commit again within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?", check_output)
+def printed_bound(check_output: str, guards: bool) -> float | None:
+    """Without guards the recovery depends on a person, so the bound is that for the start of the workflow."""
+    label = "clients can commit again" if guards else "a silent writer starts the workflow"
+    found = re.search(rf"{label} within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?", check_output)
     return 60 * int(found[1] or 0) + float(found[2] or 0) if found else None

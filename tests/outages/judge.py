@@ -147,7 +147,7 @@ def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
 
 def check_time(evidence: Evidence, right: Outcome) -> Findings:
     if right is not Outcome.STAY and evidence.printed_bound is None:
-        yield Flag.NO_BOUND, "`pointsman check` does not print when clients can commit again"
+        yield Flag.NO_BOUND, "`pointsman check` prints no bound for a power cut"
     limit = HARMLESS_PAUSE if right is Outcome.STAY else evidence.printed_bound or ASSUMED_BOUND
     start = evidence.fault
     if right is Outcome.ASK and evidence.actions:

@@ -77,7 +77,7 @@ class Play:
 
     def play_outage(self) -> Evidence:
         scenario, site = self.trial.scenario, self.lab.sites[0]
-        bound = printed_bound(site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check"))
+        bound = printed_bound(site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check"), self.trial.guards)
         failed_commands = tuple(errors_of(site, scenario.commands))
         with scenario.during(self.lab):
             logging.info("FAULT: %s", scenario.name)

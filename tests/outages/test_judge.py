@@ -102,4 +102,6 @@ class JudgeTest(unittest.TestCase):
     def test_commands_and_bounds_are_read_from_text(self) -> None:
         self.assertEqual(QUESTION.command, APPROVE)
         for text, seconds in [("45.5 s", 45.5), ("1 min", 60), ("  1 min 5 s (guards)", 65), ("no time", None)]:
-            self.assertEqual(printed_bound(f"db: clients can commit again within {text}"), seconds)
+            self.assertEqual(printed_bound(f"db: clients can commit again within {text}", guards=True), seconds)
+        start = "a silent writer starts the workflow within 9 s"
+        self.assertEqual([printed_bound(start, guards) for guards in [True, False]], [None, 9])
