@@ -1,6 +1,7 @@
 """Hosts with a running systemd. Their disks are overlays of a shared image, in memory."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -12,6 +13,7 @@ from layouts import RESOLVER, Node
 
 DISKS = Path("/run/disks")
 CGROUPS = Path("/sys/fs/cgroup")
+SLOW_REQUEST = re.compile(r" etcd\[.*(apply request took too long|traceutil/)")
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin", "HOME=/root", "LANG=C.UTF-8"]
 
 
@@ -101,7 +103,9 @@ class Host:
 
     def save_logs(self) -> None:
         journal = run("journalctl", "--root", self._root, "--merge", "--output=short-precise", check=False)
-        (self._logs / "journal.log").write_text(journal)
+        # At this distance, etcd reports almost every request as slow.
+        lines = [line for line in journal.splitlines(keepends=True) if not SLOW_REQUEST.search(line)]
+        (self._logs / "journal.log").write_text("".join(lines))
         for file in [*self._root.glob("var/log/postgresql/*.log"), *self._root.glob("etc/pointsman/*.yaml")]:
             shutil.copy(file, self._logs)
 
