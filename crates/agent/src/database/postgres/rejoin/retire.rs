@@ -201,7 +201,8 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
     let (directory, deadline) = (Directory::of(host), Clock.deadline(CHANGE_TIME_MAX));
     let observing = inspection("retire", op, deadline);
     let task = Task { agents, call: &observing, op, deadline };
-    let snapshot = Survey::<Node>::open(task, |_| false).await.snapshot().clone();
+    // A login to a distant successor can take longer than a quick try, and this server would then stay down.
+    let snapshot = Survey::<Node>::open(task, |other| other != id).await.snapshot().clone();
     let has_successor = snapshot.reachable().any(|(other, state)| other != id && state.role == Role::Writer);
     let own = snapshot.state(id).map(|state| state.role);
     if !has_successor && own != Some(Role::Writer) {
