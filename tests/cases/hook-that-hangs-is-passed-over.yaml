@@ -22,3 +22,5 @@ expect: |
   1m31s40ms  over     move succeeded_with_exceptions
   1m31s40ms  tell     on-call: move-14-xth3 (from eu-west to us-east) has ended, succeeded with exceptions: `stop-jobs` failed, and may still take effect
   1m31s40ms  tell     pager: move-14-xth3 (from eu-west to us-east) has ended, succeeded with exceptions: `stop-jobs` failed, and may still take effect
+  2m55s      tell     on-call: Applications may be unable to connect to `ledger-db`: eu-west does not answer, us-east is a standby. A standby is still connected to the writer, so no failover starts. Repair the network path, or stop the writer if it hangs.
+  2m55s      tell     pager: Applications may be unable to connect to `ledger-db`: eu-west does not answer, us-east is a standby. A standby is still connected to the writer, so no failover starts. Repair the network path, or stop the writer if it hangs.

@@ -52,3 +52,5 @@ expect: |
   30m17s40ms over     move succeeded
   30m17s40ms tell     on-call: move-35-a325 (from eu-west to us-east) has ended, succeeded
   30m17s40ms tell     pager: move-35-a325 (from eu-west to us-east) has ended, succeeded
+  31m20s     tell     on-call: Applications may be unable to connect to `ledger-db`: eu-west does not answer, us-east is a standby. A standby is still connected to the writer, so no failover starts. Repair the network path, or stop the writer if it hangs.
+  31m20s     tell     pager: Applications may be unable to connect to `ledger-db`: eu-west does not answer, us-east is a standby. A standby is still connected to the writer, so no failover starts. Repair the network path, or stop the writer if it hangs.
