@@ -110,8 +110,9 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
     assert!(output.succeeded(), "{output}");
     let _successor =
         Successor(Pid::from_raw(output.out.split(' ').nth(1).unwrap().parse().unwrap()).unwrap());
-    eu.put("globalservices", object("a"));
     until("the successor's watch", PATIENCE, || {
+        // The mock delivers each change once, and the old process may still be watching.
+        eu.put("globalservices", object("a"));
         daemon.events("service.answers").iter().any(|it| it["service"] == "a.shop" && it["regions"] == "eu")
     });
 }
