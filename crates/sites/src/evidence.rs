@@ -111,6 +111,10 @@ pub(super) fn assess(
 impl Sites {
     /// Judges a region as a target; `None` if no connected site can measure it. A lost region never counts as serving.
     pub fn consensus(&self, config: &Config, region: RegionId) -> Option<Consensus<'_>> {
+        // A restored store brings back reports from before the outage.
+        if self.recovery.is_some() {
+            return None;
+        }
         let [failing, serving] = Side::both(config, region, &self.peers.reports);
         let lost = failing.voters(config, region);
         let side = match () {
