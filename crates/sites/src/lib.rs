@@ -12,7 +12,7 @@
 //!
 //! | key | written by | value |
 //! |---|---|---|
-//! | `leader` | the leader, bound to a lease | [`Leader`] |
+//! | `leader` | the leader, bound to a lease | [`Leader`](pointsman_stored::Leader) |
 //! | `names/SITE` | that site, bound to a lease | the instance of the process that uses the name |
 //! | `sites/SITE` | that site, bound to a lease | [`SiteReport`] |
 //! | `applied/SITE` | that site, bound to a lease | the newest [`Head`] that it has applied |

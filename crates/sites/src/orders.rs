@@ -91,7 +91,7 @@ pub struct Handed {
     /// The claim to a generated key, which earlier releases may ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     identity: Option<Claim>,
-    /// When it was given. `None`: by an earlier release, which reads only [`Answer::Text`].
+    /// When it was given. `None`: by an earlier release, which reads only answers in text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given: Option<Timestamp>,
 }
