@@ -371,6 +371,10 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             rounded_up_span(times.start_max),
             "assuming that its standbys give up after 60 s",
         );
+        if times.asks_first {
+            let note = "unless a guard has stopped the writer; `silent_means: no_quorum` omits this";
+            line("then an operator must confirm the loss", "-".to_owned(), note);
+        }
         if let Some(outage) = times.guarded_outage_max {
             line(
                 "with guards, clients can commit again within",

@@ -6,6 +6,7 @@ use pointsman_base::{ClusterId, show_span};
 use pointsman_config::{CheckKind, ClusterKind, Failover, Layer, SilentMeans, UnreachableWriter};
 use pointsman_decide::Setup;
 use pointsman_region::Guarantee;
+use pointsman_stored::guards::{DEFAULT_LEASE, margin};
 use pointsman_workflow::{DatabaseRole, Spec};
 use serde_json::Value;
 
@@ -14,8 +15,6 @@ use serde_json::Value;
 /// the server.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The default of `guard --lease`, with the margin that a promotion adds.
-const GUARD_LEASE: Duration = Duration::from_secs(23);
 /// How long a promotion listens for the old writer: half of [`RECEIVER_TIMEOUT`], and the time for a reply.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(32);
 
@@ -49,6 +48,8 @@ pub(super) struct PowerCut {
     pub start_max: Duration,
     /// Until clients commit again, if the servers have guards; `None` if they cannot have any.
     pub guarded_outage_max: Option<Duration>,
+    /// Without a guard, the workflow begins with the stage `confirm`.
+    pub asks_first: bool,
 }
 
 /// `None` if no trigger covers the silence of the service's database.
@@ -66,7 +67,9 @@ pub(super) fn power_cut(setup: &Setup, guarantee: &Guarantee) -> Option<PowerCut
         && matches!(cluster.kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_));
     Some(PowerCut {
         start_max: RECEIVER_TIMEOUT + guarantee.detection_max + hold,
-        guarded_outage_max: may_have_guards.then(|| GUARD_LEASE + SIGN_OF_LIFE + guarantee.staleness_max),
+        guarded_outage_max: may_have_guards
+            .then(|| DEFAULT_LEASE + margin(DEFAULT_LEASE) + SIGN_OF_LIFE + guarantee.staleness_max),
+        asks_first: cluster.silent_means.is_none(),
     })
 }
 

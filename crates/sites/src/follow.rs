@@ -54,7 +54,7 @@ impl Sites {
             }
             Key::Applied(site) if site != self.name => update(&mut self.peers.applied, site, text),
             Key::Signing(site) => update(&mut self.peers.served_keys, site, text),
-            Key::Guard(key) => self.guards.note(key, text.is_some()),
+            Key::Guard => self.guards.note(key, text.is_some()),
             Key::Outcome => self.outcomes.note_stored(key.to_owned(), text),
             Key::Offers(site) => update(&mut self.peers.offers, site, text),
             Key::Clock(site) if site != self.name => return Vec::from_iter(self.hear_clock(site, text, now)),

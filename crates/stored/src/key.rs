@@ -36,8 +36,8 @@ pub enum Key<'a> {
     Order(&'a str),
     /// An answer to the named site.
     Answer(&'a str),
-    /// A key of the guards of databases; the cluster, the region and the rest follow.
-    Guard(&'a str),
+    /// A key of the [guards](crate::guards) of databases.
+    Guard,
     /// A key of the connection itself, or of a later release.
     Other,
 }
@@ -56,7 +56,7 @@ impl<'a> Key<'a> {
             Some(("clocks", site)) => Self::Clock(site),
             Some(("offers", site)) => Self::Offers(site),
             Some(("signing", site)) => Self::Signing(site),
-            Some(("guards", rest)) => Self::Guard(rest),
+            Some(("guards", _)) => Self::Guard,
             Some(("outcomes", _)) => Self::Outcome,
             Some(("orders", rest)) => Self::Order(site(rest)),
             Some(("answers", rest)) => Self::Answer(site(rest)),

@@ -6,6 +6,7 @@
 mod feed;
 mod fencing;
 pub mod frame;
+pub mod guards;
 mod key;
 mod outbox;
 mod protocol;

@@ -514,4 +514,12 @@ mod tests {
     fn the_command_line_is_valid() {
         super::Arguments::command().debug_assert();
     }
+
+    #[test]
+    fn check_assumes_the_default_lease_of_guards() {
+        let command = super::Arguments::command();
+        let mut arguments = command.find_subcommand("guard").unwrap().get_arguments();
+        let default = &arguments.find(|it| it.get_id() == "lease").unwrap().get_default_values()[0];
+        assert_eq!(*default, *pointsman_base::show_span(pointsman_stored::guards::DEFAULT_LEASE));
+    }
 }

@@ -8,6 +8,7 @@ use pointsman_io::etcd::messages::{Operation, Result as StepResult};
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_io::web::{Request, send_trusting};
 use pointsman_io::{Clock, Net};
+use pointsman_stored::guards::{LEASES, RECORDS, of_region};
 use reqwest::{Method, Url};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::server::{GuardedServer, Role};
 use super::trust::{Doubt, Permission, Trust};
-use super::{ALLOWED, BARRED, Record, Stored, all, below, delete, key, now, put, reading};
+use super::{ALLOWED, BARRED, Record, Stored, all, delete, key, now, put, reading};
 
 /// How often to check the server's role and to notify systemd's watchdog.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -130,8 +131,8 @@ impl Guard {
         renewing.abort();
         // The guard may be about to be uninstalled, and without its record a promotion asks an operator again. The
         // lease is left to expire, because the server may still be stopping.
-        let below = below(&self.store.prefix, &self.cluster, &self.region);
-        let record = key(format!("{below}guard/{}", self.name));
+        let below = of_region(&self.store.prefix, &self.cluster, &self.region);
+        let record = key(format!("{below}{RECORDS}{}", self.name));
         let client = Client::connect(&self.store).await;
         let removed = async { client?.transact(all([delete(record)])).await };
         if let Err::<_, String>(why) = removed.await {
@@ -205,8 +206,9 @@ impl Guard {
         Renewal { writes, permitted }: Renewal,
     ) -> Result<Permission, String> {
         let client = Client::connect(&self.store).await?;
-        let below = below(&self.store.prefix, &self.cluster, &self.region);
-        let (guard, own) = (format!("{below}guard/{}", self.name), format!("{below}lease/{}", self.name));
+        let below = of_region(&self.store.prefix, &self.cluster, &self.region);
+        let (guard, own) =
+            (format!("{below}{RECORDS}{}", self.name), format!("{below}{LEASES}{}", self.name));
         let (stored, reading) = reading::read(&client, &self.store.prefix, &below, !permitted).await?;
         let is_own = |id: i64| stored.leases.get(&self.name).is_some_and(|lease| *lease == id.to_string());
         let record = serde_json::json!(Record { lease: self.lease.as_secs() }).to_string();
@@ -314,11 +316,11 @@ fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
 /// # Errors
 /// etcd does not answer.
 pub async fn forget(store: &EtcdStore, cluster: &str, region: &str) -> Result<String, String> {
-    let below = below(&store.prefix, cluster, region);
+    let below = of_region(&store.prefix, cluster, region);
     let client = Client::connect(store).await?;
     let stored = Stored::read(&client.all(beginning_with(&below)).await?, &below);
     let allowed = put(format!("{below}{ALLOWED}"), String::new(), client.grant(ALLOWED_FOR).await?);
-    let (records, barred) = (beginning_with(&format!("{below}guard/")), key(format!("{below}{BARRED}")));
+    let (records, barred) = (beginning_with(&format!("{below}{RECORDS}")), key(format!("{below}{BARRED}")));
     client.transact(all([delete(records), delete(barred), allowed])).await?;
     let guards: Vec<&str> = stored.guards.keys().map(String::as_str).collect();
     let were =

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_io::etcd::messages::{Found, Operation, Put, Range, Transaction};
+use pointsman_stored::guards::{LEASES, RECORDS};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
@@ -35,11 +36,6 @@ pub use keeper::{Guard, forget};
 pub use passage::Guards;
 pub use rebuild::Bars;
 pub use server::GuardedServer;
-
-/// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
-const CLOCK_RATE: u32 = 10;
-/// Time that a promotion waits in addition.
-const MARGIN: Duration = Duration::from_secs(1);
 
 /// A guard's registration, which exists for as long as the guard is installed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -90,18 +86,15 @@ impl Stored {
     fn read(found: &Found, below: &str) -> Self {
         let mut stored = Self::default();
         for (pair, (key, text)) in found.pairs.iter().filter_map(|pair| Some((pair, pair.texts()?))) {
-            match key.strip_prefix(below).and_then(|key| key.split_once('/')) {
-                Some(("guard", name)) => {
-                    stored
-                        .guards
-                        .extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
-                }
-                Some(("lease", name)) => drop(stored.leases.insert(name.to_owned(), text.to_owned())),
-                _ if key.strip_prefix(below) == Some(BARRED) => {
-                    stored.barred = Some(Bar::read(text, pair.revision))
-                }
-                _ if key.strip_prefix(below) == Some(ALLOWED) => stored.allowed = true,
-                _ => {}
+            let Some(key) = key.strip_prefix(below) else { continue };
+            if let Some(name) = key.strip_prefix(RECORDS) {
+                stored.guards.extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
+            } else if let Some(name) = key.strip_prefix(LEASES) {
+                stored.leases.insert(name.to_owned(), text.to_owned());
+            } else if key == BARRED {
+                stored.barred = Some(Bar::read(text, pair.revision));
+            } else if key == ALLOWED {
+                stored.allowed = true;
             }
         }
         stored
@@ -121,16 +114,6 @@ impl Stored {
 
 const BARRED: &str = "barred";
 const ALLOWED: &str = "allowed";
-
-/// The prefix of all keys about the guards of a cluster in a region.
-fn below(prefix: &str, cluster: &str, region: &str) -> String {
-    format!("{}{region}/", of_cluster(prefix, cluster))
-}
-
-/// The prefix of all keys about the guards of a cluster.
-fn of_cluster(prefix: &str, cluster: &str) -> String {
-    format!("{prefix}guards/{cluster}/")
-}
 
 /// The time since boot. Unlike the monotonic clock, it advances while the machine is suspended.
 fn now() -> Duration {

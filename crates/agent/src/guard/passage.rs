@@ -8,9 +8,10 @@ use pointsman_base::show_span;
 use pointsman_config::EtcdStore;
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_io::{Clock, Deadline};
+use pointsman_stored::guards::{margin, of_cluster, of_region};
 use pointsman_workflow::Retry;
 
-use super::{ALLOWED, BARRED, Bar, CLOCK_RATE, MARGIN, Stored, all, below, delete, key, of_cluster, put};
+use super::{ALLOWED, BARRED, Bar, Stored, all, delete, key, put};
 use crate::{CallResult, not_applied};
 
 /// How often to check whether a lease has expired.
@@ -152,7 +153,7 @@ impl Guards {
     /// Removes the bar of a region.
     pub(crate) async fn lift(&self, cluster: &str, region: &str) -> Result<(), String> {
         let Some(shared) = &self.0 else { return Ok(()) };
-        let bar = key(format!("{}{BARRED}", below(&shared.store.prefix, cluster, region)));
+        let bar = key(format!("{}{BARRED}", of_region(&shared.store.prefix, cluster, region)));
         Client::connect(&shared.store).await?.transact(all([delete(bar)])).await.map(drop)
     }
 
@@ -184,20 +185,20 @@ impl Shared {
     fn rests_for(&self, lease: Duration) -> Option<Duration> {
         let joined = Duration::from_millis(self.joined.load(Ordering::Acquire));
         let since = joined.max(Duration::from_millis(self.doubted.load(Ordering::Acquire)));
-        let (margin, connected) = (lease / CLOCK_RATE + MARGIN, Clock.mono().0.saturating_sub(since));
+        let (margin, connected) = (margin(lease), Clock.mono().0.saturating_sub(since));
         (!joined.is_zero()).then(|| margin.max((lease + margin).saturating_sub(connected)))
     }
 
     /// Returns the revision of the bar.
     async fn bar(&self, cluster: &str, region: &str, by: &str) -> Result<i64, String> {
-        let key = format!("{}{BARRED}", below(&self.store.prefix, cluster, region));
+        let key = format!("{}{BARRED}", of_region(&self.store.prefix, cluster, region));
         let done = Client::connect(&self.store).await?.transact(all([put(key, by.to_owned(), 0)])).await?;
         pointsman_log::info!(region, cluster, "no server there may be the writer any more");
         Ok(done.header.map_or(0, |header| header.revision))
     }
 
     async fn read(&self, cluster: &str, region: &str) -> Result<Stored, String> {
-        let below = below(&self.store.prefix, cluster, region);
+        let below = of_region(&self.store.prefix, cluster, region);
         let client = Client::connect(&self.store).await?;
         Ok(Stored::read(&client.all(beginning_with(&below)).await?, &below))
     }

@@ -7,9 +7,10 @@ use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_log::info;
 use pointsman_promotion::BarPlan;
 use pointsman_stored::Leader;
+use pointsman_stored::guards::{of_cluster, of_region};
 
 use super::passage::{Guards, Shared};
-use super::{BARRED, Bar, all, below, delete, key, of_cluster, put};
+use super::{BARRED, Bar, all, delete, key, put};
 
 /// The bars of one cluster, as the leader site has read them.
 #[derive(Debug)]
@@ -58,7 +59,7 @@ impl Bars<'_> {
         let Self { shared, client, cluster, leads, by_region } = self;
         shared.doubt_leases();
         let Some(plan) = plan else { return Ok(()) };
-        let key_of = |region: &str| format!("{}{BARRED}", below(&shared.store.prefix, cluster, region));
+        let key_of = |region: &str| format!("{}{BARRED}", of_region(&shared.store.prefix, cluster, region));
         let added: Vec<_> = plan.barred.iter().filter(|region| !by_region.contains_key(*region)).collect();
         let lifted = by_region.get(&plan.writer).filter(|bar| plan.lifts(&bar.by));
         if added.is_empty() && lifted.is_none() {
