@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_config::Config;
+use pointsman_stored::guards;
 use pointsman_workflow::NodeRole;
 
 use crate::Sites;
@@ -35,8 +36,8 @@ impl Sites {
     /// Whether each of a region's servers has a guard, and all their leases have expired. This only starts a failover:
     /// the promotion proves it again, behind a bar.
     pub fn guards_have_stopped(&self, cluster: &str, region: &str, servers: usize) -> bool {
-        let count = |kind: &str| self.guards.count(format!("{cluster}/{region}/{kind}/"));
-        self.cut_off().is_none() && count("guard") >= servers && count("lease") == 0
+        let count = |kind: &str| self.guards.count(guards::of_region("", cluster, region) + kind);
+        self.cut_off().is_none() && count(guards::RECORDS) >= servers && count(guards::LEASES) == 0
     }
 
     /// The other sites that see a database in a region with such a role.
@@ -54,7 +55,8 @@ impl Sites {
     }
 
     fn roles(&self, cluster: &str, region: &str) -> impl Iterator<Item = (&str, NodeRole)> {
-        let reports = self.peers.reports.iter().filter(|(_, report)| report.blind.is_none());
+        let reports =
+            self.current_reports().into_iter().flatten().filter(|(_, report)| report.blind.is_none());
         reports.filter_map(move |(site, report)| {
             Some((site.as_str(), *report.databases.get(cluster)?.get(region)?))
         })

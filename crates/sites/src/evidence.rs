@@ -109,13 +109,14 @@ pub(super) fn assess(
 }
 
 impl Sites {
+    /// `None` during a recovery, because a restored store brings back reports from before the outage.
+    pub(super) fn current_reports(&self) -> Option<&BTreeMap<String, SiteReport>> {
+        self.recovery.is_none().then_some(&self.peers.reports)
+    }
+
     /// Judges a region as a target; `None` if no connected site can measure it. A lost region never counts as serving.
     pub fn consensus(&self, config: &Config, region: RegionId) -> Option<Consensus<'_>> {
-        // A restored store brings back reports from before the outage.
-        if self.recovery.is_some() {
-            return None;
-        }
-        let [failing, serving] = Side::both(config, region, &self.peers.reports);
+        let [failing, serving] = Side::both(config, region, self.current_reports()?);
         let lost = failing.voters(config, region);
         let side = match () {
             () if lost.0.len() >= config.evidence => &lost,
@@ -132,7 +133,7 @@ impl Sites {
 
     /// A sentence that names the sites on each side; `None` if all that can measure the region agree.
     pub fn disagreement(&self, config: &Config, region: RegionId) -> Option<String> {
-        let [failing, serving] = Side::both(config, region, &self.peers.reports);
+        let [failing, serving] = Side::both(config, region, self.current_reports()?);
         Some(format!(
             "The sites disagree: {} is {} as seen from {}, but {} as seen from {}",
             config.regions.name(region),
