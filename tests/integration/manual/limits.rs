@@ -60,6 +60,7 @@ const STATE: &[Limit] = &[
     ("recorded answers for `explain --at`", "store/src/frames.rs", "OCTETS_MAX"),
     ("`history --limit`", "report/src/history/list.rs", "LIMIT_MAX"),
     ("services whose answers sites compare", "sites/src/report.rs", "LISTED_MAX"),
+    ("databases whose roles sites compare", "decide/src/oversight/elsewhere.rs", "REPORTED_MAX"),
     ("measurement of a drain", "decide/src/load/drain/measurement.rs", "SPAN_MAX"),
     ("measured drains kept", "decide/src/load/drain/drains.rs", "DRAINS_MAX"),
 ];

@@ -112,11 +112,9 @@ struct Notified {
 impl Oversight {
     /// Starts from the stored state: the one that the sites share, and this site's `own`.
     pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>, own: &BTreeMap<String, Value>) -> Self {
-        let (databases, mut protection) = (Database::all(setup), Protection::read(own));
-        protection.retain(|cluster| databases.contains_key(cluster));
-        Self {
-            databases,
-            protection,
+        let mut oversight = Self {
+            databases: Database::all(setup),
+            protection: Protection::read(own),
             probed: BTreeSet::new(),
             called: BTreeSet::new(),
             role_changes: 0,
@@ -126,7 +124,9 @@ impl Oversight {
             history: History::read(state),
             losses: Losses::read(state),
             notified: Stored::read(NOTIFIED, state),
-        }
+        };
+        oversight.forget_unwatched();
+        oversight
     }
 
     /// Reads the shared state again, when this site begins to lead.
@@ -150,9 +150,16 @@ impl Oversight {
             (name, database)
         });
         self.databases = resumed.collect();
-        self.protection.retain(|cluster| self.databases.contains_key(cluster));
         self.probed.clear();
-        Arc::make_mut(&mut self.reported).retain(|cluster, _| self.databases.contains_key(cluster));
+        self.forget_unwatched();
+    }
+
+    fn forget_unwatched(&mut self) {
+        let is_watched = |cluster: &str| self.databases.contains_key(cluster);
+        self.protection.retain(is_watched);
+        self.followers.retain(is_watched);
+        self.partly_hidden.retain(|cluster| is_watched(cluster));
+        Arc::make_mut(&mut self.reported).retain(|cluster, _| is_watched(cluster));
     }
 
     /// A number that changes whenever a server's role or replication does.

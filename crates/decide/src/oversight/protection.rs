@@ -64,9 +64,7 @@ impl Protection {
     /// Forgets the databases that are no longer watched.
     pub(super) fn retain(&mut self, is_watched: impl Fn(&str) -> bool) {
         self.tracked.retain(|cluster, _| is_watched(cluster));
-        let gone = self.unprotected.iter().filter(|(cluster, _)| !is_watched(cluster));
-        let gone: Vec<String> = gone.map(|(cluster, _)| cluster.to_owned()).collect();
-        gone.iter().for_each(|cluster| self.unprotected.set(cluster, None));
+        self.unprotected.retain(is_watched);
     }
 
     /// Processes the finding of one round.

@@ -39,6 +39,12 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
         self.changed.insert(name.to_owned());
     }
 
+    /// Removes the values with other names, also from the store.
+    pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.changed.extend(self.values.keys().filter(|name| !keeps(name)).cloned());
+        self.values.retain(|name, _| keeps(name));
+    }
+
     /// Applies a change that the leader site has written, if its key has this prefix.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
         if let Some(name) = key.strip_prefix(self.prefix) {
