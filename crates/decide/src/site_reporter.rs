@@ -6,7 +6,6 @@ use pointsman_base::{Health, Mono, Now, RegionId};
 use pointsman_region::UNKNOWN;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::{LISTED_MAX, LocalFacts, Sighting, SiteReport, SiteView, Sites};
-use pointsman_workflow::State;
 
 use crate::anycast::Anycast;
 use crate::oversight::Oversight;
@@ -89,7 +88,7 @@ impl SiteReporter<'_> {
         let sites = self.situation.sites?;
         let config = &self.situation.setup.config;
         let facts = self.facts(sites);
-        let is_running = || self.situation.engine.executions(now).any(|view| view.state != State::Paused);
+        let is_running = || self.situation.engine.is_working(now);
         let stands = sites.wants_to_lead(config, &facts, is_running, now.mono);
         Some((sites.report(config, facts), stands))
     }

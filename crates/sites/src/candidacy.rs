@@ -8,7 +8,7 @@ use crate::evidence::assess;
 use crate::{Cause, LISTED_MAX, LocalFacts, SiteReport, Sites};
 
 impl Sites {
-    /// Whether this site should hold the key `leader`. `is_running`: some execution is not paused.
+    /// Whether this site should hold the key `leader`. `is_running`: a stage or an obligation is under way.
     pub fn wants_to_lead(
         &self,
         config: &Config,
@@ -50,15 +50,15 @@ impl Sites {
 
     /// `None` if this site cannot lead at all.
     pub(super) fn handicap(&self, config: &Config, facts: &LocalFacts) -> Option<Handicap> {
-        let home = config.site_regions.get(&self.name);
+        // Not by the stored health, because only a leader could correct that.
+        let home = config.site_regions.get(&self.name).map(|it| assess(config, *it, &self.peers.reports));
         (config.mode != Mode::Observe && !facts.is_successor && self.unreadable.is_empty()).then(|| {
             Handicap {
                 is_blind: facts.blind.is_some(),
                 runs_no_workflows: config.mode != Mode::Act,
                 misses_target: facts.misses_target,
-                // Not by the stored health, because only a leader could correct that.
-                is_in_lost_region: home
-                    .is_some_and(|region| assess(config, *region, &self.peers.reports).health.is_bad()),
+                // The loss of a whole cluster, as with two writers, makes no site better than another.
+                is_in_lost_region: home.is_some_and(|it| it.health.is_bad() && !it.why.cluster_loss),
             }
         })
     }

@@ -150,6 +150,8 @@ pub(super) fn judge_owed(
     }
     match (outcome, recovery(op)) {
         (Outcome::Applied { .. }, _) => Then::Done,
+        // The backoff has preceded the check, and an old writer may be committing meanwhile.
+        (Outcome::NotApplied { .. }, _) if act == Act::Observe => Then::Again { after: Duration::ZERO },
         (Outcome::NotApplied { .. }, _) | (_, Recovery::Redo) => Then::Again { after },
         (Outcome::Unknown { .. }, Recovery::Ask) => Then::Unresolved,
         (Outcome::Unknown { .. }, _) => Then::Look { after },
@@ -389,6 +391,11 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut then = |op: &Op, act, outcome: &Outcome| judge_owed(op, act, 20, outcome, &mut rng);
         let reason = || "r".to_owned();
+        let unfenced = Outcome::NotApplied { reason: reason(), retry: Retry::Backoff, shut: None };
+        assert_eq!(
+            then(&database(DatabaseRole::Reader), Act::Observe, &unfenced),
+            Then::Again { after: Duration::ZERO }
+        );
         let outcomes = [
             Outcome::NotApplied { reason: reason(), retry: Retry::Never, shut: None },
             Outcome::Unreachable { reason: reason(), shut: None },

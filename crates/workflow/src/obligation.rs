@@ -79,6 +79,10 @@ impl Obligation {
         self.phase == Phase::Unresolved
     }
 
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running { .. })
+    }
+
     /// When the next attempt starts; `None` during an attempt, or if an operator must decide.
     pub fn next_try(&self) -> Option<Mono> {
         match self.phase {

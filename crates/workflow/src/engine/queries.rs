@@ -5,7 +5,7 @@ use pointsman_base::{Now, Timestamp};
 use super::{Claim, Claimed, Engine};
 use crate::execution::Execution;
 use crate::view::{ExecutionView, ObligationView};
-use crate::{Drill, ExecutionId, Plan};
+use crate::{Drill, ExecutionId, Plan, State};
 
 impl Engine {
     /// The newest flip (generation) of a region that a workflow has run for.
@@ -122,6 +122,12 @@ impl Engine {
             }
             view
         })
+    }
+
+    /// Whether an execution or an obligation may have a call in flight, which a change of leader would leave in doubt.
+    pub fn is_working(&self, now: Now) -> bool {
+        self.obligations.values().any(|obligation| obligation.is_running())
+            || self.executions(now).any(|view| view.state != State::Paused)
     }
 
     /// Whether an open obligation quarantines a region.
