@@ -218,6 +218,20 @@ impl Region {
         self.programs[n] = None;
     }
 
+    /// Stops all processes of the member that leads. Its kernel still accepts connections.
+    pub fn freeze_leader(&self) {
+        let leader = self.leader().expect("there is a leader");
+        let n = self.addresses.iter().position(|address| *address == leader).unwrap();
+        let first = self.first_process(n).unwrap().to_string();
+        assert!(
+            Command::new("pkill")
+                .args(["-STOP", "--nslist", "pid", "--ns", &first])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
     /// The status that a server's Patroni answers with.
     fn says(&self, address: &str, path: &str) -> Option<u16> {
         Some(http::request(&format!("{address}:8008"), "GET", path, "", "")?.0)

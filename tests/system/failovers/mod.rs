@@ -8,6 +8,7 @@ mod afterwards;
 mod cloudnative_pg;
 mod operators;
 mod kept;
+mod local_election;
 mod losses;
 mod notes;
 mod obstacles;

@@ -23,6 +23,9 @@ const ETCD_TIME_TO_TRUTH: Duration = Duration::from_secs(5);
 const ETCD_LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time allowed for a primary to restart.
 const POSTGRES_TIME_TO_TRUTH: Duration = Duration::from_secs(10);
+/// With Patroni's default `ttl` of 30 s and `loop_wait` of 10 s, the lease expires and another member takes over within
+/// this time.
+pub(super) const PATRONI_TIME_TO_TRUTH: Duration = Duration::from_secs(45);
 /// The port of Patroni's REST API.
 const PATRONI_PORT: u16 = 8008;
 /// An operator replaces a primary within its region, and restarts servers during a planned move.
@@ -181,7 +184,14 @@ impl Binder<'_> {
                 database: own.application.database,
             },
         };
-        let truth = if options.provider.is_some() { PROVIDER_TIME_TO_TRUTH } else { POSTGRES_TIME_TO_TRUTH };
+        // A promotion in another region would race with the region's own election, and leave two writers.
+        let elects_locally = options.patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions)
+            && frame.across.iter().flat_map(Entries::iter).any(|(_, servers)| servers.len() > 1);
+        let truth = match () {
+            () if options.provider.is_some() => PROVIDER_TIME_TO_TRUTH,
+            () if elects_locally => PATRONI_TIME_TO_TRUTH,
+            () => POSTGRES_TIME_TO_TRUTH,
+        };
         self.declare(name, ClusterKind::Postgres(options), truth, frame, place, Self::postgres_target);
     }
 

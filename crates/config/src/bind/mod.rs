@@ -516,6 +516,24 @@ mod tests {
     }
 
     #[test]
+    fn patroni_gets_the_time_for_an_election_within_a_region() {
+        for (second, patroni, seconds) in [
+            (", host=c user=u", ", patroni: {}", 45),
+            ("", ", patroni: {}", 10),
+            (", host=c user=u", ", patroni: {spans_regions: true}", 10),
+            (", host=c user=u", "", 10),
+        ] {
+            let text = format!(
+                "version: 1\nmode: observe\nsite: {{name: fra1}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
+                 regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}\n\
+                 clusters: {{db: {{postgres: {{across: {{eu: [host=a user=u], us: [host=b user=u{second}]}}{patroni}}}}}}}"
+            );
+            let (config, _) = load(&text).unwrap();
+            assert_eq!(config.clusters.get("db").unwrap().time_to_truth.as_secs(), seconds, "{text}");
+        }
+    }
+
+    #[test]
     fn the_example_loads_unchanged() {
         let (config, warnings) =
             load(&example()).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
