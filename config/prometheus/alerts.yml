@@ -6,7 +6,18 @@ groups:
   - name: pointsman
     rules:
       - alert: PointsmanRegionNotHealthy
-        expr: max by (region, state) (pointsman_region_health{state=~"no_quorum|unreachable"} unless ignoring (state) pointsman_region_outvoted == 1) == 1
+        # A site that has lost the shared store cannot know that it is outvoted, so the last term counts for it.
+        expr: >-
+          max by (region, state) (
+            pointsman_region_health{state=~"no_quorum|unreachable"} == 1
+            unless ignoring (state) pointsman_region_outvoted == 1
+            unless on (instance, region) (
+              pointsman_region_health
+              and on (instance) pointsman_shared_state{condition!="current"} == 1
+              and on (region) sum by (region) (pointsman_region_health{state=~"healthy|degraded"})
+                > sum by (region) (pointsman_region_health{state=~"no_quorum|unreachable"})
+            )
+          )
         labels: {severity: critical}
         annotations:
           summary: "Region {{ $labels.region }} cannot serve clients: it is {{ $labels.state }}"

@@ -830,3 +830,21 @@ tests:
               summary: "nyc1 sees region eu-west failing, but most sites see it serving"
               description: "No failover starts, but that site's answers follow its own checks. Check its network path to the region."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansiteoutvoted"
+
+  - name: a site without the shared store is outvoted by a majority, and not by a tie
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_shared_state{instance="lon1",condition="older"}', values: '1x5'}
+      - {series: 'pointsman_region_health{instance="lon1",region="eu-west",state="unreachable"}', values: '1x5'}
+      - {series: 'pointsman_region_health{instance="nyc1",region="eu-west",state="healthy"}', values: '1x5'}
+      - {series: 'pointsman_region_health{instance="fra1",region="eu-west",state="healthy"}', values: '1 1 1 0 0 0'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
+      - eval_time: 4m
+        alertname: PointsmanRegionNotHealthy
+        exp_alerts:
+          - exp_labels: {severity: critical, region: eu-west, state: unreachable}
+            exp_annotations:
+              summary: "Region eu-west cannot serve clients: it is unreachable"
+              description: "Run `pointsman status` to see the failing layer and where clients are sent."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
