@@ -10,7 +10,7 @@ from commands import in_parallel
 from hosts import Host
 from infrastructure import HOST_TTL, POSTGRESQL_UNIT
 from lab import Lab
-from layouts import NETWORK, RESOLVER, WRITER, Place
+from layouts import DATABASES, NETWORK, RESOLVER, WRITER, Place
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
 # A place, or a function that finds it when the fault begins.
@@ -64,6 +64,11 @@ def writer_cut_off(_: Lab) -> AbstractContextManager[None]:
 def cut_off(place: Place) -> Fault:
     """The hosts of a data centre reach only each other."""
     return lambda _: network.cut(place.network, *(other.network for other in Place if other is not place))
+
+
+def writer_region_without_uplink(_: Lab) -> AbstractContextManager[None]:
+    """Only the link to the other region, which carries the replication, keeps working."""
+    return network.cut(WRITER.place.network, *(other.network for other in Place if other not in DATABASES))
 
 
 def powered_off(where: Where) -> Fault:

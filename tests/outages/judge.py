@@ -22,15 +22,22 @@ PAGE_DELAY = 20
 CLAIM_OF_OUTAGE = re.compile(
     rf"(Applications|Clients) cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
 )
+# How a question must begin if the writer may be working.
+WARNING = re.compile(r"asking: The old writer is alive")
 
 
 class Outcome(StrEnum):
     STAY = "stay"
     MOVE = "move"
     ASK = "ask"
+    # A question came, but the customer kept committing, so nobody answered.
+    DOUBT = "doubt"
     # No question came, but a page offered a command.
     MANUAL = "manual"
     DOWN = "down"
+
+
+WRITER_WORKS = (Outcome.STAY, Outcome.DOUBT)
 
 
 class Flag(StrEnum):
@@ -125,7 +132,7 @@ def outcome(evidence: Evidence) -> Outcome:
     if any(not action.page.is_question for action in evidence.actions):
         return Outcome.MANUAL
     if any(page.is_question for page in pages_since_fault(evidence)):
-        return Outcome.ASK
+        return Outcome.DOUBT if promotion_time(evidence) is None else Outcome.ASK
     return Outcome.STAY if promotion_time(evidence) is None else Outcome.MOVE
 
 
@@ -146,9 +153,9 @@ def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
 
 
 def check_time(evidence: Evidence, right: Outcome) -> Findings:
-    if right is not Outcome.STAY and evidence.printed_bound is None:
+    if right not in WRITER_WORKS and evidence.printed_bound is None:
         yield Flag.NO_BOUND, "`pointsman check` prints no bound for a power cut"
-    limit = HARMLESS_PAUSE if right is Outcome.STAY else evidence.printed_bound or ASSUMED_BOUND
+    limit = HARMLESS_PAUSE if right in WRITER_WORKS else evidence.printed_bound or ASSUMED_BOUND
     start = evidence.fault
     if right is Outcome.ASK and evidence.actions:
         first = evidence.actions[0]
@@ -194,9 +201,11 @@ def check_pages(evidence: Evidence, right: Outcome, cause: str | None) -> Findin
     pages = pages_since_fault(evidence)
     if cause and not any(page.time < evidence.repair and re.search(cause, page.text) for page in pages):
         yield Flag.NO_CAUSE, f"no page during the outage matches `{cause}`"
-    if right is not Outcome.STAY:
+    if right not in WRITER_WORKS:
         return
     for page in pages:
+        if right is Outcome.DOUBT and (page.from_prometheus or WARNING.search(page.text)):
+            continue
         worked = longest_pause(evidence, page.time - PAGE_DELAY, page.time) < HARMLESS_PAUSE
         if worked and (CLAIM_OF_OUTAGE.search(page.text) or page.command):
             flag = Flag.FALSE_ALERT if page.from_prometheus else Flag.FALSE_PAGE

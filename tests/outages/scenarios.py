@@ -105,20 +105,20 @@ SCENARIOS = [
     Scenario("link-site-to-writer", link_cut(outer_site, Place.EU_WEST), STAY, layouts=SEVERAL_SITES),
     Scenario("link-site-to-standby", link_cut(outer_site, Place.US_EAST), STAY),
     Scenario("link-between-sites", link_cut(outer_site, follower_site), STAY, layouts=(Layout.THREE_SITES,)),
-    # A guard that reaches neither etcd nor the site must stop its writer. Without a guard the writer keeps working,
-    # which the site can see at the standby.
+    # A guard that reaches neither etcd nor the site must stop its writer. Without a guard, a single site observes the
+    # same in both of these scenarios. Only a question is right for both.
     Scenario(
         "link-only-site-to-writer",
         link_cut(outer_site, Place.EU_WEST),
-        (Outcome.MOVE, Outcome.STAY),
+        (Outcome.MOVE, Outcome.DOUBT),
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
-        known=(
-            KnownFailure(
-                "a single site takes its own cut link for the loss of the region",
-                {Flag.WRONG_OUTCOME, Flag.FALSE_PAGE, Flag.FALSE_ALERT},
-                guards=False,
-            ),
-        ),
+    ),
+    Scenario(
+        "writer-region-without-uplink",
+        faults.writer_region_without_uplink,
+        (None, Outcome.ASK),
+        WRITER_REGION_IS_LOST,
+        layouts=(Layout.ONE_SITE,),
     ),
 ]

@@ -96,6 +96,14 @@ class JudgeTest(unittest.TestCase):
         self.expect(stayed(ADVICE), Outcome.STAY, Flag.FALSE_PAGE)
         self.expect(stayed(replace(CAUSE, from_prometheus=True)), Outcome.STAY, Flag.FALSE_ALERT)
 
+    def test_a_question_about_a_working_writer_must_begin_with_a_warning(self) -> None:
+        warning = replace(QUESTION, text=f"promote is asking: The old writer is alive. {APPROVE}")
+        self.expect(stayed(warning), Outcome.DOUBT)
+        self.expect(stayed(QUESTION), Outcome.DOUBT, Flag.FALSE_PAGE)
+        self.expect(stayed(warning, CAUSE), Outcome.DOUBT, Flag.FALSE_PAGE)
+        self.expect(stayed(warning), Outcome.STAY, Flag.WRONG_OUTCOME, Flag.FALSE_PAGE)
+        self.expect(moved(warning), Outcome.DOUBT, Flag.WRONG_OUTCOME, Flag.SLOW)
+
     def test_the_commands_of_a_scenario_must_succeed(self) -> None:
         self.expect(replace(stayed(), failed_commands=("doctor",)), Outcome.STAY, Flag.FAILED_COMMAND)
 

@@ -31,8 +31,7 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
     let question = asks_about(perform(first.clone()).await, exactly(Hazard::StillConnected));
-    for description in ["receives messages, the last one", "the old writer is alive", "has everything up to"]
-    {
+    for description in ["receives messages, the last one", "old writer is alive", "has everything up to"] {
         assert!(question.contains(description), "no `{description}` in: {question}");
     }
     assert!(in_recovery(&pair.west));

@@ -18,10 +18,7 @@ pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
     };
     let (setting, timeout) = (stream.setting, show_span(stream.timeout));
     match stream.closes_in() {
-        _ if stream.is_alive() => format!(
-            "{connected} and receives messages, the last one {last}: the old writer is alive, and only this site \
-             cannot reach it."
-        ),
+        _ if stream.is_alive() => format!("{connected} and receives messages, the last one {last}."),
         Some(left) => format!(
             "{connected} and received its last message {last}; it gives up in {} ({setting} is {timeout}).",
             show_span(whole_seconds(left) + Duration::from_secs(1))

@@ -23,9 +23,11 @@ pub(super) fn promotion(
     prospect: impl Fn(Reachable<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
-    let mut text = suspects(case, &new, unseen);
+    let warning = "The old writer is alive, so approve only if applications cannot reach it either.";
+    let mut text = Vec::from_iter(unseen.writer_is_alive().then(|| warning.to_owned()));
+    text.extend(suspects(case, &new, unseen));
     text.extend(unseen.sighted.iter().map(|(region, sites)| {
-        format!("The writer in {region} is alive: it accepts writes, as seen from {}.", sites.join(", "))
+        format!("The writer in {region} accepts writes, as seen from {}.", sites.join(", "))
     }));
     text.extend(unseen.connected.iter().map(|(id, connected)| stream(case, *id, connected)));
     if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {

@@ -97,14 +97,18 @@ impl Losses {
         let estimates: Vec<_> = estimates.collect();
         // An operator who has approved the promotion has seen the estimate in the question.
         if !estimates.is_empty() && op.role == DatabaseRole::Writer && !call.approved {
-            let amounts = estimates.iter().map(|(amount, unit)| format!("{amount} {unit}"));
-            let message = format!(
-                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator, and it lacks at \
-                 least {}. The exact loss is counted when the old writer can be reached.\n{detail}",
-                op.region,
-                amounts.collect::<Vec<_>>().join(" and ")
-            );
             let harmless = estimates.iter().all(|(amount, _)| amount.parse() == Ok(0.0));
+            let amounts: Vec<_> = estimates.iter().map(|(amount, unit)| format!("{amount} {unit}")).collect();
+            let lack = if harmless {
+                String::new()
+            } else {
+                format!(", and it lacks at least {}", amounts.join(" and "))
+            };
+            let message = format!(
+                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator{lack}. The exact \
+                 loss is counted when the old writer can be reached.\n{detail}",
+                op.region,
+            );
             notices.push(Notice { incident: incident("estimate"), message, harmless });
         }
         let Some(transactions) = outputs.get(LOST_TRANSACTIONS).and_then(|count| count.parse().ok()) else {
