@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use pointsman_cluster::{Judgement, Memory, Round, Standing, judge};
+use pointsman_cluster::{Judgement, Memory, NodeView, Round, Standing, WriterClues, judge};
 use pointsman_config::Config;
 use pointsman_io::{Clock, Net};
 use pointsman_probe::cluster;
@@ -17,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 struct Watch {
     config: std::sync::Arc<Config>,
     memory: Memory,
+    /// The path to the first server is cut.
+    misses_writer: bool,
 }
 
 impl Watch {
@@ -42,13 +44,16 @@ clusters:
             east.password_file("points").display(),
             east.ca().display(),
         ));
-        Self { config, memory: Memory::default() }
+        Self { config, memory: Memory::default(), misses_writer: false }
     }
 
     async fn look(&mut self) -> Judgement {
         let (id, group) = self.config.groups.iter().next().unwrap();
         let watched = &self.config.clusters[group.cluster];
-        let views = cluster::views(&Net::new(), watched, group, TIMEOUT).await;
+        let mut views = cluster::views(&Net::new(), watched, group, TIMEOUT).await;
+        if self.misses_writer {
+            views[0] = NodeView::Silent("no answer".to_owned());
+        }
         let round = Round::of(id, views);
         judge(watched, group, &round, &mut self.memory, Clock.mono())
     }
@@ -82,7 +87,17 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     let behind =
         watch.until(Standing::Degraded, "does not follow the writer: its applier thread is stopped").await;
     assert_eq!(behind.evidence.lag_max, Some(2));
-    servers[1].sql("START SLAVE SQL_THREAD");
+
+    // A replica that only receives still proves that a silent writer works.
+    watch.memory.inform(WriterClues { writer: Some(0), followers: vec![1], ..WriterClues::default() });
+    watch.misses_writer = true;
+    watch.look().await;
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    assert_eq!(watch.look().await.verdict, Standing::Unknown);
+    servers[1].sql("STOP SLAVE IO_THREAD");
+    watch.until(Standing::NoQuorum, "no standby hears from it").await;
+    watch.misses_writer = false;
+    servers[1].sql("START SLAVE");
     watch.until(Standing::Quorum, "").await;
 
     // The server's own error message is reported.

@@ -156,6 +156,8 @@ pub struct Layout {
     pub cnames: bool,
     /// The clients of 10/8 have a view with other records for `web`.
     pub view: bool,
+    /// Each region has a database, and loses its quorum when the writer falls silent.
+    pub databases: bool,
 }
 
 impl Layout {
@@ -174,6 +176,7 @@ impl Layout {
             web,
             view: rng.bool(),
             pools: rng.u8(..3) > 0,
+            databases: rng.u8(..3) == 0,
             regions,
         }
     }
@@ -185,6 +188,7 @@ impl Layout {
             Self { app: None, ..self.clone() },
             Self { own_checks: false, ..self.clone() },
             Self { pools: false, ..self.clone() },
+            Self { databases: false, ..self.clone() },
             Self { cnames: false, view: false, ..self.clone() },
         ];
         all.extend(first.simpler().map(|it| Self { web: [it, second.clone()], ..self.clone() }));
@@ -245,9 +249,19 @@ impl Layout {
         }
         for &region in &self.regions {
             let at = format!("127.0.0.{}:9", region as u8);
+            let quorum = if self.databases { "pg".to_owned() } else { format!("{{tcp: '{at}'}}") };
             text += &format!(
                 "  {region}: {{capacity: 100, load: {{push: {{token: {{file: token}}}}}}, kubernetes: {{context: {region}}}, \
-                 layers: {{service: [{{http: 'http://{at}/'}}], quorum: [{{tcp: '{at}'}}], replication: [{{tcp: '{at}'}}]}}}}\n"
+                 layers: {{service: [{{http: 'http://{at}/'}}], quorum: [{quorum}], replication: [{{tcp: '{at}'}}]}}}}\n"
+            );
+        }
+        if self.databases {
+            let servers =
+                |it: &Region| [1, 2].map(|port| format!("host=127.0.0.{} port={port} user=u", *it as u8));
+            let inside: Vec<_> = self.regions.iter().map(|it| format!("{it}: {:?}", servers(it))).collect();
+            text += &format!(
+                "clusters: {{pg: {{postgres: {{inside: {{{}}}, time_to_truth: 0s, silent_means: no_quorum}}}}}}\n",
+                inside.join(", ")
             );
         }
         text.extend(version.map(|version| self.services(version)));

@@ -11,7 +11,7 @@ use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
 use pointsman_region::DrainTarget;
 use pointsman_report::serving::ServingState;
-use pointsman_sim::SimulatedStore;
+use pointsman_sim::{SimulatedStore, World};
 use pointsman_stored::frame::Frame;
 use pointsman_stored::{Changes, SharedEvent};
 use pointsman_wire::Name;
@@ -82,7 +82,8 @@ impl Site {
 
     fn probe(&mut self, now: Now) {
         let config = Arc::clone(&self.daemon.setup().config);
-        for (check, about) in config.checks.iter() {
+        for (check, about) in config.checks.iter().filter(|(_, it)| !matches!(it.kind, CheckKind::Cluster(_)))
+        {
             let state = self.states[&region(config.regions.name(about.region.unwrap()))];
             let is_own = matches!(&about.kind, CheckKind::Http(http) if http.url.path() == "/own");
             let member =
@@ -100,6 +101,16 @@ impl Site {
             let replied = state == State::Errors || matches!(finding, Finding::Pass(_));
             let sample = Sample { check, finding, heard: true, dated: false, replied, took: Duration::ZERO };
             self.daemon.sample(&sample, now);
+        }
+        for (id, group) in config.groups.iter() {
+            let servers = match self.states[&region(config.regions.name(group.inside.unwrap()))] {
+                State::NoQuorum => "-t",
+                State::Unknown => "??",
+                _ => "ws",
+            };
+            let mut world = World::default();
+            world.group(config.groups.name(id), servers);
+            self.daemon.round(world.round(&config, id, now.mono), now);
         }
         for (name, value) in self.loads.iter().filter_map(|(name, load)| Some((name, (*load)?))) {
             let region = config.regions.id(&name.to_string()).unwrap();

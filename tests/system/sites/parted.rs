@@ -168,6 +168,8 @@ async fn a_region_is_lost_once_three_of_five_sites_lose_it() {
     assert!(world.sites.iter().all(|site| site.executions().is_empty()), "the word of two is not enough");
     assert_eq!(world.ask(others[0], "shop"), ["192.0.0.2"], "that site has left the region");
     assert_eq!(world.ask(leader, "shop"), ["192.0.0.1"]);
+    let outvoted = |site: usize| world.sites[site].metric("pointsman_region_outvoted{region=\"eu\"}");
+    assert_eq!([outvoted(others[0]), outvoted(leader)], [Some(1.0), Some(0.0)]);
     world.net().cut(others[2], EU);
     until("the writer to move", PATIENCE, || {
         world.sites.iter().all(|site| site.executions().iter().any(|view| view.state == State::Succeeded))

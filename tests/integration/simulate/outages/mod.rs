@@ -172,11 +172,55 @@ fn a_restart_during_the_outage_does_not_hide_it() {
 }
 
 #[test]
-fn a_writer_that_its_standby_hears_stays() {
+fn a_writer_that_its_standby_hears_stays_until_it_is_stopped() {
     let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
     it.cut.extend([NYC, FRA, LON].map(|site| (site, Database(EU))));
     it.starts_nothing();
-    it.within(10, |it| it.was_paged("may be unable to connect"));
+    it.within(10, |it| it.was_paged("may be unable to connect") && it.was_paged("stop the writer"));
+    it.servers[EU] = PoweredOff;
+    it.within(STARTS_WITHIN, |it| it.commits_in(US));
+}
+
+/// The site cannot tell its own link from the region's uplink, whose loss is an outage.
+#[test]
+fn a_single_site_that_loses_the_writers_region_asks_until_the_link_is_back() {
+    let mut it = Installation::new(OneSite, &[UNATTENDED]);
+    it.cut.extend([(NYC, Web(EU)), (NYC, Database(EU))]);
+    it.is_asked_by("promote");
+    it.pass(2 * STARTS_WITHIN);
+    assert!(it.was_paged("asking: The old writer is alive"), "{:#?}", it.pages);
+    assert!(it.commits_in(EU) && !it.was_paged("cannot write"), "{:#?}", it.pages);
+    it.cut.clear();
+    it.within(30, |it| it.executions()[0].state.is_over());
+    assert!(it.commits_in(EU));
+}
+
+#[test]
+fn no_page_advises_leaving_a_region_that_recovers_with_its_promotion() {
+    for layout in LAYOUTS {
+        let mut it = Installation::new(layout, &[UNATTENDED]);
+        it.servers[EU] = Crashed;
+        it.web_works = [false; 2];
+        it.pass(STARTS_WITHIN);
+        it.order(run_failover().overriding(Guard::Unfit));
+        it.within(30, |it| it.commits_in(US));
+        it.pass(2);
+        it.web_works = [true; 2];
+        it.starts_nothing();
+        assert!(!it.was_paged("--from us-east"), "{layout:?}: {:#?}", it.pages);
+    }
+}
+
+#[test]
+fn a_region_that_does_not_recover_with_its_promotion_is_reported() {
+    let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+    it.servers[EU] = Crashed;
+    it.web_works = [false; 2];
+    it.pass(STARTS_WITHIN);
+    it.order(run_failover().overriding(Guard::Unfit));
+    it.within(30, |it| it.commits_in(US));
+    it.pages.clear();
+    it.within(STARTS_WITHIN, |it| it.was_paged("us-east"));
 }
 
 #[test]
@@ -253,6 +297,36 @@ fn a_leader_whose_region_fails_finishes_its_running_execution() {
     it.pass(30);
     assert_eq!(it.leader(), Some(NYC));
     it.within(60, |it| it.leader() == Some(FRA));
+}
+
+#[test]
+fn a_leader_whose_region_fails_finishes_its_running_fence() {
+    let mut it = Installation::new(TwoDataCentres, &[]);
+    it.servers[EU] = PoweredOff;
+    it.fails_over_when_approved(US);
+    it.pass(20);
+    it.stages_take = Duration::from_secs(40);
+    it.servers[EU] = Writer;
+    it.within(60, |it| it.servers[EU] == Fenced);
+    it.web_works[US] = false;
+    it.pass(30);
+    assert_eq!(it.leader(), Some(NYC));
+    it.within(60, |it| it.leader() == Some(FRA));
+}
+
+#[test]
+fn two_writers_do_not_replace_the_leader() {
+    let mut it = Installation::new(TwoDataCentres, &[]);
+    // Only the leader's region is then agreed to be lost.
+    it.cut.insert((NYC, Database(EU)));
+    it.servers[US] = Writer;
+    it.pass(6);
+    it.cut.clear();
+    for _ in 0..STARTS_WITHIN {
+        it.pass(1);
+        assert_eq!(it.leader(), Some(NYC));
+    }
+    assert!(it.was_paged("more than one writer"), "{:#?}", it.pages);
 }
 
 #[test]
