@@ -34,12 +34,12 @@ const REGIONS: u16 = 100;
 fn main() {
     let option = |name: &str| std::env::args().skip_while(|arg| arg != name).nth(1);
     let seconds = option("--seconds").map_or(300, |text| text.parse().expect("--seconds takes a number"));
-    let net = Net::start(MEMBERS[2] + 1).expect("needs root and network namespaces");
+    let net = Net::start(MEMBERS[2] + 1);
     let listeners: Vec<(u16, &str)> = (0..REGIONS).map(|n| (8000 + n, "")).collect();
-    let web = |host, more| WebServer::start(&net.host(host), &listeners, more).expect("needs nginx");
+    let web = |host, more| WebServer::start(&net.host(host), &listeners, more);
     let (reloaded, mut rolled, lossy) = (web(RELOADED, ""), ROLLED.map(|host| web(host, "")), web(LOSSY, ""));
     let idle = web(IDLE, "keepalive_timeout 2s;");
-    let mut etcd = Etcd::start_on(&MEMBERS.map(|host| net.host(host))).expect("needs etcd");
+    let mut etcd = Etcd::start_on(&MEMBERS.map(|host| net.host(host)));
 
     let baseline = option("--baseline");
     let defaults = if baseline.is_some() { "" } else { "defaults: {check: {hold_connection: false}}\n" };

@@ -65,24 +65,24 @@ fn main() {
     let rounds: usize = rounds.map_or(3, |rounds| rounds.parse().expect("--rounds takes a number"));
     let named: Vec<&String> = args.iter().take_while(|arg| *arg != "--rounds").collect();
     println!("\n| three members, two of them | killed | stopped |\n|---|---|---|");
-    type Measure = fn(Loss) -> Option<Times>;
+    type Measure = fn(Loss) -> Times;
     let systems: [(&str, Measure); 8] = [
         ("etcd", |loss| {
-            raft_like("etcd", "http://HOST:2379", "", raft::etcd::start(3, raft::etcd::debian())?, loss)
+            raft_like("etcd", "http://HOST:2379", "", raft::etcd::start(3, raft::etcd::debian()), loss)
         }),
         ("zookeeper", |loss| {
-            raft_like("zookeeper", "HOST:2181", "", raft::zookeeper::start(3, 3, "", &[])?, loss)
+            raft_like("zookeeper", "HOST:2181", "", raft::zookeeper::start(3, 3, "", &[]), loss)
         }),
         ("nats", |loss| {
-            raft_like("nats", "http://HOST:8222", "", raft::nats::start(3, raft::nats::debian())?, loss)
+            raft_like("nats", "http://HOST:8222", "", raft::nats::start(3, raft::nats::debian()), loss)
         }),
-        ("consul", |loss| raft_like("consul", "http://HOST:8500", "", raft::consul::start(3, "")?, loss)),
+        ("consul", |loss| raft_like("consul", "http://HOST:8500", "", raft::consul::start(3, ""), loss)),
         ("nomad", |loss| {
             let keys = "      variable: pointsman\n";
-            raft_like("nomad", "http://HOST:4646", keys, raft::nomad::start(3, false)?, loss)
+            raft_like("nomad", "http://HOST:4646", keys, raft::nomad::start(3, false), loss)
         }),
         ("galera", |loss| {
-            let mut scene = Scene::prepare("galera", 3, Galera::find(3, false)?)?;
+            let mut scene = Scene::prepare("galera", 3, Galera::find(3, false));
             Galera::seed(scene.scratch.path());
             for host in 0..3 {
                 scene.start_member(host);
@@ -90,16 +90,17 @@ fn main() {
             }
             scened(scene, loss)
         }),
-        ("redis", |loss| started(Scene::prepare("redis", 3, Redis::find(3, "")?)?, loss)),
-        ("patroni", |loss| started(Scene::prepare("patroni", 3, Patroni::find(3)?)?, loss)),
+        ("redis", |loss| started(Scene::prepare("redis", 3, Redis::find(3, "")), loss)),
+        ("patroni", |loss| started(Scene::prepare("patroni", 3, Patroni::find(3)), loss)),
     ];
     for (name, measure) in systems {
         if !named.is_empty() && !named.iter().any(|wanted| *wanted == name) {
             continue;
         }
         let cells = [Loss::Killed, Loss::Stopped].map(|loss| {
-            let times: Vec<_> = (0..rounds).filter_map(|_| measure(loss)).collect();
-            let Some(first) = times.first() else { return "not here".to_owned() };
+            let times: Vec<_> =
+                (0..rounds).map_while(|_| std::panic::catch_unwind(|| measure(loss)).ok()).collect();
+            let Some(first) = times.first() else { return "failed, or not installed".to_owned() };
             let most = times.iter().map(|times| times.answered).fold(0.0, f64::max);
             let answered = median(times.iter().map(|times| times.answered));
             let mut cell = format!("{answered:.1} s, at most {most:.1} of {:.1}", first.promised);
@@ -130,7 +131,7 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2])
 }
 
-fn raft_like(system: &str, member: &str, keys: &str, mut fleet: Fleet, loss: Loss) -> Option<Times> {
+fn raft_like(system: &str, member: &str, keys: &str, mut fleet: Fleet, loss: Loss) -> Times {
     let members: Vec<String> = (0..3).map(|n| member.replace("HOST", &fleet.address(n))).collect();
     let text = format!("  store:\n    {system}:\n{keys}      across:\nMEMBERS\n");
     let watched = Watched::start(&fleet.net, fleet.checker(), &text, &members);
@@ -141,15 +142,15 @@ fn raft_like(system: &str, member: &str, keys: &str, mut fleet: Fleet, loss: Los
             Loss::Stopped => fleet.pause(n),
         }
     }
-    Some(times.join().unwrap())
+    times.join().unwrap()
 }
 
-fn started<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<Times> {
+fn started<S: System>(mut scene: Scene<S>, loss: Loss) -> Times {
     (0..3).for_each(|host| scene.start_member(host));
     scened(scene, loss)
 }
 
-fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<Times> {
+fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Times {
     let members: Vec<String> = (0..3).flat_map(|host| scene.system.members(&scene.net, host)).collect();
     let text = scene.system.options(scene.scratch.path());
     let watched = Watched::start(&scene.net, 3, &text, &members);
@@ -160,7 +161,7 @@ fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Option<Times> {
             Loss::Stopped => scene.pause(host),
         }
     }
-    Some(times.join().unwrap())
+    times.join().unwrap()
 }
 
 /// The daemon, on a host that reaches all members and the other region.
@@ -175,7 +176,7 @@ impl Watched {
     /// under `across`, which is changed to `inside` one region.
     fn start(net: &Net, host: usize, system: &str, members: &[String]) -> Self {
         let mut daemon = Daemon::prepare("quorum");
-        let python = find("python3", "python3", &["/usr/bin"]).expect("needs python3");
+        let python = find("python3", "python3", &["/usr/bin"]);
         let mut web: Command = net.on(host, &python.to_string_lossy());
         web.args(["-m", "http.server", "80", "--directory", "/var/empty"]);
         let there = Program::start(&mut web, "http.server", Path::new("/dev/null"));

@@ -18,7 +18,7 @@ use crate::postgres::{CLIENT, patroni_pair};
 use crate::rounds::{print_row, random_point};
 
 /// Takes the time for which the client runs before the move.
-type Case = fn(Duration) -> Option<Vec<Attempt>>;
+type Case = fn(Duration) -> Vec<Attempt>;
 
 const CASES: [(&str, Case); 3] = [
     ("Pointsman, through Unbound", with_unbound),
@@ -33,7 +33,7 @@ pub fn run(rounds: usize) {
         for ((_, case), results) in CASES.into_iter().zip(&mut results) {
             // A case may move its thread into a network namespace.
             let attempts = spawn(move || case(lead)).join().unwrap();
-            results.push(attempts.expect("needs root, PostgreSQL, Unbound, PgBouncer and Patroni"));
+            results.push(attempts);
         }
     }
     println!("\n| longest time without a commit | median | least | most |\n|---|---|---|---|");
@@ -65,24 +65,24 @@ fn moved(
     })
 }
 
-fn with_unbound(lead: Duration) -> Option<Vec<Attempt>> {
-    let followed = Followed::start(Setup::default())?;
-    let unbound = Unbound::start("gtm.example.com", followed.site.daemon.dns())?;
+fn with_unbound(lead: Duration) -> Vec<Attempt> {
+    let followed = Followed::start(Setup::default());
+    let unbound = Unbound::start("gtm.example.com", followed.site.daemon.dns());
     let (resolver, port) = (unbound.address, followed.fra.port);
-    Some(moved(&followed, lead, || {
+    moved(&followed, lead, || {
         let address = client::addresses(resolver, SHOP).pop().ok_or("no address")?;
         query(&format!("host={address} port={port} user=app password=apples dbname=postgres"), INSERT)
-    }))
+    })
 }
 
-fn with_pgbouncer(lead: Duration) -> Option<Vec<Attempt>> {
-    let followed = Followed::start(Setup::default())?;
-    let _bouncer = Bouncer::start(&followed, "10s")?;
-    Some(moved(&followed, lead, || query(POOLED, INSERT)))
+fn with_pgbouncer(lead: Duration) -> Vec<Attempt> {
+    let followed = Followed::start(Setup::default());
+    let _bouncer = Bouncer::start(&followed, "10s");
+    moved(&followed, lead, || query(POOLED, INSERT))
 }
 
-fn with_patroni(lead: Duration) -> Option<Vec<Attempt>> {
-    let (scene, logins, old) = patroni_pair()?;
+fn with_patroni(lead: Duration) -> Vec<Attempt> {
+    let (scene, logins, old) = patroni_pair();
     scene.net.host(CLIENT).enter();
     let ask = |method, path, body: &str| {
         http::request(&format!("{}:8008", scene.net.address(old)), method, path, "", body)
@@ -90,11 +90,11 @@ fn with_patroni(lead: Duration) -> Option<Vec<Attempt>> {
     let listed = || ask("GET", "/cluster", "").unwrap().1;
     until("Patroni to know its standby", PATIENCE, || listed().matches("\"running\"").count() == 2);
     let cluster: serde_json::Value = serde_json::from_str(&listed()).unwrap();
-    let leader = cluster["members"].as_array()?.iter().find(|it| it["role"] == "leader")?;
+    let leader = cluster["members"].as_array().unwrap().iter().find(|it| it["role"] == "leader").unwrap();
     let commit = || query(&logins[1 - old], INSERT).or_else(|_| query(&logins[old], INSERT));
-    Some(during(1, commit, || {
+    during(1, commit, || {
         sleep(lead);
         ask("POST", "/switchover", &format!(r#"{{"leader": {}}}"#, leader["name"]));
         until("a commit on the new leader", PATIENCE, || query(&logins[1 - old], INSERT).is_ok());
-    }))
+    })
 }

@@ -16,16 +16,15 @@ const SERVERS: u8 = 8;
 
 pub fn run(rounds: usize) {
     let times = (0..rounds).map(|round| one_death(INTERVAL + random_point(INTERVAL, round, rounds)));
-    let times = times.collect::<Option<_>>().expect("needs nginx");
+    let times = times.collect();
     println!("\n| | median | least | most |\n|---|---|---|---|");
     print_row("until the answer lacks the server", times);
 }
 
-fn one_death(lead: Duration) -> Option<f64> {
+fn one_death(lead: Duration) -> f64 {
     let port = ports::free();
     let hosts = Vec::from_iter((1..=SERVERS).map(Host::loopback));
-    let mut servers: Vec<_> =
-        hosts.iter().map(|host| WebServer::start(host, &[(port, "")], "")).collect::<Option<_>>()?;
+    let mut servers: Vec<_> = hosts.iter().map(|host| WebServer::start(host, &[(port, "")], "")).collect();
     let mut addresses = Vec::from_iter(hosts.into_iter().map(|host| host.address));
     let mut site = Deployment::new("pool", &["eu"]);
     site.configure(&format!(
@@ -45,5 +44,5 @@ services: {{shop: {{names: [{SHOP}], policy: eu, answers: {{eu: {{pool: web}}}}}
         assert!(now() - killed < PATIENCE, "the answer is {:?}", answer());
         sleep(Duration::from_millis(5));
     }
-    Some((now() - killed).as_secs_f64())
+    (now() - killed).as_secs_f64()
 }

@@ -52,9 +52,9 @@ type Phases = Vec<(String, f64)>;
 pub fn run(rounds: usize) {
     let (ours, patroni) = scope(|scope| {
         let patroni = scope.spawn(|| (0..rounds).map(|round| with_patroni(round, rounds)).collect());
-        let ours: Option<Vec<Phases>> = (0..rounds).map(|round| with_pointsman(round, rounds)).collect();
-        let patroni: Option<Vec<f64>> = patroni.join().unwrap();
-        (ours.expect("needs root, PostgreSQL and Unbound"), patroni)
+        let ours: Vec<Phases> = (0..rounds).map(|round| with_pointsman(round, rounds)).collect();
+        let patroni: Vec<f64> = patroni.join().unwrap();
+        (ours, patroni)
     });
     println!("\n| phase | median | least | most |\n|---|---|---|---|");
     for (n, (phase, _)) in ours[0].iter().enumerate() {
@@ -64,9 +64,7 @@ pub fn run(rounds: usize) {
         "Pointsman, in all",
         ours.iter().map(|phases| phases.iter().map(|phase| phase.1).sum()).collect(),
     );
-    if let Some(times) = patroni {
-        print_row("Patroni, in all", times);
-    }
+    print_row("Patroni, in all", patroni);
     println!(
         "\nFrom the death of the primary to the first commit: {rounds} deaths; clients try every {POLL:?}."
     );
@@ -119,9 +117,9 @@ workflows:
     ))
 }
 
-fn with_pointsman(round: usize, rounds: usize) -> Option<Phases> {
-    let net = Net::start(CLIENT + 1)?;
-    let mut west = Postgres::primary_on("eu-west", &net.host(0))?;
+fn with_pointsman(round: usize, rounds: usize) -> Phases {
+    let net = Net::start(CLIENT + 1);
+    let mut west = Postgres::primary_on("eu-west", &net.host(0));
     // The manual's value, and PostgreSQL's default in place of the tests' short one. The standby copies both.
     west.sql("ALTER SYSTEM SET wal_receiver_timeout = '10s'");
     west.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '5s'");
@@ -134,7 +132,7 @@ fn with_pointsman(round: usize, rounds: usize) -> Option<Phases> {
     net.host(CLIENT).run(|| {
         daemon.start();
         let authority = daemon.dns();
-        let unbound = Unbound::start("gtm.example.com", authority)?;
+        let unbound = Unbound::start("gtm.example.com", authority);
         until("all to be well", PATIENCE, || {
             ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
                 && daemon.get("/v1/status")["disarmed"].is_null()
@@ -161,7 +159,7 @@ fn with_pointsman(round: usize, rounds: usize) -> Option<Phases> {
         ends.extend(workflow(&daemon.executions()[0]));
         let rest = [("table swap", answered), ("TTL in Unbound", resolved), ("first commit", committed)];
         ends.extend(rest.map(|(phase, end)| (phase.to_owned(), end)));
-        Some(durations(killed, ends))
+        durations(killed, ends)
     })
 }
 
@@ -220,10 +218,10 @@ fn durations(mut start: Timestamp, ends: Vec<(String, Timestamp)>) -> Phases {
 // ── Patroni ──
 
 /// A leader and its standby, with the login at each and the number of the leader. `None`: Patroni is not installed.
-pub fn patroni_pair() -> Option<(Scene<Patroni>, [String; 2], usize)> {
-    let mut system = Patroni::find(CLIENT)?;
+pub fn patroni_pair() -> (Scene<Patroni>, [String; 2], usize) {
+    let mut system = Patroni::find(CLIENT);
     system.timing = Timing::DEFAULT;
-    let mut scene = Scene::prepare("patroni", CLIENT, system)?;
+    let mut scene = Scene::prepare("patroni", CLIENT, system);
     (0..CLIENT).for_each(|host| scene.start_member(host));
     let logins = [0, 1].map(|host| format!("host={} user=postgres dbname=postgres", scene.net.address(host)));
     let old = first("a leader", || patroni::primary(&scene.net, CLIENT));
@@ -234,12 +232,12 @@ pub fn patroni_pair() -> Option<(Scene<Patroni>, [String; 2], usize)> {
         });
         query(&logins[old], "CREATE TABLE orders (id bigserial PRIMARY KEY, note text)").unwrap();
     });
-    Some((scene, logins, old))
+    (scene, logins, old)
 }
 
 /// Seconds until the first commit.
-fn with_patroni(round: usize, rounds: usize) -> Option<f64> {
-    let (mut scene, logins, old) = patroni_pair()?;
+fn with_patroni(round: usize, rounds: usize) -> f64 {
+    let (mut scene, logins, old) = patroni_pair();
     scene.net.host(CLIENT).run(|| {
         scope(|scope| {
             let client = scope.spawn(|| {
@@ -253,7 +251,7 @@ fn with_patroni(round: usize, rounds: usize) -> Option<f64> {
             sleep(cycle + random_point(cycle, round, rounds));
             let killed = now();
             scene.kill_last(old);
-            Some((client.join().unwrap() - killed).as_secs_f64())
+            (client.join().unwrap() - killed).as_secs_f64()
         })
     })
 }

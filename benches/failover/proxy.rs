@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 pub fn run(rounds: usize) {
     let all = (0..rounds).map(|round| one_death(INTERVAL + random_point(INTERVAL, round, rounds)));
-    let all: Vec<_> = all.collect::<Option<_>>().expect("needs HAProxy and nginx");
+    let all: Vec<_> = all.collect();
     println!("\n| until the last failed request | median | least | most |\n|---|---|---|---|");
     for (at, name) in ["agent check", "resolvers", "HAProxy's own checks"].into_iter().enumerate() {
         print_row(name, all.iter().map(|times| times[at]).collect());
@@ -36,10 +36,10 @@ fn without_pointsman(recipe: String) -> String {
     without_retries(recipe).split_inclusive('\n').filter(|line| !line.contains("agent-")).collect()
 }
 
-fn one_death(lead: Duration) -> Option<[f64; 3]> {
+fn one_death(lead: Duration) -> [f64; 3] {
     let port = ports::free();
     let server = |last| WebServer::start(&Host::loopback(last), &[(port, "")], "");
-    let (mut west, _east) = (server(1)?, server(2)?);
+    let (mut west, _east) = (server(1), server(2));
     let servers = [1, 2].map(|last| SocketAddr::from(([127, 0, 0, last], port)));
     let mut site = Deployment::new("proxy", &["eu-west", "us-east"]).with_port("agent");
     site.configure(&format!(
@@ -55,11 +55,11 @@ services:
     ));
     site.start();
     let proxies = [
-        Proxy::with_agent_check(site.address("agent"), servers, without_retries)?,
-        Proxy::with_resolvers(site.address("dns"), port, without_retries)?,
-        Proxy::with_agent_check(site.address("agent"), servers, without_pointsman)?,
+        Proxy::with_agent_check(site.address("agent"), servers, without_retries),
+        Proxy::with_resolvers(site.address("dns"), port, without_retries),
+        Proxy::with_agent_check(site.address("agent"), servers, without_pointsman),
     ];
-    Some(scope(|scope| {
+    scope(|scope| {
         let clients = proxies.each_ref().map(|proxy| {
             scope.spawn(move || {
                 during(1, || proxy.get("/").ok_or_else(String::new), || sleep(lead + INTERVAL * 2))
@@ -76,5 +76,5 @@ services:
                 .rfind(|it| it.result.is_err())
                 .map_or(0.0, |last| (last.ended - killed).as_secs_f64())
         })
-    }))
+    })
 }

@@ -45,8 +45,7 @@ pub fn run(rounds: usize) {
 
 impl Database {
     fn start(megabytes: u32) -> Self {
-        let west =
-            Postgres::primary_with("west", &["fsync = on", "autovacuum = off"]).expect("needs PostgreSQL");
+        let west = Postgres::primary_with("west", &["fsync = on", "autovacuum = off"]);
         west.sql(GRANTS);
         // Four rows fill a page of 8 kB.
         west.sql("CREATE TABLE ballast (text text); ALTER TABLE ballast ALTER text SET STORAGE PLAIN");

@@ -152,24 +152,23 @@ async fn an_http_store_in_every_state() {
     assert_eq!(within(Mood::Well).await, canary(CanaryFacts::Passed));
 }
 
-/// Starts a local DynamoDB. `None` if it is not installed; the reason was printed.
-fn dynalite(port: u16, scratch: &Scratch) -> Option<Program> {
-    let node = find("node", "nodejs", &[])?;
+/// Starts a local DynamoDB.
+fn dynalite(port: u16, scratch: &Scratch) -> Program {
+    let node = find("node", "nodejs", &[]);
     let home = cache().join("dynalite");
     let program = home.join("node_modules/dynalite/cli.js");
     if !program.exists() {
-        let npm = find("npm", "npm", &[])?;
+        let npm = find("npm", "npm", &[]);
         std::fs::create_dir_all(&home).unwrap();
         let mut install = Command::new(npm);
         install.current_dir(&home).args(["install", "--silent", "--no-audit", "--no-fund", "dynalite@4.0.0"]);
         if !install.output().unwrap().status.success() {
             lacks("dynalite, which npm could not fetch");
-            return None;
         }
     }
     let mut command = Command::new(node);
     command.arg(program).args(["--port", &port.to_string(), "--host", "127.0.0.1", "--createTableMs", "0"]);
-    Some(Program::start(&mut command, "dynalite", &scratch.path().join("dynalite.log")))
+    Program::start(&mut command, "dynalite", &scratch.path().join("dynalite.log"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -177,7 +176,7 @@ fn dynalite(port: u16, scratch: &Scratch) -> Option<Program> {
 async fn a_local_dynamodb() {
     let scratch = Scratch::new("dynamodb");
     let port = ports::free();
-    let Some(mut dynalite) = dynalite(port, &scratch) else { return };
+    let mut dynalite = dynalite(port, &scratch);
     let system = format!(
         "    dynamodb:
       inside: {{eu: [\"http://127.0.0.1:{port}\"]}}
@@ -284,7 +283,7 @@ fn secret(scratch: &Scratch, name: &str, value: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_postgresql_in_every_state() {
-    let Some(mut server) = Postgres::primary("canary") else { return };
+    let mut server = Postgres::primary("canary");
     let scratch = Scratch::new("canary-postgres");
     let system = |port: u16| {
         format!(
@@ -367,11 +366,11 @@ struct Mariadb {
 }
 
 impl Mariadb {
-    /// Starts a MariaDB server with a user for the canary. `None`: not installed.
-    fn start() -> Option<Self> {
-        let server = find("mariadbd", "mariadb-server", &["/usr/sbin"])?;
-        let client = find("mariadb", "mariadb-client", &[])?;
-        let install = find("mariadb-install-db", "mariadb-server", &[])?;
+    /// Starts a MariaDB server with a user for the canary.
+    fn start() -> Self {
+        let server = find("mariadbd", "mariadb-server", &["/usr/sbin"]);
+        let client = find("mariadb", "mariadb-client", &[]);
+        let install = find("mariadb-install-db", "mariadb-server", &[]);
         let (scratch, port) = (Scratch::new("mariadb"), ports::free());
         let data = format!("--datadir={}/data", scratch.path().display());
         let installed = Command::new(install)
@@ -400,7 +399,7 @@ impl Mariadb {
         let mariadb = Self { program, client, scratch, port };
         until("MariaDB to answer", Duration::from_secs(60), || mariadb.try_sql("SELECT 1"));
         mariadb.sql("CREATE DATABASE pointsman; CREATE USER canary@'%' IDENTIFIED BY 'tw33t'");
-        Some(mariadb)
+        mariadb
     }
 
     fn command(&self, sql: &str) -> Command {
@@ -423,7 +422,7 @@ impl Mariadb {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mariadb_in_every_state() {
-    let Some(mut server) = Mariadb::start() else { return };
+    let mut server = Mariadb::start();
     let scratch = Scratch::new("canary-mysql");
     let system = format!(
         "    canary_mysql:
@@ -491,8 +490,8 @@ async fn a_mariadb_in_every_state() {
 
 // ── Redis ──
 
-fn redis(scratch: &Scratch, port: u16, more: &[&str]) -> Option<Program> {
-    let server = find("redis-server", "redis-server", &[])?;
+fn redis(scratch: &Scratch, port: u16, more: &[&str]) -> Program {
+    let server = find("redis-server", "redis-server", &[]);
     let directory = scratch.path().join(port.to_string());
     std::fs::create_dir_all(&directory).unwrap();
     let mut command = Command::new(server);
@@ -503,15 +502,15 @@ fn redis(scratch: &Scratch, port: u16, more: &[&str]) -> Option<Program> {
     until("Redis to listen", Duration::from_secs(10), || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
-    Some(program)
+    program
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redis_with_and_without_its_replica() {
     let scratch = Scratch::new("canary-redis");
     let (first, second) = (ports::free(), ports::free());
-    let Some(mut master) = redis(&scratch, first, &[]) else { return };
-    let replica = redis(&scratch, second, &["--replicaof", "127.0.0.1", &first.to_string()]).unwrap();
+    let mut master = redis(&scratch, first, &[]);
+    let replica = redis(&scratch, second, &["--replicaof", "127.0.0.1", &first.to_string()]);
     let of = |port: u16, replicas: u32| {
         let system = format!(
             "    canary_redis:
@@ -556,7 +555,7 @@ async fn a_redis_with_and_without_its_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_with_authentication_and_a_full_quota() {
-    let Some(mut etcd) = Etcd::start_small(3) else { return };
+    let mut etcd = Etcd::start_small(3);
     etcd.enable_auth(&["probe:points"], "readwrite", "pointsman/canary/fra1");
     let scratch = Scratch::new("canary-etcd");
     let system = format!(
@@ -633,7 +632,7 @@ async fn a_program_reports_by_its_exit_code() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_consul_key() {
-    let Some(consul) = find_foreign("consul", "consul 1.8.7 of Debian 11") else { return };
+    let consul = find_foreign("consul", "consul 1.8.7 of Debian 11");
     let scratch = Scratch::new("canary-consul");
     let [http, server, serf] = [ports::free(), ports::free(), ports::free()].map(|port| port.to_string());
     let mut command = Command::new(consul);
@@ -660,10 +659,9 @@ const SPANNER: &str = "projects/p/instances/i/databases/d";
 const SPANNER_TABLE: &str = "CREATE TABLE pointsman_canary (site STRING(63) NOT NULL, \
                              written_at_ms INT64 NOT NULL) PRIMARY KEY (site)";
 
-/// Starts Google's in-memory fake of Spanner behind a gateway that speaks REST. `None` if there is no Go or
-/// the build failed; the reason was printed.
-fn spanner_fake(scratch: &Scratch, port: u16) -> Option<Program> {
-    let go = find("go", "golang", &["/usr/local/go/bin"])?;
+/// Starts Google's in-memory fake of Spanner behind a gateway that speaks REST.
+fn spanner_fake(scratch: &Scratch, port: u16) -> Program {
+    let go = find("go", "golang", &["/usr/local/go/bin"]);
     let program = cache().join("bin/spanner-gateway");
     if !program.exists() {
         let mut build = Command::new(go);
@@ -671,7 +669,6 @@ fn spanner_fake(scratch: &Scratch, port: u16) -> Option<Program> {
         build.arg("build").arg("-o").arg(&program).arg(".");
         if !build.output().unwrap().status.success() {
             lacks("the gateway to Google's fake of Spanner, which Go could not build");
-            return None;
         }
     }
     let mut command = Command::new(program);
@@ -680,14 +677,14 @@ fn spanner_fake(scratch: &Scratch, port: u16) -> Option<Program> {
     until("the fake to listen", Duration::from_secs(30), || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
-    Some(fake)
+    fake
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_spanner_and_its_sessions() {
     let (scratch, port) = (Scratch::new("spanner"), ports::free());
-    let Some(mut fake) = spanner_fake(&scratch, port) else { return };
+    let mut fake = spanner_fake(&scratch, port);
     let of = |table: &str| {
         let system = format!(
             "    spanner:
@@ -877,8 +874,8 @@ const ROW: (u16, &str) = (200, r#"{"metadata":{},"rows":[["9999999999999"]]}"#);
 const GIVEN: (u16, &str) = (200, r#"{"access_token":"ya29.t0ken","expires_in":3599,"token_type":"Bearer"}"#);
 
 /// Makes a service account's key file with openssl. Also returns the public key.
-fn service_account(scratch: &Scratch, token_uri: &str) -> Option<(PathBuf, Vec<u8>)> {
-    let openssl = find("openssl", "openssl", &[])?;
+fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
+    let openssl = find("openssl", "openssl", &[]);
     let [key, public] = ["sa.key", "sa.pub"].map(|name| scratch.path().join(name));
     let run = |arguments: &[&str]| {
         let output = Command::new(&openssl).args(arguments).output().unwrap();
@@ -898,7 +895,7 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> Option<(PathBuf, Vec<u
     });
     let file = scratch.path().join("sa.json");
     std::fs::write(&file, account.to_string()).unwrap();
-    Some((file, std::fs::read(public).unwrap()))
+    (file, std::fs::read(public).unwrap())
 }
 
 fn from_base64url(text: &str) -> Vec<u8> {
@@ -912,7 +909,7 @@ async fn spanner_with_a_service_account() {
     let (token_port, tokens) = desk(Some(common::servers::acceptor(&certificates.server))).await;
     let (port, spanner) = desk(None).await;
     let token_uri = format!("https://127.0.0.1:{token_port}/token");
-    let Some((account, public)) = service_account(&scratch, &token_uri) else { return };
+    let (account, public) = service_account(&scratch, &token_uri);
     let system = format!(
         "    spanner:
       inside: {{eu: [\"http://127.0.0.1:{port}\"]}}

@@ -27,19 +27,19 @@ parts_lost_max: 0
 canary: {table: pointsman.canary}";
 
 /// Starts three nodes of one datacenter, each in a region of its own, with three replicas of everything.
-fn scene(name: &str) -> Option<(Served, Cassandra, Net)> {
-    let net = Net::start(4)?;
-    let cassandra = Cassandra::start(&net, &[0, 0, 0])?;
+fn scene(name: &str) -> (Served, Cassandra, Net) {
+    let net = Net::start(4);
+    let cassandra = Cassandra::start(&net, &[0, 0, 0]);
     let members: Vec<_> = (0..3).map(|n| format!("{}:{PORT}", net.address(n))).collect();
     let served = Served::start(&net, 3, name, "cassandra", &members, OPTIONS);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
-    Some((served, cassandra, net))
+    (served, cassandra, net)
 }
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn healthy_cut_healed_lost_and_back() {
-    let Some((served, mut cassandra, net)) = scene("cassandra") else { return };
+    let (served, mut cassandra, net) = scene("cassandra");
     let evidence = served.group()["evidence"].clone();
     assert_eq!((&evidence["parts_total"], &evidence["parts_lost"]), (&3.into(), &0.into()), "{evidence}");
     assert_eq!(evidence["margin"], 1, "{evidence}");
@@ -69,7 +69,7 @@ fn healthy_cut_healed_lost_and_back() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn stopped_nodes() {
-    let Some((served, cassandra, _net)) = scene("cassandra-stopped") else { return };
+    let (served, cassandra, _net) = scene("cassandra-stopped");
     cassandra.pause(1);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     cassandra.pause(2);
@@ -126,8 +126,8 @@ services:
 #[ignore = "long: part of `make test-long`"]
 fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     const SITE: usize = 6;
-    let Some(net) = Net::start(SITE + 1) else { return };
-    let Some(mut cassandra) = Cassandra::start(&net, &[0, 0, 0, 1, 1, 1]) else { return };
+    let net = Net::start(SITE + 1);
+    let mut cassandra = Cassandra::start(&net, &[0, 0, 0, 1, 1, 1]);
     let served = two_regions(&net, SITE);
     for region in [0, 1] {
         served.until_health(region, "healthy", PATIENCE);
@@ -218,8 +218,8 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(net) = Net::start(4) else { return };
-    let Some(cassandra) = Cassandra::start(&net, &[0, 0, 0]) else { return };
+    let net = Net::start(4);
+    let cassandra = Cassandra::start(&net, &[0, 0, 0]);
     let members: Vec<_> = (0..3).map(|n| format!("{}:{PORT}", net.address(n))).collect();
     truth::compare(&net, "cassandra", OPTIONS, &members, truth::ALL, |n| {
         let write = "INSERT INTO orders.orders (id) VALUES (1)";

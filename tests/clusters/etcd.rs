@@ -94,7 +94,7 @@ fn leader_of(views: &[NodeView]) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn from_healthy_to_lost_and_back() {
-    let Some(mut etcd) = Etcd::start(3) else { return };
+    let mut etcd = Etcd::start(3);
 
     // Healthy: all name the same leader in the same term, and one of them is that leader.
     let views = ask(&etcd).await;
@@ -141,7 +141,7 @@ async fn from_healthy_to_lost_and_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_makes_the_cluster_read_only() {
-    let Some(etcd) = Etcd::start_small(3) else { return };
+    let etcd = Etcd::start_small(3);
     assert!(!facts(&ask(&etcd).await[0]).refuses_writes);
     let ballast = "x".repeat(100_000);
     assert!((0..200).any(|n| !etcd.ctl(0, &["put", &format!("ballast{n}"), &ballast]).0), "it is never full");
@@ -159,7 +159,7 @@ async fn a_full_quota_makes_the_cluster_read_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_members_time_out_and_do_not_refuse() {
-    let Some(etcd) = Etcd::start(3) else { return };
+    let etcd = Etcd::start(3);
     let leader = leader_of(&ask(&etcd).await);
     let (stopped, left) = ((leader + 1) % 3, (leader + 2) % 3);
     // The leader and another member are frozen: TCP still connects to them.
@@ -192,7 +192,7 @@ async fn frozen_members_time_out_and_do_not_refuse() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn over_tls_with_client_certificates() {
-    let Some(etcd) = Etcd::start_tls(1) else { return };
+    let etcd = Etcd::start_tls(1);
     let with = options(&etcd);
     let ask = async |access: Access, url: String| {
         let options = EtcdOptions { access, ..with.clone() };
@@ -221,7 +221,7 @@ async fn over_tls_with_client_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_authentication_switched_on() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     assert!(etcd.ctl(0, &["user", "add", "root:secret"]).0);
     etcd.ctl(0, &["user", "grant-role", "root", "root"]);
     assert!(etcd.ctl(0, &["auth", "enable"]).0);
@@ -314,15 +314,15 @@ async fn users(mut etcd: Etcd) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_users_and_their_tokens() {
-    let Some(etcd) = Etcd::start(3) else { return };
+    let etcd = Etcd::start(3);
     users(etcd).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn with_users_and_their_tokens_of_3_5() {
-    let Some(binary) = find_foreign("etcd-3.5", "etcd 3.5 of Debian 13") else { return };
-    let Some(etcd) = Etcd::start_of(3, binary) else { return };
+    let binary = find_foreign("etcd-3.5", "etcd 3.5 of Debian 13");
+    let etcd = Etcd::start_of(3, binary);
     users(etcd).await;
 }
 
@@ -346,15 +346,15 @@ async fn by_certificate(etcd: Etcd) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_users_by_certificate() {
-    let Some(etcd) = Etcd::start_tls(1) else { return };
+    let etcd = Etcd::start_tls(1);
     by_certificate(etcd).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn with_users_by_certificate_of_3_5() {
-    let Some(binary) = find_foreign("etcd-3.5", "etcd 3.5 of Debian 13") else { return };
-    let Some(etcd) = Etcd::start_tls_of(1, binary) else { return };
+    let binary = find_foreign("etcd-3.5", "etcd 3.5 of Debian 13");
+    let etcd = Etcd::start_tls_of(1, binary);
     by_certificate(etcd).await;
 }
 
@@ -397,7 +397,7 @@ async fn a_response_that_is_not_from_etcd_is_malformed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_cluster_reports_its_own_id() {
-    let (Some(one), Some(other)) = (Etcd::start(1), Etcd::start(1)) else { return };
+    let (one, other) = (Etcd::start(1), Etcd::start(1));
     let urls = [one.url(0), other.url(0)];
     let views = cluster::views(&Net::new(), &a_cluster(options(&one)), &group(&urls), TIMEOUT).await;
     assert_ne!(facts(&views[0]).cluster, facts(&views[1]).cluster);
@@ -420,7 +420,7 @@ fn config(etcd: &Etcd) -> Arc<Config> {
 /// Takes the rounds as the daemon gets them, and checks the verdicts.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_lead_to_the_right_verdicts() {
-    let Some(mut etcd) = Etcd::start(3) else { return };
+    let mut etcd = Etcd::start(3);
     let config = config(&etcd);
     let (id, group) = config.groups.iter().next().unwrap();
     let cluster = &config.clusters[group.cluster];

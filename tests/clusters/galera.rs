@@ -15,9 +15,9 @@ use crate::common::scene::Scene;
 use crate::common::{parted, until};
 use crate::truth;
 
-fn scene(name: &str, members: usize) -> Option<Scene<Galera>> {
-    let galera = Galera::find(members, false)?;
-    let mut scene = Scene::prepare(name, members, galera)?;
+fn scene(name: &str, members: usize) -> Scene<Galera> {
+    let galera = Galera::find(members, false);
+    let mut scene = Scene::prepare(name, members, galera);
     Galera::seed(scene.scratch.path());
     // The first member must run before the others join.
     scene.start_member(0);
@@ -25,7 +25,7 @@ fn scene(name: &str, members: usize) -> Option<Scene<Galera>> {
     (1..members).for_each(|host| scene.start_member(host));
     (1..members).for_each(|host| scene.system.until_synced(scene.scratch.path(), host));
     scene.watch();
-    Some(scene)
+    scene
 }
 
 /// Has the agent bootstrap the cluster again; `approved`: the question that an operator has approved.
@@ -57,7 +57,7 @@ fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
 
 #[test]
 fn from_healthy_to_cut_off_to_lost_and_back() {
-    let Some(mut scene) = scene("galera", 3) else { return };
+    let mut scene = scene("galera", 3);
 
     // One region is cut off: only that region is lost, though its server still answers every query that reads
     // no table.
@@ -105,7 +105,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
 #[test]
 #[ignore = "long: make test-long"]
 fn frozen_members_and_members_that_shut_down_cleanly() {
-    let Some(mut scene) = scene("galera-long", 5) else { return };
+    let mut scene = scene("galera-long", 5);
     // A majority is frozen. It may be running and merely unreachable for the daemon, so the group is unknown;
     // the other two members notice that they have no quorum.
     (2..5).for_each(|host| scene.pause(host));
@@ -144,15 +144,15 @@ fn frozen_members_and_members_that_shut_down_cleanly() {
 #[test]
 #[ignore = "long: make test-long"]
 fn partitioned_with_the_daemon_on_either_side() {
-    let Some(scene) = scene("galera-parted", 5) else { return };
+    let scene = scene("galera-parted", 5);
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| ());
 }
 
 #[test]
 #[ignore = "long: make test-long"]
 fn an_arbitrator_votes_and_is_not_probed() {
-    let Some(galera) = Galera::find(2, true) else { return };
-    let Some(mut scene) = Scene::prepare("galera-arbitrator", 3, galera) else { return };
+    let galera = Galera::find(2, true);
+    let mut scene = Scene::prepare("galera-arbitrator", 3, galera);
     Galera::seed(scene.scratch.path());
     scene.start_member(0);
     scene.system.until_synced(scene.scratch.path(), 0);
@@ -174,7 +174,7 @@ fn an_arbitrator_votes_and_is_not_probed() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(scene) = scene("galera-truth", 3) else { return };
+    let scene = scene("galera-truth", 3);
     let (net, directory) = (&scene.net, scene.scratch.path());
     truth::compare_scene(&scene, truth::ALL, |host| {
         let socket = format!("{}/n{host}/s", directory.display());

@@ -23,19 +23,19 @@ timeout: 3s
 rise: 1
 fall: 1";
 
-fn scene(name: &str) -> Option<(Served, Kafka, Net)> {
-    let net = Net::start(NODES + 1)?;
-    let kafka = Kafka::start(&net, NODES)?;
+fn scene(name: &str) -> (Served, Kafka, Net) {
+    let net = Net::start(NODES + 1);
+    let kafka = Kafka::start(&net, NODES);
     let members: Vec<_> = (0..NODES).map(|n| format!("{}:{PORT}", net.address(n))).collect();
     let served = Served::start(&net, SITE, name, "kafka", &members, OPTIONS);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
-    Some((served, kafka, net))
+    (served, kafka, net)
 }
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn healthy_cut_healed_lost_and_back() {
-    let Some((served, mut kafka, net)) = scene("kafka") else { return };
+    let (served, mut kafka, net) = scene("kafka");
     let evidence = served.group()["evidence"].clone();
     // The topic's six partitions, and the metadata log of the controllers.
     assert_eq!((&evidence["parts_total"], &evidence["parts_lost"]), (&7.into(), &0.into()), "{evidence}");
@@ -64,7 +64,7 @@ fn healthy_cut_healed_lost_and_back() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn stopped_nodes() {
-    let Some((served, kafka, _net)) = scene("kafka-stopped") else { return };
+    let (served, kafka, _net) = scene("kafka-stopped");
     kafka.pause(0);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     kafka.pause(1);
@@ -79,8 +79,8 @@ fn stopped_nodes() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(net) = Net::start(NODES + 1) else { return };
-    let Some(_kafka) = Kafka::start(&net, NODES) else { return };
+    let net = Net::start(NODES + 1);
+    let _kafka = Kafka::start(&net, NODES);
     let members: Vec<_> = (0..NODES).map(|n| format!("{}:{PORT}", net.address(n))).collect();
     truth::compare(&net, "kafka", OPTIONS, &members, truth::ALL, |n| {
         let write = write_to_every_partition(members[n].clone());

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::common;
 use crate::common::servers::certificates;
-use crate::common::{Program, Scratch, config, find, lacks, ports, until};
+use crate::common::{Program, Scratch, config, lacks, ports, until};
 
 /// A login computes some ten thousand hashes on either side, on a machine that may be busy.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -38,16 +38,15 @@ struct Set {
 }
 
 impl Set {
-    fn find(name: &str, members: usize) -> Option<Self> {
+    fn find(name: &str, members: usize) -> Self {
         let package = PathBuf::from("/usr/lib/python3/dist-packages/pymongo");
         if !package.exists() {
             lacks("python3-pymongo");
-            return None;
         }
-        let python = find("python3", "python3", &["/usr/bin"]).map(|_| PathBuf::from("/usr/bin/python3"))?;
+        let python = PathBuf::from("/usr/bin/python3");
         let ports = (0..members).map(|_| ports::free()).collect();
         let members = (0..members).map(|_| None).collect();
-        Some(Self { python, scratch: Scratch::new(name), ports, members, tls: None })
+        Self { python, scratch: Scratch::new(name), ports, members, tls: None }
     }
 
     fn start(&mut self, member: usize) {
@@ -198,7 +197,7 @@ fn standings(judgement: &Judgement) -> Vec<Standing> {
 /// (only with the right password), and picks the primary of the later term.
 #[test]
 fn the_vendors_driver_accepts_the_fakes_as_a_replica_set() {
-    let Some(mut set) = Set::find("mongodb-driver", 3) else { return };
+    let mut set = Set::find("mongodb-driver", 3);
     set.tell(&set.well());
     (0..3).for_each(|member| set.start(member));
     let script = r#"
@@ -226,7 +225,7 @@ for user, password, mechanism in [("pointsman", "pencil & paper", "SCRAM-SHA-256
 
 #[tokio::test(flavor = "multi_thread")]
 async fn through_every_state_of_three_members() {
-    let Some(mut set) = Set::find("mongodb", 3) else { return };
+    let mut set = Set::find("mongodb", 3);
     set.tell(&set.well());
     (0..3).for_each(|member| set.start(member));
     for more in ["", LOGIN] {
@@ -299,7 +298,7 @@ async fn through_every_state_of_three_members() {
 /// With an arbiter's vote the primary stays primary, but the arbiter holds no data for a majority write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_with_an_arbiter_alone() {
-    let Some(mut set) = Set::find("mongodb-arbiter", 3) else { return };
+    let mut set = Set::find("mongodb-arbiter", 3);
     let mut members = [
         set.member(0, "PRIMARY", Some(0), 5),
         set.member(1, "SECONDARY", Some(0), 5),
@@ -339,7 +338,7 @@ async fn a_primary_with_an_arbiter_alone() {
 /// off.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_is_no_voter() {
-    let Some(mut set) = Set::find("mongodb-removed", 4) else { return };
+    let mut set = Set::find("mongodb-removed", 4);
     set.tell(&set.well());
     (0..4).for_each(|member| set.start(member));
     for (more, names_set) in [("", false), (LOGIN, true)] {
@@ -367,7 +366,7 @@ async fn a_removed_member_is_no_voter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_probed_through_two_horizons() {
-    let Some(mut set) = Set::find("mongodb-horizons", 3) else { return };
+    let mut set = Set::find("mongodb-horizons", 3);
     let made = certificates(set.scratch.path());
     set.tls = Some((made.server.0.clone(), made.server.1.clone(), None));
     let mut members = set.well();
@@ -394,7 +393,7 @@ async fn members_are_probed_through_two_horizons() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins() {
-    let Some(mut set) = Set::find("mongodb-login", 3) else { return };
+    let mut set = Set::find("mongodb-login", 3);
     let mut members = set.well();
     members[1]["passive"] = json!(true);
     members[1]["hidden"] = json!(true);
@@ -445,7 +444,7 @@ async fn logins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn over_tls_with_a_client_certificate() {
-    let Some(mut set) = Set::find("mongodb-tls", 3) else { return };
+    let mut set = Set::find("mongodb-tls", 3);
     let made = certificates(set.scratch.path());
     set.tls = Some((made.server.0.clone(), made.server.1.clone(), Some(made.ca.clone())));
     set.tell(&set.well());

@@ -67,8 +67,8 @@ fn member(scene: &Scene<Mongodb>, host: usize) -> Value {
 }
 
 /// Three members, of which the first is the primary.
-fn scene(name: &str, with_arbiter: bool) -> Option<Scene<Mongodb>> {
-    let mut scene = Scene::prepare(name, 3, Mongodb(find_conda("mongod")?))?;
+fn scene(name: &str, with_arbiter: bool) -> Scene<Mongodb> {
+    let mut scene = Scene::prepare(name, 3, Mongodb(find_conda("mongod")));
     (0..3).for_each(|host| scene.start_member(host));
     until("the members", PATIENCE, || (0..3).all(|host| command(&scene, host, r#"{"ping": 1}"#, 5)));
     let mut members = [0, 1, 2].map(|host| member(&scene, host));
@@ -83,7 +83,7 @@ fn scene(name: &str, with_arbiter: bool) -> Option<Scene<Mongodb>> {
     let user = r#"{"createUser": "pointsman", "pwd": "s3cret", "roles": ["clusterMonitor"]}"#;
     assert!(command(&scene, 0, user, 30));
     scene.watch();
-    Some(scene)
+    scene
 }
 
 /// Fails if one of these regions loses its quorum within this time.
@@ -102,7 +102,7 @@ fn stay(scene: &Scene<Mongodb>, hosts: &[usize], span: Duration) {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_blocked_primary_loses_the_quorum_and_an_isolated_one_only_its_region() {
-    let Some(scene) = scene("mongodb-blocked", false) else { return };
+    let scene = scene("mongodb-blocked", false);
     assert!(command(&scene, 0, r#"{"fsync": 1, "lock": true}"#, 30));
     scene.until("no_quorum");
     assert!(!writes(&scene));
@@ -118,7 +118,7 @@ fn a_blocked_primary_loses_the_quorum_and_an_isolated_one_only_its_region() {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_set_with_an_arbiter_is_healthy_until_it_loses_a_copy() {
-    let Some(mut scene) = scene("mongodb-arbiter", true) else { return };
+    let mut scene = scene("mongodb-arbiter", true);
     scene.until_region(0, "healthy");
     scene.kill(0);
     scene.until("no_quorum");
@@ -131,7 +131,7 @@ fn a_set_with_an_arbiter_is_healthy_until_it_loses_a_copy() {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_forced_reconfiguration_restores_the_quorum() {
-    let Some(mut scene) = scene("mongodb-forced", false) else { return };
+    let mut scene = scene("mongodb-forced", false);
     scene.kill(0);
     scene.kill(1);
     scene.until("no_quorum");
@@ -145,7 +145,7 @@ fn a_forced_reconfiguration_restores_the_quorum() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(scene) = scene("mongodb-truth", false) else { return };
+    let scene = scene("mongodb-truth", false);
     let net = &scene.net;
     truth::compare_scene(&scene, truth::ALL, |host| {
         truth::client(net, &["/usr/bin/python3", "-c", CLIENT, &net.address(host), WRITE, "4000"]).is_some()

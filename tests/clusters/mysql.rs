@@ -75,7 +75,7 @@ clusters:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut servers = Server::pair(&kind);
     let mut watch = Watch::new(&servers);
     let well = watch.until(Standing::Quorum, "is the writer; 1 standby follows").await;

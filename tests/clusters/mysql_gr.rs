@@ -8,15 +8,15 @@ use crate::common::parted;
 use crate::common::scene::Scene;
 use crate::truth;
 
-fn scene(name: &str, hosts: usize) -> Option<Scene<Mysql>> {
-    let mut scene = Scene::prepare(name, hosts, Mysql::find(hosts)?)?;
+fn scene(name: &str, hosts: usize) -> Scene<Mysql> {
+    let mut scene = Scene::prepare(name, hosts, Mysql::find(hosts));
     scene.system.seed();
     for host in 0..hosts {
         scene.start_member(host);
         scene.system.join(host, host == 0);
     }
     scene.watch();
-    Some(scene)
+    scene
 }
 
 /// The daemon sees fewer than three of five members in the group, and still knows that the group commits.
@@ -30,7 +30,7 @@ fn commits_with_a_minority(scene: &Scene<Mysql>) {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
-    let Some(mut scene) = scene("mysql", 3) else { return };
+    let mut scene = scene("mysql", 3);
 
     // The primary is cut off: it still calls itself ONLINE and PRIMARY.
     scene.cut_off(0);
@@ -64,7 +64,7 @@ fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
 #[test]
 #[ignore = "long: make test-long"]
 fn three_of_five_members_may_fail_one_after_another() {
-    let Some(mut scene) = scene("mysql-five", 5) else { return };
+    let mut scene = scene("mysql-five", 5);
 
     for (gone, verdict) in [(2, "quorum"), (3, "degraded"), (4, "degraded")] {
         scene.kill(gone);
@@ -90,7 +90,7 @@ fn three_of_five_members_may_fail_one_after_another() {
 #[test]
 #[ignore = "long: make test-long"]
 fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
-    let Some(scene) = scene("mysql-parted", 5) else { return };
+    let scene = scene("mysql-parted", 5);
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| ());
 
     // Only the daemon cannot reach a majority: it sees two members, and requests that need the others pass
@@ -108,7 +108,7 @@ fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
 fn verdicts_match_the_truth() {
     // Members that were expelled rejoin only after five minutes, so each fault gets a group of its own.
     for fault in truth::ALL {
-        let Some(scene) = scene("mysql-truth", 3) else { return };
+        let scene = scene("mysql-truth", 3);
         let mysql = &scene.system;
         truth::compare_scene(&scene, &[*fault], |host| mysql.commits(host));
     }

@@ -45,12 +45,11 @@ struct Scene {
 }
 
 impl Scene {
-    /// Starts everything and waits until every region is healthy. `None`: something is missing, and the reason was
-    /// printed.
-    fn start(name: &str) -> Option<Self> {
-        let etcd = find("etcd", "etcd-server", &[])?;
-        let dig = find("dig", "bind9-dnsutils", &[])?;
-        let net = Net::start(REGIONS.len() + 1)?;
+    /// Starts everything and waits until every region is healthy.
+    fn start(name: &str) -> Self {
+        let etcd = find("etcd", "etcd-server", &[]);
+        let dig = find("dig", "bind9-dnsutils", &[]);
+        let net = Net::start(REGIONS.len() + 1);
         let mut daemon = Daemon::prepare(name);
         let directory = daemon.directory();
         let front_ends = (0..REGIONS.len()).map(|region| front_end(&net, region, directory)).collect();
@@ -62,7 +61,7 @@ impl Scene {
         until("every region to be healthy", PATIENCE, || {
             REGIONS.iter().all(|region| scene.daemon.health(region) == "healthy")
         });
-        Some(scene)
+        scene
     }
 
     /// Queries a name over UDP from the daemon's host; returns the addresses, sorted.
@@ -191,7 +190,7 @@ fn serves_as_a_front_end() {
 /// voter has lost the group, which continues without it.
 #[test]
 fn only_the_cut_off_region_leaves_dns_and_it_returns() {
-    let Some(scene) = Scene::start("cut-off") else { return };
+    let scene = Scene::start("cut-off");
     let daemon = &scene.daemon;
     assert_eq!(scene.dig("everywhere"), ADDRESSES);
     assert_eq!(scene.dig("ledger"), ADDRESSES[..1]);
@@ -238,7 +237,7 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
 /// clients are served: what the daemon cannot measure must flip nothing.
 #[test]
 fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
-    let Some(scene) = Scene::start("blind-spot") else { return };
+    let scene = Scene::start("blind-spot");
     let daemon = &scene.daemon;
     let flips = scene.flips("eu-west");
     scene.net.cut_port(SITE, 0, ETCD);
@@ -272,7 +271,7 @@ fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
 /// repair nothing, and names are answered as their all-down policy says.
 #[test]
 fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
-    let Some(mut scene) = Scene::start("lost") else { return };
+    let mut scene = Scene::start("lost");
     scene.voters[1] = None;
     scene.voters[2] = None;
     let never_empty = |scene: &Scene| {
@@ -302,7 +301,7 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     }
 
     let (net, directory) = (&scene.net, scene.daemon.directory().to_owned());
-    let etcd = find("etcd", "etcd-server", &[]).unwrap();
+    let etcd = find("etcd", "etcd-server", &[]);
     let again = [1, 2].map(|region| voter(net, region, &etcd, &directory));
     for (region, program) in [1, 2].into_iter().zip(again) {
         scene.voters[region] = Some(program);

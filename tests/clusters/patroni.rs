@@ -8,21 +8,21 @@ use crate::common::scene::{PATIENCE, Scene};
 use crate::common::{parted, until};
 use crate::truth::{self, Fault};
 
-fn scene(name: &str) -> Option<Scene<Patroni>> {
+fn scene(name: &str) -> Scene<Patroni> {
     scene_of(name, 3)
 }
 
-fn scene_of(name: &str, hosts: usize) -> Option<Scene<Patroni>> {
-    let patroni = Patroni::find(hosts)?;
-    let mut scene = Scene::prepare(name, hosts, patroni)?;
+fn scene_of(name: &str, hosts: usize) -> Scene<Patroni> {
+    let patroni = Patroni::find(hosts);
+    let mut scene = Scene::prepare(name, hosts, patroni);
     (0..hosts).for_each(|host| scene.start_member(host));
     scene.watch();
-    Some(scene)
+    scene
 }
 
 #[test]
 fn replicas_that_answer_200_without_a_primary_are_not_trusted() {
-    let Some(mut scene) = scene("patroni") else { return };
+    let mut scene = scene("patroni");
     let first = primary(&scene.net, 3).unwrap();
     let left = (first + 1) % 3;
     scene.kill(first);
@@ -39,7 +39,7 @@ fn replicas_that_answer_200_without_a_primary_are_not_trusted() {
 
 #[test]
 fn a_primary_that_is_cut_off_is_replaced_and_comes_back_as_a_replica() {
-    let Some(scene) = scene("patroni-cut") else { return };
+    let scene = scene("patroni-cut");
     let first = primary(&scene.net, 3).unwrap();
     scene.cut_off(first);
     scene.until_region(first, "no_quorum");
@@ -51,7 +51,7 @@ fn a_primary_that_is_cut_off_is_replaced_and_comes_back_as_a_replica() {
 
 #[test]
 fn commits_that_wait_for_a_standby_are_a_loss() {
-    let Some(mut scene) = scene("patroni-strict") else { return };
+    let mut scene = scene("patroni-strict");
     let first = primary(&scene.net, 3).unwrap();
     let mut curl = scene.net.on(first, "curl");
     let url = format!("http://{}:8008/config", scene.net.address(first));
@@ -72,7 +72,7 @@ fn commits_that_wait_for_a_standby_are_a_loss() {
 #[test]
 #[ignore = "long: make test-long"]
 fn five_members() {
-    let Some(mut scene) = scene_of("patroni-five", 5) else { return };
+    let mut scene = scene_of("patroni-five", 5);
     let first = primary(&scene.net, 5).unwrap();
     let gone: Vec<usize> = (0..3).map(|n| (first + n) % 5).collect();
     scene.kill(gone[0]);
@@ -88,7 +88,7 @@ fn five_members() {
 #[test]
 #[ignore = "long: make test-long"]
 fn partitioned_with_the_daemon_on_either_side_and_a_frozen_majority() {
-    let Some(scene) = scene_of("patroni-parted", 5) else { return };
+    let scene = scene_of("patroni-parted", 5);
     parted::in_every_way(&scene.net, &scene.daemon, "quorum", |_| ());
 
     // A majority is frozen, including the primary. The others still report its lease from memory: the primary
@@ -106,7 +106,7 @@ fn partitioned_with_the_daemon_on_either_side_and_a_frozen_majority() {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_frozen_primary_and_one_that_only_the_daemon_cannot_reach() {
-    let Some(scene) = scene("patroni-stopped") else { return };
+    let scene = scene("patroni-stopped");
     let first = primary(&scene.net, 3).unwrap();
     scene.pause(first);
     until_another(&scene, first);
@@ -132,7 +132,7 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(scene) = scene("patroni-truth") else { return };
+    let scene = scene("patroni-truth");
     let net = &scene.net;
     // A frozen primary is `unknown` by design: it may be running and merely unreachable for the daemon.
     let faults = [Fault::MinorityFrozen, Fault::Partition, Fault::MajorityKilled];

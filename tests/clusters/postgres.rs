@@ -101,7 +101,7 @@ fn judged(options: &PostgresOptions, targets: &[DatabaseTarget], views: &[NodeVi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_and_its_standby() {
-    let Some(mut primary) = Postgres::primary("east") else { return };
+    let mut primary = Postgres::primary("east");
     let mut standby = primary.standby("west");
     let options = options(Some(primary.password("points", "points\n")));
     let targets = [primary.target(), standby.target()];
@@ -176,7 +176,7 @@ async fn a_primary_and_its_standby() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fence_is_detected() {
-    let Some(primary) = Postgres::primary("east") else { return };
+    let primary = Postgres::primary("east");
     let mut options = options(Some(primary.password("points", "points")));
     let fenced = async |options: &PostgresOptions| facts(&ask_one(options, primary.target()).await).fenced;
     assert!(!fenced(&options).await);
@@ -204,9 +204,7 @@ async fn a_fence_is_detected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_refuses_the_login_is_not_down() {
-    let Some(primary) = Postgres::primary_with("east", &["superuser_reserved_connections = 3"]) else {
-        return;
-    };
+    let primary = Postgres::primary_with("east", &["superuser_reserved_connections = 3"]);
     let right = options(Some(primary.password("points", "points")));
     let wrong = options(Some(primary.password("wrong", "hunter2")));
     let view = ask_one(&wrong, primary.target()).await;
@@ -248,7 +246,7 @@ async fn a_server_that_refuses_the_login_is_not_down() {
 /// The monitoring role has no special privileges here.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_server_under_two_names_is_no_split_brain() {
-    let Some(primary) = Postgres::primary("east") else { return };
+    let primary = Postgres::primary("east");
     let standbys = [primary.standby("west"), primary.standby("north")];
     standbys.iter().for_each(|standby| primary.wait_for(standby));
     let mut alias = primary.target_as("web");
@@ -273,7 +271,7 @@ async fn one_server_under_two_names_is_no_split_brain() {
 /// A standby that streams but does not replay belongs to the group, and still counts as behind.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_is_behind_fails_its_replication_layer() {
-    let Some(primary) = Postgres::primary("east") else { return };
+    let primary = Postgres::primary("east");
     let standby = primary.standby("west");
     primary.wait_for(&standby);
     let password = primary.password("points", "points");
@@ -326,7 +324,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn starting_up_and_shutting_down_are_reported() {
-    let Some(mut primary) = Postgres::primary("east") else { return };
+    let mut primary = Postgres::primary("east");
     let options = options(Some(primary.password("points", "points")));
     // A smart shutdown accepts no new sessions and waits for the existing ones to end.
     let string = format!("host=127.0.0.1 port={} user=web dbname=postgres", primary.port);
@@ -401,9 +399,9 @@ fn psql_gets_in(psql: &Path, primary: &Postgres, mode: &str, ca: Option<&Path>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sslmode_behaves_as_in_psql() {
-    let Some(mut primary) = Postgres::primary("modes") else { return };
-    let Some(psql) = find("psql", "postgresql-client-15", &["/usr/lib/postgresql/15/bin"]) else { return };
-    let Some(all) = openssl::make(primary.directory()) else { return };
+    let mut primary = Postgres::primary("modes");
+    let psql = find("psql", "postgresql-client-15", &["/usr/lib/postgresql/15/bin"]);
+    let all = openssl::make(primary.directory());
     let modes = [
         ("disable", PostgresTls::Disable),
         ("allow", PostgresTls::Allow),
@@ -454,7 +452,7 @@ async fn sslmode_behaves_as_in_psql() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn over_tls_with_the_name_verified() {
-    let Some(mut primary) = Postgres::primary("east") else { return };
+    let mut primary = Postgres::primary("east");
     let certificates = servers::certificates(primary.directory());
     primary.use_certificate(&certificates.server);
     let mut options = options(Some(primary.password("points", "points")));

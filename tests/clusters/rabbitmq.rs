@@ -22,23 +22,23 @@ fall: 1
 time_to_truth: 6s
 publish: {queue: pointsman, timeout: 3s}";
 
-fn scene(name: &str) -> Option<(Served, Rabbitmq, Net)> {
+fn scene(name: &str) -> (Served, Rabbitmq, Net) {
     scene_of(name, NODES, 4)
 }
 
-fn scene_of(name: &str, nodes: usize, interval: u8) -> Option<(Served, Rabbitmq, Net)> {
-    let net = Net::start(nodes + 1)?;
-    let rabbitmq = Rabbitmq::start(&net, nodes)?;
+fn scene_of(name: &str, nodes: usize, interval: u8) -> (Served, Rabbitmq, Net) {
+    let net = Net::start(nodes + 1);
+    let rabbitmq = Rabbitmq::start(&net, nodes);
     let members: Vec<_> = (0..nodes).map(|n| format!("http://{}:{MANAGEMENT}", net.address(n))).collect();
     let options = format!("{OPTIONS}\ninterval: {interval}s");
     let watch = Served::start(&net, nodes, name, "rabbitmq", &members, &options);
     watch.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
-    Some((watch, rabbitmq, net))
+    (watch, rabbitmq, net)
 }
 
 #[test]
 fn healthy_cut_and_lost() {
-    let Some((watch, mut rabbitmq, net)) = scene("rabbitmq") else { return };
+    let (watch, mut rabbitmq, net) = scene("rabbitmq");
     let group = watch.group();
     assert_eq!((&group["evidence"]["parts_total"], &group["evidence"]["parts_lost"]), (&1.into(), &0.into()));
     cut_off_one(&watch, &net);
@@ -61,7 +61,7 @@ fn cut_off_one(watch: &Served, net: &Net) {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn cut_healed_lost_and_back() {
-    let Some((watch, mut rabbitmq, net)) = scene("rabbitmq-back") else { return };
+    let (watch, mut rabbitmq, net) = scene("rabbitmq-back");
     cut_off_one(&watch, &net);
     // The after-effects of a partition (`cluster_partition_handling = ignore`) end with a restart.
     net.heal(0);
@@ -82,7 +82,7 @@ fn cut_healed_lost_and_back() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn stopped_nodes() {
-    let Some((watch, rabbitmq, _net)) = scene("rabbitmq-stopped") else { return };
+    let (watch, rabbitmq, _net) = scene("rabbitmq-stopped");
     rabbitmq.pause(2);
     watch.until("degraded", PATIENCE, &["no_quorum"]);
     rabbitmq.pause(1);
@@ -98,7 +98,7 @@ fn stopped_nodes() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_checker_that_sees_one_node_only() {
-    let Some((watch, _rabbitmq, net)) = scene("rabbitmq-alone") else { return };
+    let (watch, _rabbitmq, net) = scene("rabbitmq-alone");
     net.cut(SITE, 1);
     net.cut(SITE, 2);
     // Publishing through the one reachable node still proves the quorum.
@@ -112,7 +112,7 @@ fn a_checker_that_sees_one_node_only() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn five_nodes() {
-    let Some((watch, mut rabbitmq, net)) = scene_of("rabbitmq-five", 5, 4) else { return };
+    let (watch, mut rabbitmq, net) = scene_of("rabbitmq-five", 5, 4);
     rabbitmq.kill(3);
     rabbitmq.kill(4);
     watch.until("degraded", PATIENCE, &["no_quorum", "split_brain"]);
@@ -126,7 +126,7 @@ fn five_nodes() {
 #[ignore = "long: part of `make test-long`"]
 fn partitioned_with_the_daemon_on_either_side() {
     // Where a majority cannot be reached, a node takes more than four seconds for each answer.
-    let Some((watch, mut rabbitmq, net)) = scene_of("rabbitmq-parted", 5, 10) else { return };
+    let (watch, mut rabbitmq, net) = scene_of("rabbitmq-parted", 5, 10);
     parted::in_every_way(&net, &watch.daemon, "degraded", |minority| {
         // The after-effects of a partition end with a restart.
         minority.iter().for_each(|node| rabbitmq.kill(*node));
@@ -139,8 +139,8 @@ fn partitioned_with_the_daemon_on_either_side() {
 fn verdicts_match_the_truth() {
     // RabbitMQ recovers from a partition only with a restart, so each fault gets a cluster of its own.
     for fault in truth::ALL {
-        let Some(net) = Net::start(NODES + 1) else { return };
-        let Some(_rabbitmq) = Rabbitmq::start(&net, NODES) else { return };
+        let net = Net::start(NODES + 1);
+        let _rabbitmq = Rabbitmq::start(&net, NODES);
         let members: Vec<_> = (0..NODES).map(|n| format!("http://{}:{MANAGEMENT}", net.address(n))).collect();
         truth::compare(&net, "rabbitmq", &format!("{OPTIONS}\ninterval: 4s"), &members, &[*fault], |n| {
             // The API waits for the queue's confirmation.

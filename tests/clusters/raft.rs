@@ -196,17 +196,11 @@ pub mod zookeeper {
     const KEYS: &str = "      time_to_truth: 10s\n      linearizable_timeout: 8s\n";
 
     /// Starts `size` servers; those beyond `voters` are observers. `more` goes into `zoo.cfg`.
-    pub fn start(
-        size: usize,
-        voters: usize,
-        more: &'static str,
-        jvm: &'static [&'static str],
-    ) -> Option<Fleet> {
-        let java = find("java", "default-jre-headless", &[])?;
+    pub fn start(size: usize, voters: usize, more: &'static str, jvm: &'static [&'static str]) -> Fleet {
+        let java = find("java", "default-jre-headless", &[]);
         let jar = Path::new("/usr/share/java/zookeeper.jar");
         if !jar.is_file() {
             lacks("zookeeper");
-            return None;
         }
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let (data, config) = (directory.join("data"), directory.join("zoo.cfg"));
@@ -239,7 +233,7 @@ pub mod zookeeper {
 
     #[test]
     fn zookeeper_three_servers_in_every_state() {
-        let Some(mut fleet) = start(3, 3, "", &[]) else { return };
+        let mut fleet = start(3, 3, "", &[]);
         // On a busy machine, the election after the partition can take more than 10 s.
         let config = inside(&fleet, "zookeeper", PORT, &KEYS.replace("truth: 10s", "truth: 30s"));
         three_voters_in_every_state(&mut fleet, &config);
@@ -248,7 +242,7 @@ pub mod zookeeper {
     #[test]
     #[ignore = "long"]
     fn zookeeper_five_servers_frozen_and_partitioned() {
-        let Some(mut fleet) = start(5, 5, "", &[]) else { return };
+        let mut fleet = start(5, 5, "", &[]);
         let config = inside(&fleet, "zookeeper", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
@@ -257,7 +251,7 @@ pub mod zookeeper {
     #[test]
     #[ignore = "long"]
     fn zookeeper_in_read_only_mode_has_no_quorum() {
-        let Some(mut fleet) = start(3, 3, "", &["-Dreadonlymode.enabled=true"]) else { return };
+        let mut fleet = start(3, 3, "", &["-Dreadonlymode.enabled=true"]);
         let config = inside(&fleet, "zookeeper", PORT, KEYS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         until_passed(&mut watch, PATIENCE);
@@ -274,7 +268,7 @@ pub mod zookeeper {
     #[test]
     #[ignore = "long"]
     fn zookeeper_observers_have_no_vote() {
-        let Some(mut fleet) = start(5, 3, "", &[]) else { return };
+        let mut fleet = start(5, 3, "", &[]);
         let config = inside(&fleet, "zookeeper", PORT, KEYS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let mut seen = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -293,7 +287,7 @@ pub mod zookeeper {
     #[test]
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
-        let Some(fleet) = start(3, 3, "", &[]) else { return };
+        let fleet = start(3, 3, "", &[]);
         const WRITE: &str = "import sys, kazoo.client\nz = kazoo.client.KazooClient(sys.argv[1])\nz.start()\nz.create('/t', sequence=True)";
         compare_with_writes(&fleet, "zookeeper", PORT, KEYS, |net, host| {
             truth::client(net, &["/usr/bin/python3", "-c", WRITE, host]).is_some()
@@ -310,8 +304,7 @@ pub mod nats {
     /// In later versions a round of an election takes up to 9 s, and a split vote needs further rounds.
     const SLOW_ELECTIONS: &str = "      time_to_truth: 45s\n";
 
-    pub fn start(size: usize, program: Option<PathBuf>) -> Option<Fleet> {
-        let program = program?;
+    pub fn start(size: usize, program: PathBuf) -> Fleet {
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let own = net.address(n);
             let routes: Vec<String> =
@@ -332,7 +325,7 @@ pub mod nats {
         Fleet::start("nats", size, launch)
     }
 
-    pub fn debian() -> Option<PathBuf> {
+    pub fn debian() -> PathBuf {
         find("nats-server", "nats-server", &["/usr/sbin"])
     }
 
@@ -376,7 +369,7 @@ pub mod nats {
 
     #[test]
     fn nats_three_servers_in_every_state() {
-        let Some(mut fleet) = start(3, debian()) else { return };
+        let mut fleet = start(3, debian());
         let config = inside(&fleet, "nats", PORT, KEYS);
         three_voters_in_every_state(&mut fleet, &config);
     }
@@ -385,7 +378,7 @@ pub mod nats {
     #[ignore = "long"]
     fn nats_of_debian_13_three_servers_in_every_state() {
         let program = find_foreign("nats-server-2.10", "nats-server 2.10 of Debian 13");
-        let Some(mut fleet) = start(3, program) else { return };
+        let mut fleet = start(3, program);
         let config = inside(&fleet, "nats", PORT, SLOW_ELECTIONS);
         three_voters_in_every_state(&mut fleet, &config);
     }
@@ -395,7 +388,7 @@ pub mod nats {
     #[ignore = "long"]
     fn nats_with_terms_three_servers_in_every_state() {
         let program = find_foreign("nats-server-new", "a nats-server of 2.11 or later");
-        let Some(mut fleet) = start(3, program) else { return };
+        let mut fleet = start(3, program);
         let config = inside(&fleet, "nats", PORT, SLOW_ELECTIONS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let (round, _) = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -407,7 +400,7 @@ pub mod nats {
     #[test]
     #[ignore = "long"]
     fn nats_five_servers_frozen_and_partitioned() {
-        let Some(mut fleet) = start(5, debian()) else { return };
+        let mut fleet = start(5, debian());
         let config = inside(&fleet, "nats", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
@@ -416,7 +409,7 @@ pub mod nats {
     #[test]
     #[ignore = "long"]
     fn nats_messages_are_acknowledged_by_a_quorum() {
-        let Some(fleet) = start(3, debian()) else { return };
+        let fleet = start(3, debian());
         let keys = format!(
             "{KEYS}      publish: {{subject: pointsman.probe}}\n      linearizable_timeout: 2s\n      \
              streams_lost_max: 0\n"
@@ -445,7 +438,7 @@ pub mod nats {
     #[test]
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
-        let Some(fleet) = start(3, debian()) else { return };
+        let fleet = start(3, debian());
         make_stream(&fleet);
         const WRITE: &str = r#"exec 3<>/dev/tcp/$0/4222; printf 'CONNECT {}\r\nSUB in 1\r\nPUB pointsman.probe in 1\r\nx\r\n' >&3; grep -qm1 '"seq": *[1-9]' <&3"#;
         compare_with_writes(&fleet, "nats", PORT, KEYS, |net, host| {
@@ -476,8 +469,7 @@ pub mod etcd {
 "#;
 
     /// Prepares `size` members; those beyond `voters` are to be added as learners.
-    fn prepare(size: usize, voters: usize, program: Option<PathBuf>) -> Option<Fleet> {
-        let program = program?;
+    fn prepare(size: usize, voters: usize, program: PathBuf) -> Fleet {
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let known = if n < voters { voters } else { size };
             let url = |n: usize, port: u16| format!("http://{}:{port}", net.address(n));
@@ -497,15 +489,15 @@ pub mod etcd {
         Fleet::prepare("etcd", size, launch)
     }
 
-    pub fn start(size: usize, program: Option<PathBuf>) -> Option<Fleet> {
-        let mut fleet = prepare(size, size, program)?;
+    pub fn start(size: usize, program: PathBuf) -> Fleet {
+        let mut fleet = prepare(size, size, program);
         for n in 0..size {
             fleet.start_member(n);
         }
-        Some(fleet)
+        fleet
     }
 
-    pub fn debian() -> Option<PathBuf> {
+    pub fn debian() -> PathBuf {
         find("etcd", "etcd-server", &[])
     }
 
@@ -513,7 +505,7 @@ pub mod etcd {
     #[ignore = "long"]
     fn etcd_five_members_frozen_and_partitioned() {
         for program in [debian(), find_foreign("etcd-3.5", "etcd 3.5 of Debian 13")] {
-            let Some(mut fleet) = start(5, program) else { return };
+            let mut fleet = start(5, program);
             let config = inside(&fleet, "etcd", PORT, KEYS);
             five_voters_stopped_and_parted(&mut fleet, &config);
         }
@@ -522,7 +514,7 @@ pub mod etcd {
     #[test]
     #[ignore = "long"]
     fn etcd_learners_have_no_vote() {
-        let Some(mut fleet) = prepare(4, 3, debian()) else { return };
+        let mut fleet = prepare(4, 3, debian());
         for n in 0..3 {
             fleet.start_member(n);
         }
@@ -550,7 +542,7 @@ pub mod etcd {
 
     #[test]
     fn etcd_as_a_generic_raft_http_system() {
-        let Some(mut fleet) = start(3, debian()) else { return };
+        let mut fleet = start(3, debian());
         let config = inside(&fleet, "raft_http", PORT, IN_JSON);
         three_voters_in_every_state(&mut fleet, &config);
     }
@@ -558,7 +550,7 @@ pub mod etcd {
     #[test]
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
-        let Some(fleet) = start(3, debian()) else { return };
+        let fleet = start(3, debian());
         compare_with_writes(&fleet, "etcd", PORT, KEYS, |net, host| {
             truth::request(net, "POST", &format!("http://{host}:2379/v3/kv/put"), "", r#"{"key":"dA=="}"#)
         });
@@ -572,8 +564,8 @@ pub mod consul {
     const KEYS: &str = "      time_to_truth: 5s\n      linearizable_timeout: 8s\n";
 
     /// Starts Consul servers; `more` is additional configuration in HCL.
-    pub fn start(size: usize, more: &'static str) -> Option<Fleet> {
-        let consul = find_foreign("consul", "consul 1.8.7 of Debian 11")?;
+    pub fn start(size: usize, more: &'static str) -> Fleet {
+        let consul = find_foreign("consul", "consul 1.8.7 of Debian 11");
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let own = net.address(n);
             let mut command = net.on(n, consul.to_str().unwrap());
@@ -599,7 +591,7 @@ pub mod consul {
     #[test]
     #[ignore = "long"]
     fn consul_three_servers_in_every_state() {
-        let Some(mut fleet) = start(3, "") else { return };
+        let mut fleet = start(3, "");
         let config = inside(&fleet, "consul", PORT, KEYS);
         three_voters_in_every_state(&mut fleet, &config);
     }
@@ -607,7 +599,7 @@ pub mod consul {
     #[test]
     #[ignore = "long"]
     fn consul_five_servers_frozen_and_partitioned() {
-        let Some(mut fleet) = start(5, "") else { return };
+        let mut fleet = start(5, "");
         let config = inside(&fleet, "consul", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
@@ -616,7 +608,7 @@ pub mod consul {
     #[test]
     #[ignore = "long"]
     fn consul_as_a_generic_raft_http_system() {
-        let Some(mut fleet) = start(3, "") else { return };
+        let mut fleet = start(3, "");
         let keys = "      time_to_truth: 5s\n      path: /v1/agent/self\n      pointers: {cluster: /Config/Datacenter, \
                     leader: /Stats/consul/leader_addr, term: /Stats/raft/term, index: /Stats/raft/commit_index, \
                     applied: /Stats/raft/applied_index}\n      \
@@ -640,7 +632,7 @@ pub mod consul {
         const ROOT: &str = "7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11";
         let more = "acl { enabled = true, default_policy = \"deny\", \
                     tokens { master = \"7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11\" } }";
-        let Some(mut fleet) = start(3, more) else { return };
+        let mut fleet = start(3, more);
         let scratch = Scratch::new("consul-token");
         let token = scratch.path().join("token");
         std::fs::write(&token, ROOT).unwrap();
@@ -684,7 +676,7 @@ pub mod consul {
     #[test]
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
-        let Some(fleet) = start(3, "") else { return };
+        let fleet = start(3, "");
         compare_with_writes(&fleet, "consul", PORT, KEYS, |net, host| {
             truth::request(net, "PUT", &format!("http://{host}:8500/v1/kv/t"), "", "1")
         });
@@ -698,8 +690,8 @@ pub mod nomad {
     const KEYS: &str = "      variable: pointsman\n";
 
     /// Starts Nomad servers, without clients; `acl` says whether they require tokens.
-    pub fn start(size: usize, acl: bool) -> Option<Fleet> {
-        let nomad = find_conda("nomad")?;
+    pub fn start(size: usize, acl: bool) -> Fleet {
+        let nomad = find_conda("nomad");
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let own = net.address(n);
             let others = (0..size).filter(|other| *other != n);
@@ -724,7 +716,7 @@ pub mod nomad {
     #[test]
     #[ignore = "long"]
     fn nomad_three_servers_in_every_state() {
-        let Some(mut fleet) = start(3, false) else { return };
+        let mut fleet = start(3, false);
         let config = inside(&fleet, "nomad", PORT, KEYS);
         three_voters_in_every_state(&mut fleet, &config);
     }
@@ -732,7 +724,7 @@ pub mod nomad {
     #[test]
     #[ignore = "long"]
     fn nomad_five_servers_frozen_and_partitioned() {
-        let Some(mut fleet) = start(5, false) else { return };
+        let mut fleet = start(5, false);
         let config = inside(&fleet, "nomad", PORT, KEYS);
         five_voters_stopped_and_parted(&mut fleet, &config);
     }
@@ -743,8 +735,8 @@ pub mod nomad {
     #[ignore = "long"]
     fn nomad_with_and_without_the_required_permissions() {
         const ROOT: &str = "7e4e2a90-90e6-4a09-8e5f-0f6c0a3f2b11";
-        find("curl", "curl", &[]).unwrap();
-        let Some(fleet) = start(3, true) else { return };
+        find("curl", "curl", &[]);
+        let fleet = start(3, true);
         let ask = |path: &str, body: &str| {
             let mut put = fleet.net.on(fleet.checker(), "curl");
             put.args(["-s", "-m", "10", "-H", &format!("x-nomad-token: {ROOT}")]);
@@ -799,7 +791,7 @@ pub mod nomad {
     #[test]
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
-        let Some(fleet) = start(3, false) else { return };
+        let fleet = start(3, false);
         compare_with_writes(&fleet, "nomad", PORT, KEYS, |net, host| {
             let body = format!(r#"{{"Items":{{"n":"{}"}}}}"#, fastrand::u64(..));
             truth::request(net, "PUT", &format!("http://{host}:4646/v1/var/t"), "", &body)
@@ -817,8 +809,8 @@ mod tikv {
     /// first 65 s after the start.
     const PATIENCE: Duration = Duration::from_secs(120);
 
-    fn start() -> Option<Fleet> {
-        let server = find_foreign("pd-server", "PD of TiKV 6.6, built with Go")?;
+    fn start() -> Fleet {
+        let server = find_foreign("pd-server", "PD of TiKV 6.6, built with Go");
         let launch: Launch = Box::new(move |net, n, size, directory| {
             let url = |n: usize, port: u16| format!("http://{}:{port}", net.address(n));
             let cluster: Vec<String> = (0..size).map(|n| format!("pd{n}={}", url(n, 2380))).collect();
@@ -834,7 +826,7 @@ mod tikv {
     /// Sends the leader the heartbeats of this many stores, and if it is all three also those of their
     /// regions, until the returned program is dropped.
     fn stores(fleet: &Fleet, scratch: &Scratch, leader: usize, stores: u64) -> Program {
-        let program = find_foreign("pd-heartbeat-bench", "PD's heartbeats, built with Go").unwrap();
+        let program = find_foreign("pd-heartbeat-bench", "PD's heartbeats, built with Go");
         let regions = if stores == 3 { REGIONS } else { 0 };
         let settings = scratch.path().join("stores.toml");
         let words = format!(
@@ -854,7 +846,7 @@ mod tikv {
     #[test]
     #[ignore = "long"]
     fn tikv_three_drivers_and_their_stores() {
-        let Some(mut fleet) = start() else { return };
+        let mut fleet = start();
         let scratch = Scratch::new("tikv-stores");
         let config = inside(&fleet, "tikv", PORT, "");
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
@@ -924,8 +916,8 @@ mod search {
 
     /// Starts nodes with an index of three shards with one copy each, and an index for the quorum probe
     /// that has a copy on every node.
-    fn start(system: Search, size: usize) -> Option<Fleet> {
-        let fleet = Fleet::start(system.name, size, system.launch()?)?;
+    fn start(system: Search, size: usize) -> Fleet {
+        let fleet = Fleet::start(system.name, size, system.launch());
         let make = |index: &str, settings: &str| {
             until(&format!("{} to make an index", system.name), PATIENCE, || {
                 let url = format!("http://{}:9200/{index}?wait_for_active_shards=all", fleet.address(0));
@@ -950,12 +942,12 @@ mod search {
         let at_once = "\"index.unassigned.node_left.delayed_timeout\":\"0\"";
         make("orders", &format!("\"number_of_shards\":3,\"number_of_replicas\":1,{at_once}"));
         make("pointsman", &format!("\"number_of_shards\":1,\"auto_expand_replicas\":\"0-all\",{at_once}"));
-        Some(fleet)
+        fleet
     }
 
     fn three_nodes(system: Search) {
-        find("curl", "curl", &[]).unwrap();
-        let Some(mut fleet) = start(system, 3) else { return };
+        find("curl", "curl", &[]);
+        let mut fleet = start(system, 3);
         let config = inside(&fleet, system.name, PORT, KEYS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -1003,7 +995,7 @@ mod search {
     #[test]
     #[ignore = "long"]
     fn opensearch_five_nodes_shrink_until_two_are_a_quorum() {
-        let Some(mut fleet) = start(OPENSEARCH, 5) else { return };
+        let mut fleet = start(OPENSEARCH, 5);
         let config = inside(&fleet, OPENSEARCH.name, PORT, &format!("{KEYS}      indices: [pointsman]\n"));
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         let (round, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -1027,7 +1019,7 @@ mod search {
     }
 
     fn verdicts_match_the_truth(system: Search) {
-        let Some(fleet) = start(system, 3) else { return };
+        let fleet = start(system, 3);
         compare_with_writes(&fleet, system.name, PORT, KEYS, |net, host| {
             let url = format!("http://{host}:9200/pointsman/_doc?wait_for_active_shards=2");
             truth::request(net, "POST", &url, "content-type: application/json", "{}")
@@ -1059,9 +1051,9 @@ mod vault {
 
     /// Starts the nodes of one cluster. Also returns a file with a token that has no permissions beyond the policy
     /// `default`.
-    fn start(scratch: &Scratch) -> Option<(Fleet, PathBuf)> {
-        let vault = find_conda("vault")?;
-        find("curl", "curl", &[])?;
+    fn start(scratch: &Scratch) -> (Fleet, PathBuf) {
+        let vault = find_conda("vault");
+        find("curl", "curl", &[]);
         let (key, token) = (scratch.path().join("key"), scratch.path().join("token"));
         let wanted = key.clone();
         let launch: Launch = Box::new(move |net, n, size, directory| {
@@ -1087,7 +1079,7 @@ mod vault {
             command.arg(format!("-config={}", file.display()));
             command
         });
-        let fleet = Fleet::start("vault", 3, launch)?;
+        let fleet = Fleet::start("vault", 3, launch);
         let ask = |method: &str, token: &str, path: &str, body: &str| -> serde_json::Value {
             let mut ask = fleet.net.on(fleet.checker(), "curl");
             ask.args(["-s", "-m", "9", "-X", method, "-H", &format!("x-vault-token: {token}"), "-d", body]);
@@ -1113,14 +1105,14 @@ mod vault {
             let state = ask("GET", &root, "sys/storage/raft/autopilot/state", "");
             state["data"]["voters"].as_array().is_some_and(|voters| voters.len() == 3)
         });
-        Some((fleet, token))
+        (fleet, token)
     }
 
     #[test]
     #[ignore = "long"]
     fn vault_three_nodes_in_every_state() {
         let scratch = Scratch::new("vault-keys");
-        let Some((mut fleet, token)) = start(&scratch) else { return };
+        let (mut fleet, token) = start(&scratch);
         let keys = format!("{KEYS}      token: {{file: {token:?}}}\n");
         let config = inside(&fleet, "vault", PORT, &keys);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
@@ -1193,7 +1185,7 @@ mod vault {
     #[ignore = "long: make test-long"]
     fn verdicts_match_the_truth() {
         let scratch = Scratch::new("vault-truth");
-        let Some((fleet, token)) = start(&scratch) else { return };
+        let (fleet, token) = start(&scratch);
         let header = format!("x-vault-token: {}", std::fs::read_to_string(&token).unwrap());
         let keys = format!("{KEYS}      token: {{file: {token:?}}}\n");
         let net = &fleet.net;

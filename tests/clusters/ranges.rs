@@ -512,7 +512,7 @@ async fn tikv_in_every_state() {
 /// CockroachDB speaks PostgreSQL's protocol, so a PostgreSQL server shows how the SQL read can end.
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroachdbs_read_over_sql() {
-    let Some(postgres) = Postgres::primary("ranges-sql") else { return };
+    let postgres = Postgres::primary("ranges-sql");
     postgres.sql("CREATE TABLE canary (id int); GRANT SELECT, INSERT ON canary TO web");
     let target = postgres.target_as("web");
     let asked_for = async |read: &str, user: &str, timeout: &str| {

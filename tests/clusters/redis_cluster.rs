@@ -55,8 +55,8 @@ fn writes(scene: &Scene<Cluster>, host: usize) -> bool {
 }
 
 /// Three hosts, each with a master and, if there are two nodes, the replica of another host's master.
-fn scene(name: &str, system: Cluster) -> Option<Scene<Cluster>> {
-    let mut scene = Scene::prepare(name, 3, system)?;
+fn scene(name: &str, system: Cluster) -> Scene<Cluster> {
+    let mut scene = Scene::prepare(name, 3, system);
     (0..3).for_each(|host| scene.start_member(host));
     let nodes: Vec<String> = (0..3).flat_map(|host| scene.system.members(&scene.net, host)).collect();
     let all_say = |command: &str, description: &str| {
@@ -73,11 +73,11 @@ fn scene(name: &str, system: Cluster) -> Option<Scene<Cluster>> {
         nodes.iter().all(linked)
     });
     scene.watch();
-    Some(scene)
+    scene
 }
 
 fn loses_a_region_and_then_the_majority(name: &str, server: PathBuf) {
-    let Some(mut scene) = scene(name, Cluster { server, nodes: 2, kind: "redis_cluster:" }) else { return };
+    let mut scene = scene(name, Cluster { server, nodes: 2, kind: "redis_cluster:" });
     assert!(writes(&scene, 0));
     scene.cut_off(0);
     scene.until_region(0, "no_quorum");
@@ -93,23 +93,21 @@ fn loses_a_region_and_then_the_majority(name: &str, server: PathBuf) {
 
 #[test]
 fn redis_loses_a_region_and_then_the_majority() {
-    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
+    let server = find("redis-server", "redis-server", &[]);
     loses_a_region_and_then_the_majority("redis-cluster", server);
 }
 
 #[test]
 #[ignore = "long: make test-long"]
 fn valkey_loses_a_region_and_then_the_majority() {
-    let Some(server) = find_conda("valkey-server") else { return };
+    let server = find_conda("valkey-server");
     loses_a_region_and_then_the_majority("valkey-cluster", server);
 }
 
 #[test]
 fn losing_a_master_without_a_replica_fails_the_cluster() {
-    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
-    let Some(mut scene) = scene("redis-bare", Cluster { server, nodes: 1, kind: "redis_cluster:" }) else {
-        return;
-    };
+    let server = find("redis-server", "redis-server", &[]);
+    let mut scene = scene("redis-bare", Cluster { server, nodes: 1, kind: "redis_cluster:" });
     scene.kill(0);
     scene.until("no_quorum");
     assert!(cli(&scene, &format!("-c -h {} set a 1", scene.net.address(2))).contains("CLUSTERDOWN"));
@@ -121,9 +119,9 @@ fn losing_a_master_without_a_replica_fails_the_cluster() {
 /// Only one node owns the canary's key, and while its slot migrates that node answers `ASK`.
 #[test]
 fn the_canary_follows_redirections() {
-    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
+    let server = find("redis-server", "redis-server", &[]);
     let kind = "canary_redis:\n      replicas: 0\n      key: '{b}'";
-    let Some(scene) = scene("redis-moved", Cluster { server, nodes: 1, kind }) else { return };
+    let scene = scene("redis-moved", Cluster { server, nodes: 1, kind });
     (0..3).for_each(|host| scene.until_region(host, "healthy"));
     let at = |host: usize, command: &str| cli(&scene, &format!("-h {} {command}", scene.net.address(host)));
     let slot = at(0, "cluster keyslot b");
@@ -140,11 +138,8 @@ fn the_canary_follows_redirections() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
-    let Some(scene) = scene("redis-cluster-truth", Cluster { server, nodes: 2, kind: "redis_cluster:" })
-    else {
-        return;
-    };
+    let server = find("redis-server", "redis-server", &[]);
+    let scene = scene("redis-cluster-truth", Cluster { server, nodes: 2, kind: "redis_cluster:" });
     let net = &scene.net;
     truth::compare_scene(&scene, truth::ALL, |host| {
         let set = |key| truth::client(net, &["redis-cli", "-c", "-h", &net.address(host), "set", key, "1"]);

@@ -9,9 +9,9 @@ use crate::common::redis::Redis;
 use crate::common::scene::{PATIENCE, Scene};
 use crate::truth;
 
-fn scene(name: &str, hosts: usize, more: &'static str) -> Option<Scene<Redis>> {
-    let redis = Redis::find(hosts, more)?;
-    let mut scene = Scene::prepare(name, hosts, redis)?;
+fn scene(name: &str, hosts: usize, more: &'static str) -> Scene<Redis> {
+    let redis = Redis::find(hosts, more);
+    let mut scene = Scene::prepare(name, hosts, redis);
     (0..hosts).for_each(|host| scene.start_member(host));
     scene.watch();
     // Sentinels ask a master for its replicas every ten seconds, and cannot promote a replica that they do not know.
@@ -20,13 +20,13 @@ fn scene(name: &str, hosts: usize, more: &'static str) -> Option<Scene<Redis>> {
         text.is_ok_and(|text| text.matches("known-replica shop").count() == hosts - 1)
     };
     common::until("Sentinels to know all replicas", PATIENCE, || (0..hosts).all(known));
-    Some(scene)
+    scene
 }
 
 /// The master is cut off from the other members but not from its clients: it still accepts writes.
 #[test]
 fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
-    let Some(mut scene) = scene("redis", 3, "") else { return };
+    let mut scene = scene("redis", 3, "");
     scene.cut_off(0);
     scene.until_region(0, "no_quorum");
     scene.until("degraded");
@@ -53,9 +53,7 @@ fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
 #[test]
 #[ignore = "long: make test-long"]
 fn members_that_stop_and_sentinels_that_die() {
-    let Some(mut scene) = scene("redis-long", 5, "min-replicas-to-write 1\nmin-replicas-max-lag 3") else {
-        return;
-    };
+    let mut scene = scene("redis-long", 5, "min-replicas-to-write 1\nmin-replicas-max-lag 3");
     // Three of five members are frozen, including the master.
     (0..3).for_each(|host| scene.pause(host));
     scene.until_region(3, "no_quorum");
@@ -84,7 +82,7 @@ fn members_that_stop_and_sentinels_that_die() {
 #[test]
 #[ignore = "long: make test-long"]
 fn partitioned_with_the_daemon_on_either_side() {
-    let Some(scene) = scene("redis-parted", 5, "") else { return };
+    let scene = scene("redis-parted", 5, "");
     // A Sentinel that returns may make the new master a replica of the old one. Then there is no master until
     // the other Sentinels notice and elect one.
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| {
@@ -97,7 +95,7 @@ fn partitioned_with_the_daemon_on_either_side() {
 fn verdicts_match_the_truth() {
     // A Sentinel that was frozen ignores failures for 30 s (TILT mode), so each fault gets servers of its own.
     for fault in truth::ALL {
-        let Some(scene) = scene("redis-truth", 3, "") else { return };
+        let scene = scene("redis-truth", 3, "");
         let net = &scene.net;
         truth::compare_scene(&scene, &[*fault], |host| {
             let write =

@@ -176,8 +176,8 @@ const OF_ONE_WRITER: &[Fault] = &[Fault::MinorityFrozen, Fault::MajorityKilled];
 #[test]
 #[ignore = "long: make test-long"]
 fn postgresql_verdicts_match_the_truth() {
-    let Some(net) = Net::start(4) else { return };
-    let Some(primary) = Postgres::primary_on("n0", &net.host(0)) else { return };
+    let net = Net::start(4);
+    let primary = Postgres::primary_on("n0", &net.host(0));
     let standbys = [1, 2].map(|n| primary.standby_on(&format!("n{n}"), &net.host(n)));
     let logins = [&primary, &standbys[0], &standbys[1]].map(Postgres::superuser);
     compare(&net, "postgres", "", &logins, OF_ONE_WRITER, |n| {
@@ -188,7 +188,7 @@ fn postgresql_verdicts_match_the_truth() {
 #[test]
 #[ignore = "long: make test-long"]
 fn mariadb_verdicts_match_the_truth() {
-    let (Some(net), Some(kind)) = (Net::start(4), Kind::mariadb()) else { return };
+    let (net, kind) = (Net::start(4), Kind::mariadb());
     let servers = Server::cluster_on(&kind, &[0, 1, 2].map(|n| net.host(n)));
     let addresses: Vec<_> = servers.iter().map(Server::address).collect();
     let keys = format!("user: pointsman\npassword: {{file: {:?}}}", servers[0].password_file("points"));

@@ -37,29 +37,23 @@ pub struct Cassandra {
 impl Cassandra {
     /// Starts a node on each of the first hosts, and creates the keyspaces `orders` and `pointsman`.
     /// `datacenters` has the datacenter number of each node. Each datacenter has three replicas, or as many
-    /// as it has nodes. `None`: something is missing.
-    pub fn start(net: &Net, datacenters: &[usize]) -> Option<Self> {
+    /// as it has nodes.
+    pub fn start(net: &Net, datacenters: &[usize]) -> Self {
         Self::start_with(net, datacenters, "", None)
     }
 
     /// The same with additional configuration, over TLS if a CA is given.
-    pub fn start_with(
-        net: &Net,
-        datacenters: &[usize],
-        more: &str,
-        trust: Option<TrustFiles>,
-    ) -> Option<Self> {
-        let java = find("java", "openjdk-17-jre-headless", &[])?;
+    pub fn start_with(net: &Net, datacenters: &[usize], more: &str, trust: Option<TrustFiles>) -> Self {
+        let java = find("java", "openjdk-17-jre-headless", &[]);
         let version = Command::new(&java).arg("-version").output().unwrap();
         let version = String::from_utf8_lossy(&version.stderr).into_owned();
         if !["\"11.", "\"17."].iter().any(|known| version.contains(known)) {
             lacks(&format!("Java 11 or 17, and not {version}"));
-            return None;
         }
         let mut cassandra = Self {
             nodes: datacenters.iter().map(|_| None).collect(),
             java,
-            jars: maven::jars("cassandra/pom.xml", &format!("cassandra-{VERSION}"))?,
+            jars: maven::jars("cassandra/pom.xml", &format!("cassandra-{VERSION}")),
             scratch: Scratch::new("cassandra"),
             datacenters: datacenters.to_vec(),
             more: more.to_owned(),
@@ -121,7 +115,7 @@ impl Cassandra {
         for n in 0..datacenters.len() {
             cassandra.until_in(net, n, WATCHER);
         }
-        Some(cassandra)
+        cassandra
     }
 
     fn configure(&self, net: &Net, n: usize) {

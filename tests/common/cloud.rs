@@ -16,9 +16,9 @@ pub struct Cloud {
 }
 
 impl Cloud {
-    /// Starts BIND with these records, which have a TTL of 2 s. `None`: not installed.
-    pub fn start(records: &str) -> Option<Self> {
-        let binary = find("named", "bind9", &["/usr/sbin"])?;
+    /// Starts BIND with these records, which have a TTL of 2 s.
+    pub fn start(records: &str) -> Self {
+        let binary = find("named", "bind9", &["/usr/sbin"]);
         let (scratch, port) = (Scratch::new("cloud"), ports::free_for_both());
         let directory = scratch.path().display().to_string();
         let config = format!(
@@ -41,7 +41,7 @@ zone \"cloud.example\" {{ type primary; file \"{directory}/cloud.zone\"; }};
         until("BIND to answer", Duration::from_secs(30), || {
             !client::addresses(cloud.address, "ns.cloud.example").is_empty()
         });
-        Some(cloud)
+        cloud
     }
 
     /// Replaces the records.

@@ -476,9 +476,9 @@ pub fn paste(line: &str) -> CommandOutput {
     shell.env("PATH", Path::new(BINARY).parent().unwrap()).args(["-c", line]).output().unwrap().into()
 }
 
-/// A command that runs a program whose clock shows this time now. `None`: libfaketime is missing; the reason was printed.
-pub fn at_time(program: &Path, time: Timestamp) -> Option<Command> {
-    find("faketime", "faketime", &[])?;
+/// A command that runs a program whose clock shows this time now.
+pub fn at_time(program: &Path, time: Timestamp) -> Command {
+    find("faketime", "faketime", &[]);
     let libraries = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
     let mut libraries = libraries.map(|path| path.join("faketime/libfaketimeMT.so.1"));
     let library = libraries.find(|path| path.is_file()).expect("the library that comes with faketime");
@@ -486,5 +486,5 @@ pub fn at_time(program: &Path, time: Timestamp) -> Option<Command> {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("LD_PRELOAD", library);
     command.env("FAKETIME", format!("{:+}s", -since.as_secs())).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    Some(command)
+    command
 }

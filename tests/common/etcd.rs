@@ -44,68 +44,66 @@ pub struct Tls {
 }
 
 impl Etcd {
-    /// Starts a cluster with this number of voters, and waits until all follow one leader. `None`: etcd is
-    /// not installed.
-    pub fn start(size: usize) -> Option<Self> {
+    /// Starts a cluster with this number of voters, and waits until all follow one leader.
+    pub fn start(size: usize) -> Self {
         Self::start_with(size, None)
     }
 
     /// The same over TLS with client certificates required; the client's common name is `client`.
-    pub fn start_tls(size: usize) -> Option<Self> {
-        Self::start_tls_of(size, find("etcd", "etcd-server", &[])?)
+    pub fn start_tls(size: usize) -> Self {
+        Self::start_tls_of(size, find("etcd", "etcd-server", &[]))
     }
 
     /// The same with another etcd binary than Debian's.
-    pub fn start_tls_of(size: usize, binary: PathBuf) -> Option<Self> {
+    pub fn start_tls_of(size: usize, binary: PathBuf) -> Self {
         let scratch = Scratch::new("etcd-tls");
         let tls = super::servers::certificates(scratch.path());
         let tls = Tls { ca: tls.ca, server: tls.server, client: tls.client };
-        let mut etcd = Self::start_as(size, binary, Some(tls), &[])?;
+        let mut etcd = Self::start_as(size, binary, Some(tls), &[]);
         etcd.certificates = Some(scratch);
-        Some(etcd)
+        etcd
     }
 
     /// The same without TLS, with another etcd binary than Debian's.
-    pub fn start_of(size: usize, binary: PathBuf) -> Option<Self> {
+    pub fn start_of(size: usize, binary: PathBuf) -> Self {
         Self::start_as(size, binary, None, &[])
     }
 
     /// The same with a storage quota of a few megabytes.
-    pub fn start_small(size: usize) -> Option<Self> {
-        let binary = find("etcd", "etcd-server", &[])?;
+    pub fn start_small(size: usize) -> Self {
+        let binary = find("etcd", "etcd-server", &[]);
         Self::start_as(size, binary, None, &["--quota-backend-bytes", "4000000"])
     }
 
     /// The same with a member on each of these hosts.
-    pub fn start_on(hosts: &[Host]) -> Option<Self> {
-        Some(Self::prepare(hosts.to_vec(), find("etcd", "etcd-server", &[])?, None, &[])?.start_all())
+    pub fn start_on(hosts: &[Host]) -> Self {
+        Self::prepare(hosts.to_vec(), find("etcd", "etcd-server", &[]), None, &[]).start_all()
     }
 
     /// The same with a file system of its own for each member, see [`Self::hold_disk`]. Needs root.
-    pub fn start_with_disks(size: usize) -> Option<Self> {
-        find("mkfs.ext4", "e2fsprogs", &["/usr/sbin", "/sbin"])?;
+    pub fn start_with_disks(size: usize) -> Self {
+        find("mkfs.ext4", "e2fsprogs", &["/usr/sbin", "/sbin"]);
         if !rustix::process::geteuid().is_root() {
             lacks("root, to mount file systems");
-            return None;
         }
-        let mut etcd = Self::prepare(vec![Host::here(); size], find("etcd", "etcd-server", &[])?, None, &[])?;
+        let mut etcd = Self::prepare(vec![Host::here(); size], find("etcd", "etcd-server", &[]), None, &[]);
         etcd.disks = true;
-        Some(etcd.start_all())
+        etcd.start_all()
     }
 
     /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save` wrote.
-    pub fn restore(snapshot: &Path) -> Option<Self> {
-        let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
+    pub fn restore(snapshot: &Path) -> Self {
+        let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[]), None, &[]);
         etcd.unpack(snapshot);
-        Some(etcd.start_all())
+        etcd.start_all()
     }
 
     /// Starts a single member at a fixed address of loopback, empty or from a snapshot.
-    pub fn start_at(address: &str, port: u16, snapshot: Option<&Path>) -> Option<Self> {
-        let mut etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[])?, None, &[])?;
+    pub fn start_at(address: &str, port: u16, snapshot: Option<&Path>) -> Self {
+        let mut etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[]), None, &[]);
         (etcd.members[0].host.address, etcd.members[0].client) = (address.to_owned(), port);
         snapshot.into_iter().for_each(|snapshot| etcd.unpack(snapshot));
-        Some(etcd.start_all())
+        etcd.start_all()
     }
 
     /// Saves a snapshot of the first member, and returns its path.
@@ -139,29 +137,19 @@ impl Etcd {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    fn start_with(size: usize, tls: Option<Tls>) -> Option<Self> {
-        Self::start_as(size, find("etcd", "etcd-server", &[])?, tls, &[])
+    fn start_with(size: usize, tls: Option<Tls>) -> Self {
+        Self::start_as(size, find("etcd", "etcd-server", &[]), tls, &[])
     }
 
-    fn start_as(
-        size: usize,
-        binary: PathBuf,
-        tls: Option<Tls>,
-        more: &'static [&'static str],
-    ) -> Option<Self> {
-        Some(Self::prepare(vec![Host::here(); size], binary, tls, more)?.start_all())
+    fn start_as(size: usize, binary: PathBuf, tls: Option<Tls>, more: &'static [&'static str]) -> Self {
+        Self::prepare(vec![Host::here(); size], binary, tls, more).start_all()
     }
 
-    fn prepare(
-        hosts: Vec<Host>,
-        binary: PathBuf,
-        tls: Option<Tls>,
-        more: &'static [&'static str],
-    ) -> Option<Self> {
-        find("etcdctl", "etcd-client", &[])?;
+    fn prepare(hosts: Vec<Host>, binary: PathBuf, tls: Option<Tls>, more: &'static [&'static str]) -> Self {
+        find("etcdctl", "etcd-client", &[]);
         let member = |host| Member { host, client: ports::free(), peer: ports::free(), program: None };
         let (members, scratch) = (hosts.into_iter().map(member).collect(), Scratch::new("etcd"));
-        Some(Self { members, binary, scratch, tls, more, disks: false, certificates: None })
+        Self { members, binary, scratch, tls, more, disks: false, certificates: None }
     }
 
     fn start_all(mut self) -> Self {
@@ -265,7 +253,7 @@ impl Etcd {
     }
 
     fn etcdctl(&self, n: usize) -> Command {
-        let etcdctl = find("etcdctl", "etcd-client", &[]).expect("it was there when the cluster was started");
+        let etcdctl = find("etcdctl", "etcd-client", &[]);
         let mut command = Command::new(etcdctl);
         command.env("ETCDCTL_API", "3").args(["--endpoints", &self.url(n), "--command-timeout", "2s"]);
         if let Some(tls) = &self.tls {

@@ -26,20 +26,20 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts this number of members. `None`: the machine allows no network namespaces; the reason was printed.
-    pub fn start(name: &'static str, size: usize, launch: Launch) -> Option<Self> {
-        let mut fleet = Self::prepare(name, size, launch)?;
+    /// Starts this number of members.
+    pub fn start(name: &'static str, size: usize, launch: Launch) -> Self {
+        let mut fleet = Self::prepare(name, size, launch);
         for n in 0..size {
             fleet.start_member(n);
         }
-        Some(fleet)
+        fleet
     }
 
     /// The same, without starting any member yet.
-    pub fn prepare(name: &'static str, size: usize, launch: Launch) -> Option<Self> {
-        let net = Net::start(size + 1)?;
+    pub fn prepare(name: &'static str, size: usize, launch: Launch) -> Self {
+        let net = Net::start(size + 1);
         let members = (0..size).map(|_| None).collect();
-        Some(Self { members, launch, net, scratch: Scratch::new(name), name })
+        Self { members, launch, net, scratch: Scratch::new(name), name }
     }
 
     pub fn size(&self) -> usize {

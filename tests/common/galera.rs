@@ -28,28 +28,28 @@ pub struct Galera {
 }
 
 impl Galera {
-    /// Finds the programs. `None`: not installed.
-    pub fn find(members: usize, arbitrator: bool) -> Option<Self> {
-        find("libgalera_smm.so", "galera-4", &["/usr/lib/galera"])?;
-        find("rsync", "rsync", &[])?;
+    /// Finds the programs.
+    pub fn find(members: usize, arbitrator: bool) -> Self {
+        find("libgalera_smm.so", "galera-4", &["/usr/lib/galera"]);
+        find("rsync", "rsync", &[]);
         let arbitrator = match arbitrator {
-            true => Some(find("garbd", "galera-arbitrator-4", &["/usr/bin"])?),
+            true => Some(find("garbd", "galera-arbitrator-4", &["/usr/bin"])),
             false => None,
         };
-        Some(Self {
-            server: find("mariadbd", "mariadb-server", &["/usr/sbin"])?,
-            client: find("mariadb", "mariadb-client", &[])?,
+        Self {
+            server: find("mariadbd", "mariadb-server", &["/usr/sbin"]),
+            client: find("mariadb", "mariadb-client", &[]),
             arbitrator,
             members,
             first: true,
-        })
+        }
     }
 
     /// Creates the data directory for the first server, with the tests' users and tables.
     pub fn seed(directory: &Path) {
         let seed = directory.join("seed");
         std::fs::write(directory.join("users.sql"), USERS).unwrap();
-        let install = find("mariadb-install-db", "mariadb-server", &[]).expect("it comes with the server");
+        let install = find("mariadb-install-db", "mariadb-server", &[]);
         let output = Command::new(install)
             .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
             .arg(format!("--datadir={}", seed.display()))

@@ -32,30 +32,30 @@ struct Node {
 
 impl Kafka {
     /// Starts a node on each of the first hosts, and creates a topic. Each of its partitions has a replica on every
-    /// node, and `min.insync.replicas` is one less than the number of nodes. `None`: something is missing.
-    pub fn start(net: &Net, size: usize) -> Option<Self> {
+    /// node, and `min.insync.replicas` is one less than the number of nodes.
+    pub fn start(net: &Net, size: usize) -> Self {
         let node = |n| Node { host: net.host(n), port: PORT, controllers: CONTROLLERS, program: None };
-        let kafka = Self::start_nodes((0..size).map(node).collect())?;
+        let kafka = Self::start_nodes((0..size).map(node).collect());
         let least = format!("min.insync.replicas={}", size - 1);
         kafka.create_topic("orders", 6, &["--config", &least]);
-        Some(kafka)
+        kafka
     }
 
     /// Starts a node on this machine's loopback.
-    pub fn start_here() -> Option<Self> {
+    pub fn start_here() -> Self {
         let (port, controllers) = (ports::free(), ports::free());
         Self::start_nodes(vec![Node { host: Host::here(), port, controllers, program: None }])
     }
 
-    fn start_nodes(nodes: Vec<Node>) -> Option<Self> {
-        let java = find("java", "default-jre-headless", &[])?;
-        let jars = format!("{}/*", maven::jars("kafka/pom.xml", "kafka-3.9.1")?.display());
+    fn start_nodes(nodes: Vec<Node>) -> Self {
+        let java = find("java", "default-jre-headless", &[]);
+        let jars = format!("{}/*", maven::jars("kafka/pom.xml", "kafka-3.9.1").display());
         let mut kafka = Self { nodes, java, jars, scratch: Scratch::new("kafka") };
         for n in 0..kafka.nodes.len() {
             kafka.configure(n);
             kafka.start_node(n);
         }
-        Some(kafka)
+        kafka
     }
 
     /// Creates a topic that every node has a replica of, as soon as the cluster is able to.

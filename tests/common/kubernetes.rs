@@ -21,12 +21,11 @@ pub struct Kubernetes {
 
 impl Kubernetes {
     /// Starts the API server with an etcd of its own, and the controllers of workloads, endpoints and autoscalers.
-    /// `None`: it is not installed.
-    pub fn start() -> Option<Self> {
-        let server = find_conda("kube-apiserver")?;
-        let controllers = find_conda("kube-controller-manager")?;
-        let etcd = find("etcd", "etcd-server", &[])?;
-        find("curl", "curl", &[])?;
+    pub fn start() -> Self {
+        let server = find_conda("kube-apiserver");
+        let controllers = find_conda("kube-controller-manager");
+        let etcd = find("etcd", "etcd-server", &[]);
+        find("curl", "curl", &[]);
         let scratch = Scratch::new("kubernetes");
         let home = scratch.path().to_owned();
         let [port, client, peer] = [ports::free(), ports::free(), ports::free()];
@@ -88,7 +87,7 @@ impl Kubernetes {
         ]);
         running.push(Program::start(&mut command, "controllers", &log));
         kubernetes.programs = running;
-        Some(kubernetes)
+        kubernetes
     }
 
     pub fn directory(&self) -> &Path {
@@ -166,11 +165,10 @@ impl Kubernetes {
         self.ask("GET", path, &Value::Null)
     }
 
-    /// Installs a definition that `tests/install-tools-long.sh` has fetched. `None`: it is missing.
-    pub fn install_definition(&self, file: &str) -> Option<()> {
+    /// Installs a definition that `tests/install-tools-long.sh` has fetched.
+    pub fn install_definition(&self, file: &str) {
         let Ok(text) = std::fs::read_to_string(cache().join("definitions").join(file)) else {
             lacks(&format!("{file} (run tests/install-tools-long.sh)"));
-            return None;
         };
         // It can be too large for a command line.
         let (definition, body) =
@@ -185,7 +183,6 @@ impl Kubernetes {
         until(file, PATIENCE, || {
             self.curl("GET", &format!("/apis/{group}/{version}/{plural}"), "").contains("\"items\"")
         });
-        Some(())
     }
 
     /// Creates a deployment or stateful set with this number of pods.

@@ -5,17 +5,16 @@ use std::process::Command;
 
 use super::{cache, find, lacks, shared};
 
-/// The libraries that `tests/POM` asks for, in the cache's directory `name`. `None`: they could not be
-/// downloaded; the reason was printed.
-pub fn jars(pom: &str, name: &str) -> Option<PathBuf> {
+/// The libraries that `tests/POM` asks for, in the cache's directory `name`.
+pub fn jars(pom: &str, name: &str) -> PathBuf {
     let jars = cache().join(name);
-    shared::fill_once(&jars, || fetch(pom, &jars))?;
-    Some(jars)
+    shared::fill_once(&jars, || fetch(pom, &jars));
+    jars
 }
 
 /// Downloads the libraries into a directory.
-pub fn fetch(pom: &str, into: &Path) -> Option<()> {
-    let maven = find("mvn", "maven", &[])?;
+pub fn fetch(pom: &str, into: &Path) {
+    let maven = find("mvn", "maven", &[]);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(pom);
     // Maven does not lock its local repository.
     let _lock = shared::lock_beside(&cache().join("maven"));
@@ -29,7 +28,5 @@ pub fn fetch(pom: &str, into: &Path) -> Option<()> {
     if !fetched.status.success() {
         let why = String::from_utf8_lossy(&fetched.stdout);
         lacks(&format!("what tests/{pom} names, which Maven could not fetch: {why}"));
-        return None;
     }
-    Some(())
 }

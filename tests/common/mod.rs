@@ -49,8 +49,6 @@ pub mod update;
 pub mod watch;
 pub mod web_server;
 
-use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -119,56 +117,36 @@ pub fn copy_directory(from: &Path, to: &Path) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Finds a program in `PATH` or in further directories. If it is missing, the test that needs it passes with
-/// a remark, or fails if `POINTSMAN_TEST_REQUIRE=1`.
-pub fn find(program: &str, package: &str, further: &[&str]) -> Option<PathBuf> {
+/// Finds a program in `PATH` or in further directories, or fails the test.
+#[track_caller]
+pub fn find(program: &str, package: &str, further: &[&str]) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path)
         .chain(further.iter().map(PathBuf::from))
         .map(|directory| directory.join(program))
         .find(|path| path.is_file());
-    if found.is_none() {
-        lacks(package);
-    }
-    found
+    found.unwrap_or_else(|| lacks(package))
 }
 
-/// Reports that a test is skipped, or fails it if `POINTSMAN_TEST_REQUIRE=1`.
-pub fn lacks(what: &str) {
-    let required = std::env::var_os("POINTSMAN_TEST_REQUIRE").is_some_and(|value| value == "1");
-    assert!(!required, "this test needs {what}");
-    report_skipped(what);
-}
-
-/// Test runners hide the output of tests that pass, so this writes to the list that `tests/run.sh` prints, or else
-/// directly to standard error.
-pub fn report_skipped(needs: &str) {
-    let line = format!("{} needs {needs}\n", program::current_test());
-    let _ = match std::env::var_os("POINTSMAN_TEST_SKIPPED") {
-        Some(list) => {
-            File::options().create(true).append(true).open(list).unwrap().write_all(line.as_bytes())
-        }
-        None => std::io::stderr().write_all(line.as_bytes()),
-    };
+/// Fails a test that cannot run here. A test that returned early would count as passed.
+#[track_caller]
+pub fn lacks(what: &str) -> ! {
+    panic!("this test needs {what}; see docs/development/testing.md");
 }
 
 /// Finds a program that Debian 12 does not have, where `tests/install-tools-long.sh` installs it.
-pub fn find_foreign(program: &str, package: &str) -> Option<PathBuf> {
+pub fn find_foreign(program: &str, package: &str) -> PathBuf {
     let tools = cache().join("bin");
-    find(program, &format!("{package} (run tests/install-tools-long.sh)"), &[tools.to_str()?])
+    find(program, &format!("{package} (run tests/install-tools-long.sh)"), &[tools.to_str().unwrap()])
 }
 
-/// Finds a program from conda-forge. Without it the test is skipped, even where tools are required, because many
-/// machines have no micromamba.
-pub fn find_conda(program: &str) -> Option<PathBuf> {
+/// Finds a program from conda-forge.
+pub fn find_conda(program: &str) -> PathBuf {
     let mysql = format!("conda-mysql-{}", std::env::var("POINTSMAN_TEST_MYSQL").as_deref().unwrap_or("9"));
     let places = ["conda", "conda-tools", "conda-helm", &mysql]
         .map(|prefix| cache().join(prefix).join("bin").join(program));
-    let path = places.into_iter().find(|path| path.exists());
-    if path.is_none() {
-        report_skipped(&format!("{program} (install micromamba, then run make test-long)"));
-    }
-    path
+    let found = places.into_iter().find(|path| path.exists());
+    found.unwrap_or_else(|| lacks(&format!("{program} (install micromamba, then run make test-long)")))
 }
 
 /// Directory that caches what was downloaded for the tests.

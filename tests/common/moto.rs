@@ -25,10 +25,10 @@ pub struct Moto {
 }
 
 impl Moto {
-    /// Starts the server with the records that `moto.py` has. `None`: not installed.
-    pub fn start() -> Option<Self> {
+    /// Starts the server with the records that `moto.py` has.
+    pub fn start() -> Self {
         let programs = cache().join("moto/bin");
-        find("moto_server", "moto (run tests/install-tools.sh)", &[programs.to_str()?])?;
+        find("moto_server", "moto (run tests/install-tools.sh)", &[programs.to_str().unwrap()]);
         let (scratch, python) = (Scratch::new("moto"), programs.join("python"));
         // Under its own name, the script would shadow the `moto` package that it imports.
         let script = scratch.path().join("aws.py");
@@ -55,7 +55,7 @@ impl Moto {
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let key = |user: &str| [text(&made[user][0]), text(&made[user][1])];
         (moto.changes, moto.reads, moto.zone) = (key("changes"), key("reads"), text(&made["zone"]));
-        Some(moto)
+        moto
     }
 
     /// The record sets of a name, as `TYPE IDENTIFIER WEIGHT VALUE…`, read by AWS's own library.

@@ -24,9 +24,8 @@ pub struct Mysql {
 }
 
 impl Mysql {
-    /// `None`: MySQL is not installed; the reason was printed.
-    pub fn find(hosts: usize) -> Option<Self> {
-        Some(Self { server: find_conda("mysqld")?, files: Scratch::new("mysql-group"), hosts })
+    pub fn find(hosts: usize) -> Self {
+        Self { server: find_conda("mysqld"), files: Scratch::new("mysql-group"), hosts }
     }
 
     /// Creates a data directory with the tests' users, and a certificate that names every host.

@@ -42,11 +42,10 @@ pub struct MysqlHost {
 }
 
 impl MysqlHost {
-    /// Hands all servers over to the script, and starts their agents. The first server is the writer. `None`: a program
-    /// is not installed.
-    pub fn start_all<const N: usize>(servers: &mut [Server; N]) -> Option<[Self; N]> {
+    /// Hands all servers over to the script, and starts their agents. The first server is the writer.
+    pub fn start_all<const N: usize>(servers: &mut [Server; N]) -> [Self; N] {
         let tools = match servers[0].kind {
-            Kind::Mariadb => find("mariadb-backup", "mariadb-backup", &[])?.parent()?.to_owned(),
+            Kind::Mariadb => find("mariadb-backup", "mariadb-backup", &[]).parent().unwrap().to_owned(),
             Kind::Mysql => {
                 servers[0].sql("CREATE USER cloner IDENTIFIED BY 'clone'; GRANT BACKUP_ADMIN, CLONE_ADMIN ON *.* TO cloner");
                 PathBuf::new()
@@ -61,7 +60,7 @@ impl MysqlHost {
         for replica in &servers[1..] {
             replica.sql("STOP REPLICA; START REPLICA");
         }
-        Some(hosts)
+        hosts
     }
 
     fn new(server: &Server, all: &[Server], tools: &Path) -> Self {

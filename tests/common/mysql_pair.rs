@@ -44,22 +44,24 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// MariaDB. `None`: not installed.
-    pub fn mariadb() -> Option<Self> {
-        find("mariadb-install-db", "mariadb-server", &[])?;
-        find("mariadbd", "mariadb-server", &["/usr/sbin"]).map(|_| Self::Mariadb)
+    /// MariaDB.
+    pub fn mariadb() -> Self {
+        find("mariadb-install-db", "mariadb-server", &[]);
+        find("mariadbd", "mariadb-server", &["/usr/sbin"]);
+        Self::Mariadb
     }
 
-    /// MySQL. `None`: not fetched.
-    pub fn mysql() -> Option<Self> {
-        super::find_conda("mysqld").map(|_| Self::Mysql)
+    /// MySQL.
+    pub fn mysql() -> Self {
+        super::find_conda("mysqld");
+        Self::Mysql
     }
 
     /// A program of the product.
     pub fn program(&self, mariadb: &str, mysql: &str) -> Command {
         match self {
-            Self::Mariadb => Command::new(find(mariadb, "mariadb-server", &["/usr/sbin"]).unwrap()),
-            Self::Mysql => Command::new(super::find_conda(mysql).unwrap()),
+            Self::Mariadb => Command::new(find(mariadb, "mariadb-server", &["/usr/sbin"])),
+            Self::Mysql => Command::new(super::find_conda(mysql)),
         }
     }
 

@@ -63,11 +63,10 @@ pub struct Net {
 }
 
 impl Net {
-    /// Creates a switch with this number of hosts, numbered from 0. `None`: the machine does not allow it or
-    /// lacks a program; the reason was printed, and fails the test if `POINTSMAN_TEST_REQUIRE=1`.
-    pub fn start(hosts: usize) -> Option<Self> {
-        find("ip", "iproute2", &["/usr/sbin", "/sbin"])?;
-        find("iptables", "iptables", &["/usr/sbin", "/sbin"])?;
+    /// Creates a switch with this number of hosts, numbered from 0.
+    pub fn start(hosts: usize) -> Self {
+        find("ip", "iproute2", &["/usr/sbin", "/sbin"]);
+        find("iptables", "iptables", &["/usr/sbin", "/sbin"]);
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         let prefix = format!("pm{}x{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let hub = format!("{prefix}hub");
@@ -75,14 +74,12 @@ impl Net {
         if !made.status.success() {
             let why = String::from_utf8_lossy(&made.stderr);
             lacks(&format!("root and network namespaces: {}", why.trim()));
-            return None;
         }
         let mut net = Self { names: vec![hub.clone()] };
         let link = ip(&["-n", &hub, "link", "add", "switch", "type", "bridge"]);
         if !link.status.success() {
             let why = String::from_utf8_lossy(&link.stderr);
             lacks(&format!("root and bridges in network namespaces: {}", why.trim()));
-            return None;
         }
         must(&["-n", &hub, "link", "set", "switch", "up"]);
         for n in 0..hosts {
@@ -96,7 +93,7 @@ impl Net {
             must(&["-n", &host, "addr", "add", &format!("{}/24", net.address(n)), "dev", "eth0"]);
             must(&["-n", &host, "link", "set", "eth0", "up"]);
         }
-        Some(net)
+        net
     }
 
     /// The address of a host.

@@ -14,8 +14,8 @@ pub struct Made {
 }
 
 /// Makes certificates for `localhost` in several ways, some of which no client accepts.
-pub fn make(directory: &Path) -> Option<Vec<Made>> {
-    let program = find("openssl", "openssl", &[])?;
+pub fn make(directory: &Path) -> Vec<Made> {
+    let program = find("openssl", "openssl", &[]);
     let at = |name: &str| directory.join(name);
     let run = |line: &str| {
         let output = Command::new(&program).current_dir(directory).args(line.split(' ')).output().unwrap();
@@ -44,7 +44,7 @@ pub fn make(directory: &Path) -> Option<Vec<Made>> {
         ca: at(&format!("{ca}.pem")),
         server: (at(&format!("{certificate}.pem")), at(&format!("{key}.key"))),
     };
-    Some(vec![
+    vec![
         made("signed by itself", "self", "self", "self"),
         made("signed by itself, without extensions", "bare", "bare", "bare"),
         made("signed by itself, for another name", "other", "other", "other"),
@@ -53,5 +53,5 @@ pub fn make(directory: &Path) -> Option<Vec<Made>> {
         made("signed, without extensions", "root", "signed", "signed"),
         made("signed, itself a CA", "root", "sub", "signed"),
         made("signed by a CA of the same name", "stranger", "signed", "signed"),
-    ])
+    ]
 }

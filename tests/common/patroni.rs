@@ -38,17 +38,17 @@ impl Timing {
 }
 
 impl Patroni {
-    /// Finds the programs. `None`: not installed.
-    pub fn find(hosts: usize) -> Option<Self> {
-        find("postgres", "postgresql-15", &[BINARIES])?;
-        find("curl", "curl", &[])?;
-        Some(Self {
-            etcd: find("etcd", "etcd-server", &[])?,
-            patroni: find("patroni", "patroni", &[])?,
+    /// Finds the programs.
+    pub fn find(hosts: usize) -> Self {
+        find("postgres", "postgresql-15", &[BINARIES]);
+        find("curl", "curl", &[]);
+        Self {
+            etcd: find("etcd", "etcd-server", &[]),
+            patroni: find("patroni", "patroni", &[]),
             hosts,
             rest: String::new(),
             timing: Timing::SHORT,
-        })
+        }
     }
 
     fn file(&self, net: &Net, host: usize, own: &Path) -> String {
@@ -134,8 +134,8 @@ pub struct Region {
 impl Region {
     /// Starts the region's cluster, which follows another server if one is given, and waits for its leader. `None`:
     /// a program is not installed.
-    pub fn start(name: &str, follows: Option<&str>) -> Option<Self> {
-        let Patroni { etcd, patroni, timing, .. } = Patroni::find(2)?;
+    pub fn start(name: &str, follows: Option<&str>) -> Self {
+        let Patroni { etcd, patroni, timing, .. } = Patroni::find(2);
         // The number of a reserved port is unique among the running tests.
         let [high, low] = ports::free().to_be_bytes();
         let addresses = [1, 2].map(|host| format!("127.{high}.{low}.{host}"));
@@ -167,7 +167,7 @@ impl Region {
         until("the second server to run", Duration::from_secs(60), || {
             region.says(&second, "/health") == Some(200)
         });
-        Some(region)
+        region
     }
 
     pub fn start_store(&mut self) {

@@ -31,14 +31,14 @@ pub struct Followed {
 }
 
 impl Followed {
-    pub fn start(setup: Setup) -> Option<Self> {
+    pub fn start(setup: Setup) -> Self {
         Self::with_ttl_max(setup, "60s")
     }
 
-    pub fn with_ttl_max(setup: Setup, ttl_max: &str) -> Option<Self> {
-        let net = Net::start(1)?;
+    pub fn with_ttl_max(setup: Setup, ttl_max: &str) -> Self {
+        let net = Net::start(1);
         net.host(0).enter();
-        let fra = Postgres::primary_on("fra", &Host::loopback(2))?;
+        let fra = Postgres::primary_on("fra", &Host::loopback(2));
         set(&fra, "wal_receiver_timeout", "10s");
         let mut ams = fra.standby_on("ams", &Host::loopback(3));
         ams.shut_down();
@@ -56,7 +56,7 @@ services:
             setup.more
         );
         let site = Replicated::postgres(&[&fra, &ams], Setup { more: &more, ..setup });
-        Some(Self { site, fra, ams, _net: net })
+        Self { site, fra, ams, _net: net }
     }
 }
 
@@ -68,8 +68,8 @@ pub struct Bouncer {
 }
 
 impl Bouncer {
-    pub fn start(followed: &Followed, pause_max: &str) -> Option<Self> {
-        let (program, scratch) = (find("pgbouncer", "pgbouncer", &["/usr/sbin"])?, Scratch::new("pgbouncer"));
+    pub fn start(followed: &Followed, pause_max: &str) -> Self {
+        let (program, scratch) = (find("pgbouncer", "pgbouncer", &["/usr/sbin"]), Scratch::new("pgbouncer"));
         let at = scratch.path();
         let replacements = [
             ("port=5432 dbname=shop", format!("port={} dbname=postgres", followed.fra.port)),
@@ -91,7 +91,7 @@ impl Bouncer {
             Program::start(command(&program).arg(at.join("pgbouncer.ini")), "pgbouncer", &at.join("log"));
         until("PgBouncer to listen", PATIENCE, || TcpStream::connect("127.0.0.1:6432").is_ok());
         query(POOLED, "SELECT 1").unwrap();
-        Some(Self { agent: agent(at), program, scratch })
+        Self { agent: agent(at), program, scratch }
     }
 
     pub fn signal(&self, signal: Signal) {

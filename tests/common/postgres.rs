@@ -98,24 +98,24 @@ fn initialize(binaries: &Path, destination: &Path) {
 }
 
 impl Postgres {
-    /// Starts a primary on a copy of the shared data directory. `None`: PostgreSQL is not installed.
-    pub fn primary(name: &str) -> Option<Self> {
+    /// Starts a primary on a copy of the shared data directory.
+    pub fn primary(name: &str) -> Self {
         Self::primary_with(name, &[])
     }
 
     /// The same, with additional lines for postgresql.conf.
-    pub fn primary_with(name: &str, settings: &[&str]) -> Option<Self> {
+    pub fn primary_with(name: &str, settings: &[&str]) -> Self {
         Self::create(copy_shared, name, settings, Host::here())
     }
 
     /// The same on a host of a network.
-    pub fn primary_on(name: &str, host: &Host) -> Option<Self> {
+    pub fn primary_on(name: &str, host: &Host) -> Self {
         Self::create(copy_shared, name, &[], host.clone())
     }
 
     /// A primary with the first name, and standbys that have caught up with it.
-    pub fn replicated<const N: usize>(names: [&str; N]) -> Option<[Self; N]> {
-        Some(Self::primary(names[0])?.with_standbys(&names[1..]))
+    pub fn replicated<const N: usize>(names: [&str; N]) -> [Self; N] {
+        Self::primary(names[0]).with_standbys(&names[1..])
     }
 
     /// This server, followed by new standbys that stream from it and have caught up.
@@ -131,12 +131,12 @@ impl Postgres {
     }
 
     /// A primary with a system identifier of its own; all others share one.
-    pub fn stranger(name: &str) -> Option<Self> {
+    pub fn stranger(name: &str) -> Self {
         Self::create(initialize, name, &[], Host::here())
     }
 
-    fn create(fill: fn(&Path, &Path), name: &str, settings: &[&str], host: Host) -> Option<Self> {
-        let binaries = find("initdb", "postgresql-15", DEBIAN)?;
+    fn create(fill: fn(&Path, &Path), name: &str, settings: &[&str], host: Host) -> Self {
+        let binaries = find("initdb", "postgresql-15", DEBIAN);
         let binaries = binaries.canonicalize().unwrap().parent().unwrap().to_owned();
         let scratch = Arc::new(Scratch::new("postgres"));
         give_away(scratch.path());
@@ -146,7 +146,7 @@ impl Postgres {
         let mut primary = Self { port, host, name, data, scratch, program: None, binaries };
         primary.configure(settings);
         primary.start();
-        Some(primary)
+        primary
     }
 
     fn configure(&self, settings: &[&str]) {
@@ -553,9 +553,9 @@ pub struct Pooler {
 }
 
 impl Pooler {
-    /// Starts PgBouncer. `None`: not installed.
-    pub fn before(server: &Postgres) -> Option<Self> {
-        let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"])?;
+    /// Starts PgBouncer.
+    pub fn before(server: &Postgres) -> Self {
+        let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"]);
         let (port, directory) = (ports::free(), server.scratch.path());
         std::fs::write(
             directory.join("pgbouncer.users"),
@@ -575,7 +575,7 @@ impl Pooler {
         until("PgBouncer to listen", Duration::from_secs(20), || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
-        Some(Self { port, _program: program })
+        Self { port, _program: program }
     }
 }
 

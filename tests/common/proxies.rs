@@ -31,11 +31,7 @@ fn free_address() -> SocketAddr {
 
 impl Proxy {
     /// HAProxy in front of the servers of `eu-west` and `us-east`. `edit` may change the recipe.
-    pub fn with_agent_check(
-        agent: SocketAddr,
-        servers: [SocketAddr; 2],
-        edit: fn(String) -> String,
-    ) -> Option<Self> {
+    pub fn with_agent_check(agent: SocketAddr, servers: [SocketAddr; 2], edit: fn(String) -> String) -> Self {
         let address = free_address();
         let replacements = [
             ("192.0.2.80:80", address.to_string()),
@@ -48,7 +44,7 @@ impl Proxy {
     }
 
     /// HAProxy in front of this port of `shop`.
-    pub fn with_resolvers(dns: SocketAddr, port: u16, edit: fn(String) -> String) -> Option<Self> {
+    pub fn with_resolvers(dns: SocketAddr, port: u16, edit: fn(String) -> String) -> Self {
         let address = free_address();
         let replacements = [
             ("192.0.2.80:5432", address.to_string()),
@@ -58,17 +54,17 @@ impl Proxy {
         Self::haproxy(address, &edit(recipe("haproxy-resolvers.cfg", &replacements)))
     }
 
-    fn haproxy(address: SocketAddr, text: &str) -> Option<Self> {
+    fn haproxy(address: SocketAddr, text: &str) -> Self {
         let (mut command, scratch) =
-            (Command::new(find("haproxy", "haproxy", &["/usr/sbin"])?), Scratch::new("haproxy"));
+            (Command::new(find("haproxy", "haproxy", &["/usr/sbin"])), Scratch::new("haproxy"));
         let text = format!("global\n maxconn 200\n stats socket {}/stats\n{text}", scratch.path().display());
-        Some(Self::start(command.args(["-db", "-f"]), &text, address, scratch))
+        Self::start(command.args(["-db", "-f"]), &text, address, scratch)
     }
 
     /// nginx in front of this port of `shop`.
-    pub fn nginx(dns: SocketAddr, port: u16) -> Option<Self> {
+    pub fn nginx(dns: SocketAddr, port: u16) -> Self {
         let (mut command, scratch) =
-            (Command::new(find("nginx", "nginx", &["/usr/sbin"])?), Scratch::new("nginx"));
+            (Command::new(find("nginx", "nginx", &["/usr/sbin"])), Scratch::new("nginx"));
         let (address, at) = (free_address(), scratch.path().display());
         let replacements = [
             ("192.0.2.80:80", address.to_string()),
@@ -82,7 +78,7 @@ impl Proxy {
             paths.concat(),
             recipe("nginx.conf", &replacements)
         );
-        Some(Self::start(command.arg("-c"), &text, address, scratch))
+        Self::start(command.arg("-c"), &text, address, scratch)
     }
 
     fn start(command: &mut Command, text: &str, address: SocketAddr, scratch: Scratch) -> Self {

@@ -37,12 +37,12 @@ impl Drop for Node {
 
 impl Rabbitmq {
     /// Starts a node on each of the first hosts, and waits until they form one cluster with the queue
-    /// `pointsman`. `None`: a program is missing, and the reason was printed.
-    pub fn start(net: &Net, size: usize) -> Option<Self> {
-        let server = find("rabbitmq-server", "rabbitmq-server", &[BIN])?;
+    /// `pointsman`.
+    pub fn start(net: &Net, size: usize) -> Self {
+        let server = find("rabbitmq-server", "rabbitmq-server", &[BIN]);
         let server =
             if server.starts_with(BIN) { server } else { PathBuf::from(BIN).join("rabbitmq-server") };
-        find("epmd", "erlang-base", &[])?;
+        find("epmd", "erlang-base", &[]);
         let scratch = Scratch::new("rabbitmq");
         let home = scratch.path().join("home");
         std::fs::create_dir_all(&home).unwrap();
@@ -82,7 +82,7 @@ impl Rabbitmq {
             let told = rabbitmq.api(net, 0, "GET", "queues/%2F/pointsman?columns=online", "");
             told.matches("rabbit@").count() == size
         });
-        Some(rabbitmq)
+        rabbitmq
     }
 
     /// Starts a node, or restarts it with its old data.

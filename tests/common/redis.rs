@@ -14,10 +14,10 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Finds the programs. `None`: not installed.
-    pub fn find(hosts: usize, more: &'static str) -> Option<Self> {
-        find("redis-sentinel", "redis-sentinel", &[])?;
-        Some(Self { server: find("redis-server", "redis-server", &[])?, more, hosts })
+    /// Finds the programs.
+    pub fn find(hosts: usize, more: &'static str) -> Self {
+        find("redis-sentinel", "redis-sentinel", &[]);
+        Self { server: find("redis-server", "redis-server", &[]), more, hosts }
     }
 }
 

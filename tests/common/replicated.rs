@@ -58,12 +58,12 @@ impl DerefMut for Replicated {
     }
 }
 
-/// A primary with these settings, and standbys that stream from it. `None`: PostgreSQL is not installed.
-pub fn postgres<const N: usize>(settings: &[&str]) -> Option<[Postgres; N]> {
-    let primary = Postgres::primary_with(REGIONS[0], settings)?;
+/// A primary with these settings, and standbys that stream from it.
+pub fn postgres<const N: usize>(settings: &[&str]) -> [Postgres; N] {
+    let primary = Postgres::primary_with(REGIONS[0], settings);
     // With the default, `workflow ready` would name every standby in its advice on this setting.
     set(&primary, "wal_receiver_timeout", "10s");
-    Some(primary.with_standbys(&REGIONS[1..N]))
+    primary.with_standbys(&REGIONS[1..N])
 }
 
 /// Changes a setting of a running server.

@@ -33,13 +33,12 @@ pub struct Scene<S: System> {
 }
 
 impl<S: System> Scene<S> {
-    /// Starts a member on each of `hosts` hosts; one more host is for the daemon. `None`: the machine allows
-    /// no network namespaces.
-    pub fn prepare(name: &str, hosts: usize, system: S) -> Option<Self> {
-        let net = Net::start(hosts + 1)?;
+    /// Starts a member on each of `hosts` hosts; one more host is for the daemon.
+    pub fn prepare(name: &str, hosts: usize, system: S) -> Self {
+        let net = Net::start(hosts + 1);
         let programs = (0..hosts).map(|_| Vec::new()).collect();
         let scratch = Scratch::new(name);
-        Some(Self { system, programs, daemon: Daemon::prepare(name), scratch, net })
+        Self { system, programs, daemon: Daemon::prepare(name), scratch, net }
     }
 
     pub fn hosts(&self) -> usize {

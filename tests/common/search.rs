@@ -24,11 +24,11 @@ pub const ELASTICSEARCH: Search = Search { name: "elasticsearch", version: "7.17
 
 impl Search {
     /// Builds the command that starts a node; it names all the nodes that form the cluster at its first
-    /// start. `None`: something is missing, and the reason was printed.
-    pub fn launch(self) -> Option<Launch> {
-        let java = find("java", "default-jre-headless", &[])?;
-        let home = self.home()?;
-        Some(Box::new(move |net, n, size, directory| {
+    /// start.
+    pub fn launch(self) -> Launch {
+        let java = find("java", "default-jre-headless", &[]);
+        let home = self.home();
+        Box::new(move |net, n, size, directory| {
             self.configure(net, n, size, directory);
             let mut command = net.on(n, java.to_str().unwrap());
             command.args(["-Xms256m", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
@@ -38,7 +38,7 @@ impl Search {
             command.args(["-cp", &format!("{0}/start:{0}/lib/*", home.display()), "Launcher"]);
             command.arg(&home).arg(directory);
             command
-        }))
+        })
     }
 
     fn configure(self, net: &Net, n: usize, size: usize, directory: &Path) {
@@ -77,18 +77,18 @@ cluster.fault_detection.leader_check.retry_count: 2
     }
 
     /// The same with the security plugin, which requires TLS and logins.
-    pub fn secured_home(self) -> Option<PathBuf> {
-        let (plain, home) = (self.home()?, cache().join(format!("{}-{}-secured", self.name, self.version)));
-        shared::fill_once(&home, || self.install_security(&plain, &home))?;
-        Some(home)
+    pub fn secured_home(self) -> PathBuf {
+        let (plain, home) = (self.home(), cache().join(format!("{}-{}-secured", self.name, self.version)));
+        shared::fill_once(&home, || self.install_security(&plain, &home));
+        home
     }
 
-    fn install_security(self, plain: &Path, home: &Path) -> Option<()> {
-        let jar = find("jar", "default-jdk-headless", &[])?;
+    fn install_security(self, plain: &Path, home: &Path) {
+        let jar = find("jar", "default-jdk-headless", &[]);
         let plugin = home.join("plugins").join(format!("{}-security", self.name));
         std::fs::create_dir_all(&plugin).unwrap();
         let scratch = Scratch::new("search-security");
-        maven::fetch(&format!("search/{}-security.xml", self.name), scratch.path())?;
+        maven::fetch(&format!("search/{}-security.xml", self.name), scratch.path());
         for zip in std::fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().path()) {
             let unpacked = Command::new(&jar).current_dir(&plugin).arg("xf").arg(zip).status().unwrap();
             assert!(unpacked.success());
@@ -96,25 +96,24 @@ cluster.fault_detection.leader_check.retry_count: 2
         for part in ["lib", "modules", "start"] {
             let _ = std::os::unix::fs::symlink(plain.join(part), home.join(part));
         }
-        Some(())
     }
 
-    fn home(self) -> Option<PathBuf> {
+    fn home(self) -> PathBuf {
         let home = cache().join(format!("{}-{}", self.name, self.version));
-        shared::fill_once(&home, || self.install(&home))?;
-        Some(home)
+        shared::fill_once(&home, || self.install(&home));
+        home
     }
 
     /// Installs the libraries, and the class that starts a node, in the layout of a distribution.
-    fn install(self, home: &Path) -> Option<()> {
+    fn install(self, home: &Path) {
         let Self { name, version, .. } = self;
-        let javac = find("javac", "default-jdk-headless", &[])?;
+        let javac = find("javac", "default-jdk-headless", &[]);
         let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/search");
         let (lib, module) = (home.join("lib"), home.join("modules/transport-netty4"));
         for directory in [&lib, &module, &home.join("plugins")] {
             std::fs::create_dir_all(directory).unwrap();
         }
-        maven::fetch(&format!("search/{name}.xml"), &lib)?;
+        maven::fetch(&format!("search/{name}.xml"), &lib);
         // The network transport is a plugin, and each plugin has a class loader of its own.
         for jar in std::fs::read_dir(&lib).unwrap().map(|entry| entry.unwrap()) {
             let file = jar.file_name().into_string().unwrap();
@@ -137,6 +136,5 @@ cluster.fault_detection.leader_check.retry_count: 2
         assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
         std::fs::create_dir_all(home.join("start")).unwrap();
         std::fs::copy(scratch.path().join("Launcher.class"), home.join("start/Launcher.class")).unwrap();
-        Some(())
     }
 }

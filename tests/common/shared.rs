@@ -24,22 +24,18 @@ pub fn directory(name: &str, program: &Path, recipe: &str, make: impl FnOnce(&Pa
     let installed = std::fs::metadata(program).unwrap().modified().unwrap();
     (program, installed, recipe, rustix::process::geteuid().as_raw()).hash(&mut hasher);
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{:016x}", hasher.finish()));
-    fill_once(&path, || {
-        make(&path);
-        Some(())
-    });
+    fill_once(&path, || make(&path));
     path
 }
 
-/// Calls `fill` with an empty directory at `path`, unless an earlier call has succeeded. `None`: `fill` has failed.
-pub fn fill_once(path: &Path, fill: impl FnOnce() -> Option<()>) -> Option<()> {
+/// Calls `fill` with an empty directory at `path`, unless an earlier call has succeeded.
+pub fn fill_once(path: &Path, fill: impl FnOnce()) {
     let _lock = lock_beside(path);
     let complete = path.join("complete");
     if !complete.exists() {
         let _ = std::fs::remove_dir_all(path);
         std::fs::create_dir_all(path).unwrap();
-        fill()?;
+        fill();
         std::fs::write(complete, "").unwrap();
     }
-    Some(())
 }

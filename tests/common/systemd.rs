@@ -20,9 +20,9 @@ impl Systemd {
         shared::lock("systemd")
     }
 
-    /// Starts it with these units: their names and texts. `None`: not installed.
-    pub fn start(host: &Host, units: &[(&str, String)]) -> Option<Self> {
-        let systemd = find("systemd", "systemd", &["/lib/systemd"])?;
+    /// Starts it with these units: their names and texts.
+    pub fn start(host: &Host, units: &[(&str, String)]) -> Self {
+        let systemd = find("systemd", "systemd", &["/lib/systemd"]);
         let scratch = Scratch::new("systemd");
         let home = scratch.path().join("home/.config/systemd/user");
         std::fs::create_dir_all(&home).unwrap();
@@ -37,7 +37,7 @@ impl Systemd {
         let program = host.run(|| Program::start(command, "systemd", &log));
         let started = Self { program, scratch };
         until("systemd to start", Duration::from_secs(20), || started.ctl(&["show", "--property=Version"]).0);
-        Some(started)
+        started
     }
 
     /// Runs `systemctl`; returns whether it succeeded, and its output.

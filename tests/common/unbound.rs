@@ -17,18 +17,13 @@ pub struct Unbound {
 }
 
 impl Unbound {
-    /// Whether Unbound is installed; if not, the test that needs it passes with a remark.
-    pub fn is_installed() -> bool {
-        find("unbound", "unbound", &["/usr/sbin"]).is_some()
-    }
-
-    /// Starts an Unbound without DNSSEC validation. `None`: not installed.
-    pub fn start(zone: &str, authority: SocketAddr) -> Option<Self> {
+    /// Starts an Unbound without DNSSEC validation.
+    pub fn start(zone: &str, authority: SocketAddr) -> Self {
         Self::asking_from(Ipv4Addr::LOCALHOST, zone, authority)
     }
 
     /// The same, with its queries coming from this address.
-    pub fn asking_from(source: Ipv4Addr, zone: &str, authority: SocketAddr) -> Option<Self> {
+    pub fn asking_from(source: Ipv4Addr, zone: &str, authority: SocketAddr) -> Self {
         let at = format!("{}@{}", authority.ip(), authority.port());
         let source = if source == Ipv4Addr::LOCALHOST {
             String::new()
@@ -41,12 +36,12 @@ impl Unbound {
     }
 
     /// Starts an Unbound that validates, and that answers from cached NSEC records where it can (RFC 8198).
-    pub fn validating(zone: &str, authority: SocketAddr, anchors: &[String]) -> Option<Self> {
+    pub fn validating(zone: &str, authority: SocketAddr, anchors: &[String]) -> Self {
         Self::validating_below(&[zone], authority, anchors)
     }
 
     /// The same for several zones of one server.
-    pub fn validating_below(zones: &[&str], authority: SocketAddr, anchors: &[String]) -> Option<Self> {
+    pub fn validating_below(zones: &[&str], authority: SocketAddr, anchors: &[String]) -> Self {
         let at = format!("{}@{}", authority.ip(), authority.port());
         let anchors: String = anchors.iter().map(|record| format!("  trust-anchor: '{record}'\n")).collect();
         let stub = |zone| format!("stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
@@ -55,7 +50,7 @@ impl Unbound {
     }
 
     /// Starts an Unbound that forwards over TLS and verifies the server's certificate.
-    pub fn start_forwarding(zone: &str, authority: SocketAddr, host: &str, ca: &Path) -> Option<Self> {
+    pub fn start_forwarding(zone: &str, authority: SocketAddr, host: &str, ca: &Path) -> Self {
         let at = format!("{}@{}#{host}", authority.ip(), authority.port());
         Self::start_with(
             "iterator",
@@ -72,8 +67,8 @@ impl Unbound {
         self.program.signal(signal);
     }
 
-    fn start_with(modules: &str, authority: &str) -> Option<Self> {
-        let binary = find("unbound", "unbound", &["/usr/sbin"])?;
+    fn start_with(modules: &str, authority: &str) -> Self {
+        let binary = find("unbound", "unbound", &["/usr/sbin"]);
         let scratch = Scratch::new("unbound");
         let (directory, port) = (scratch.path().display(), ports::free());
         // Only what an ordinary resolver does: it serves no expired answers and sets no minimum TTL.
@@ -106,7 +101,7 @@ remote-control:
         let program = Program::start(&mut command, "unbound", &log);
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         until("unbound to answer", Duration::from_secs(30), || answers(address));
-        Some(Self { address, program, _scratch: scratch })
+        Self { address, program, _scratch: scratch }
     }
 }
 

@@ -19,8 +19,8 @@ pub struct WebServer {
 impl WebServer {
     /// Starts nginx. `listeners`: each port with the rest of its `listen` directive. `more`: directives for all ports.
     /// `/` has a length, and `/chunked` has none.
-    pub fn start(host: &Host, listeners: &[(u16, &str)], more: &str) -> Option<Self> {
-        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"])?, Scratch::new("web"));
+    pub fn start(host: &Host, listeners: &[(u16, &str)], more: &str) -> Self {
+        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"]), Scratch::new("web"));
         let listen = |(port, rest): &(u16, &str)| format!("listen {}:{port} {rest};", host.address);
         let listen: Vec<String> = listeners.iter().map(listen).collect();
         let (at, listen) = (scratch.path().display(), listen.join("\n"));
@@ -43,7 +43,7 @@ impl WebServer {
         let ports = listeners.iter().map(|(port, _)| *port).collect();
         let mut server = Self { program: None, binary, host: host.clone(), ports, scratch };
         server.start_again();
-        Some(server)
+        server
     }
 
     pub fn start_again(&mut self) {

@@ -25,17 +25,16 @@ pub struct Models {
 }
 
 impl Models {
-    /// `None`: a program or a permission is missing; the reason was printed.
-    pub fn create() -> Option<Self> {
-        find("postgres", "postgresql-15", &[postgres::BINARIES])?;
-        find("mariadbd", "mariadb-server", &["/usr/sbin"])?;
-        find("mariadb-backup", "mariadb-backup", &[])?;
-        find("patroni", "patroni", &[])?;
-        find("openssl", "openssl", &[])?;
-        valkey::program()?;
-        find("etcd", "etcd-server", &[])?;
-        find("etcdctl", "etcd-client", &[])?;
-        let (net, logs) = (Net::start(1)?, Scratch::new("models"));
+    pub fn create() -> Self {
+        find("postgres", "postgresql-15", &[postgres::BINARIES]);
+        find("mariadbd", "mariadb-server", &["/usr/sbin"]);
+        find("mariadb-backup", "mariadb-backup", &[]);
+        find("patroni", "patroni", &[]);
+        find("openssl", "openssl", &[]);
+        valkey::program();
+        find("etcd", "etcd-server", &[]);
+        find("etcdctl", "etcd-client", &[]);
+        let (net, logs) = (Net::start(1), Scratch::new("models"));
         let host: Host = net.host(0);
         let [postgres, mariadb] = [Product::Postgres, Product::Mariadb]
             .map(|product| Server::new(product, 0, host.clone(), logs.path().join("log")));
@@ -43,7 +42,7 @@ impl Models {
             scope.spawn(|| mariadb::create_model(&mariadb));
             host.run(|| postgres::create_model(&postgres));
         });
-        Some(Self { postgres, mariadb })
+        Self { postgres, mariadb }
     }
 }
 
@@ -70,9 +69,9 @@ pub struct Cluster<'a> {
 impl<'a> Cluster<'a> {
     /// Starts a cluster with the writer in the first region. Moves the calling thread into the cluster's network.
     pub fn start(layout: Layout, models: &'a Models, story: &'a Story) -> Self {
-        let net = Net::start(layout.test_host() + 1).unwrap();
+        let net = Net::start(layout.test_host() + 1);
         net.host(layout.test_host()).enter();
-        let etcd = |host| Etcd::start_on(&[net.host(host)]).unwrap();
+        let etcd = |host| Etcd::start_on(&[net.host(host)]);
         let needs_store = layout.shares_store() || layout.product == Product::SpanningPatroni;
         let store = needs_store.then(|| etcd(layout.store_host()));
         let regional = (0..layout.regions).filter(|_| layout.product == Product::RegionalPatroni);

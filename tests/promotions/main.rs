@@ -67,7 +67,7 @@ struct Run {
 fn no_commit_is_lost_unannounced() {
     let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
     let (rounds, parallel) = (setting("ROUNDS", 4), setting("PARALLEL", 4));
-    let Some(models) = Models::create() else { return };
+    let models = Models::create();
     let run = Run {
         models,
         next_seed: setting("SEED", 1).into(),

@@ -31,7 +31,7 @@ fn commit(server: &Server, numbers: std::ops::Range<u64>) {
 
 /// The writer loses `lost` commits and then makes `new` ones, while the daemon is down.
 fn rejoin_after_restore(lost: u64, new: u64) -> Result<bool, Flag> {
-    let Some(models) = Models::create() else { return Ok(true) };
+    let models = Models::create();
     let story = Story::new(lost);
     let mut cluster = Cluster::start(LAYOUT, &models, &story);
     cluster.sites.kill_leader();

@@ -39,9 +39,9 @@ const STEPS: [&str; 7] = [
 /// The least number of bytes that a commit adds to the replication stream.
 pub const COMMIT_BYTES: usize = "*3\r\n$4\r\nSADD\r\n$6\r\norders\r\n$1\r\n1\r\n".len();
 
-pub fn program() -> Option<PathBuf> {
+pub fn program() -> PathBuf {
     let valkey = cache().join("conda/bin/valkey-server");
-    if valkey.exists() { Some(valkey) } else { find("redis-server", "redis-server", &[]) }
+    if valkey.exists() { valkey } else { find("redis-server", "redis-server", &[]) }
 }
 
 /// The configuration file is in the data directory, so that a restore brings back the server's role too.
@@ -50,7 +50,7 @@ fn configuration(server: &Server) -> PathBuf {
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
-    [program().unwrap(), configuration(server)].map(|path| path.display().to_string()).into()
+    [program(), configuration(server)].map(|path| path.display().to_string()).into()
 }
 
 /// Makes the server an empty primary, or a replica of `writer`.
@@ -78,7 +78,7 @@ pub fn start_sentinel(server: &Server, log: &Path) -> Program {
         );
     }
     std::fs::write(&path, text).unwrap();
-    let mut command = Command::new(program().unwrap());
+    let mut command = Command::new(program());
     server.host.run(|| Program::start(command.arg(&path).arg("--sentinel"), "a Sentinel", log))
 }
 

@@ -24,8 +24,8 @@ struct Pebble {
 
 impl Pebble {
     /// `dns`: the DNS server that Pebble queries for challenge records.
-    fn start(dns: SocketAddr) -> Option<Self> {
-        let mut command = tool("pebble", "pebble")?;
+    fn start(dns: SocketAddr) -> Self {
+        let mut command = tool("pebble", "pebble");
         let scratch = Scratch::new("pebble");
         let file = |name: &str| scratch.path().join(name);
         let key = rcgen::KeyPair::generate().unwrap();
@@ -50,7 +50,7 @@ impl Pebble {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
         let (url, authority) = (format!("https://127.0.0.1:{port}/dir"), file("server.pem"));
-        Some(Self { url, authority, _program: program, scratch })
+        Self { url, authority, _program: program, scratch }
     }
 
     /// Runs a client to fetch a certificate, and checks that this file contains the certificate.
@@ -80,15 +80,14 @@ fn prepare(name: &str) -> Daemon {
 
 /// Whether no record of a challenge is left below this name.
 fn is_clean(daemon: &Daemon, name: &str) -> bool {
-    dig(daemon.dns(), &["+short", &format!("_acme-challenge.{name}"), "TXT"])
-        .is_some_and(|output| output.trim().is_empty())
+    dig(daemon.dns(), &["+short", &format!("_acme-challenge.{name}"), "TXT"]).trim().is_empty()
 }
 
 #[test]
 fn lego_gets_a_certificate() {
-    let Some(mut lego) = tool("lego", "lego") else { return };
+    let mut lego = tool("lego", "lego");
     let daemon = prepare("acme-lego");
-    let Some(pebble) = Pebble::start(daemon.dns()) else { return };
+    let pebble = Pebble::start(daemon.dns());
     let dns = daemon.dns().to_string();
     lego.env("LEGO_CA_CERTIFICATES", &pebble.authority)
         .env("RFC2136_NAMESERVER", &dns)
@@ -108,9 +107,9 @@ fn lego_gets_a_certificate() {
 
 #[test]
 fn certbot_gets_a_certificate() {
-    let Some(mut certbot) = tool("certbot", "python3-certbot-dns-rfc2136") else { return };
+    let mut certbot = tool("certbot", "python3-certbot-dns-rfc2136");
     let daemon = prepare("acme-certbot");
-    let Some(pebble) = Pebble::start(daemon.dns()) else { return };
+    let pebble = Pebble::start(daemon.dns());
     let directory = pebble.scratch.path();
     let login = format!(
         "dns_rfc2136_server = {}\ndns_rfc2136_port = {}\ndns_rfc2136_name = transfer-key\n\

@@ -413,7 +413,7 @@ async fn chats_and_pagers_get_their_own_format() {
 #[tokio::test]
 async fn a_mail_server_takes_the_message() {
     if !std::path::Path::new("/usr/lib/python3/dist-packages/aiosmtpd").exists() {
-        return common::lacks("python3-aiosmtpd");
+        common::lacks("python3-aiosmtpd");
     }
     let scratch = Scratch::new("mail");
     let (port, log) = (ports::free(), scratch.path().join("log"));

@@ -30,18 +30,18 @@ services:
     failback: {auto: {after: 1s}}
 "#;
 
-fn program() -> Option<PathBuf> {
+fn program() -> PathBuf {
     find("prometheus-alertmanager", "prometheus-alertmanager", &[])
 }
 
-/// Starts only the daemon. `None`: Alertmanager is not installed.
-fn start(name: &str) -> Option<Deployment> {
-    program()?;
+/// Starts only the daemon.
+fn start(name: &str) -> Deployment {
+    program();
     let mut site = Deployment::new(name, &[]).with_http().with_port("alertmanager");
     site.configure(CONFIG);
     site.write("token", "hunter2\n");
     site.start();
-    Some(site)
+    site
 }
 
 fn ask(site: &Deployment, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
@@ -63,7 +63,7 @@ receivers:
     );
     site.write("alertmanager.yml", &text);
     let directory = site.daemon.directory();
-    let mut command = Command::new(program().unwrap());
+    let mut command = Command::new(program());
     command
         .arg(format!("--config.file={}", directory.join("alertmanager.yml").display()))
         .arg(format!("--storage.path={}", directory.join("alertmanager").display()))
@@ -111,7 +111,7 @@ fn until_west(site: &Deployment, health: &str, description: &str) {
 
 #[test]
 fn alerts_of_a_real_alertmanager_fail_and_pass() {
-    let Some(site) = start("alertmanager") else { return };
+    let site = start("alertmanager");
     until_west(&site, "unknown", "has sent nothing yet");
     let alertmanager = start_alertmanager(&site, "hunter2", "");
     // No watched alert fires, but without the watchdog alert it is not known whether alerts are being delivered.
@@ -148,7 +148,7 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
 
 #[test]
 fn truncated_alerts_or_refused_webhooks_make_health_unknown() {
-    let Some(site) = start("alertmanager-cut") else { return };
+    let site = start("alertmanager-cut");
     let alertmanager = start_alertmanager(&site, "wrong", "");
     alert(&site, "Watchdog", "none", true);
     until_west(&site, "unknown", "refused since, the last");

@@ -42,8 +42,8 @@ services:
 fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     let first =
         "shop CNAME lb-1\nlb-1 A 192.0.2.2\nlb-1 A 192.0.2.1\nlb-1 AAAA 2001:db8::1\nsite A 192.0.2.80\n";
-    let Some(cloud) = Cloud::start(first) else { return };
-    let Some(unbound) = Unbound::start("cloud.example", cloud.address) else { return };
+    let cloud = Cloud::start(first);
+    let unbound = Unbound::start("cloud.example", cloud.address);
     let mut daemon = prepare("alias", &unbound.address.to_string());
     daemon.start();
     // The first client already gets the target's addresses.
@@ -90,7 +90,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
 
 #[test]
 fn a_reload_waits_for_the_addresses_of_new_targets() {
-    let Some(cloud) = Cloud::start("shop A 192.0.2.1\nnext A 192.0.2.7\nsite A 192.0.2.80\n") else { return };
+    let cloud = Cloud::start("shop A 192.0.2.1\nnext A 192.0.2.7\nsite A 192.0.2.80\n");
     // BIND answers for its own names, also without Unbound.
     let mut daemon = prepare("alias-reload", &cloud.address.to_string());
     daemon.start();

@@ -38,7 +38,7 @@ fn counted(daemon: &Daemon, service: &str, region: &str) -> Option<u64> {
 
 #[test]
 fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
-    let Some(dig) = find("dig", "bind9-dnsutils", &[]) else { return };
+    let dig = find("dig", "bind9-dnsutils", &[]);
     let mut daemon = Daemon::prepare("answer-counts");
     let with = |count: &str| config(count, ["eu", "us"], &["www", "shop", "mail"]);
     daemon.write("pointsman.yaml", &with(""));

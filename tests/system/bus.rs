@@ -33,10 +33,10 @@ struct AgentBus {
 }
 
 impl AgentBus {
-    fn start() -> Option<Self> {
-        let kafka = Kafka::start_here()?;
-        let etcd = Etcd::start(1)?;
-        let [old, new] = Postgres::replicated(["region-b", "region-a"])?;
+    fn start() -> Self {
+        let kafka = Kafka::start_here();
+        let etcd = Etcd::start(1);
+        let [old, new] = Postgres::replicated(["region-b", "region-a"]);
         kafka.create_topic(TOPIC, 2, &[]);
         let mut bus = Self {
             kafka,
@@ -51,7 +51,7 @@ impl AgentBus {
             bus.start_agent(n);
         }
         bus.site.start();
-        Some(bus)
+        bus
     }
 
     fn configure(&self) {
@@ -176,7 +176,7 @@ stages:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stages_go_over_kafka_and_happen_once() {
-    let Some(mut bus) = AgentBus::start() else { return };
+    let mut bus = AgentBus::start();
 
     // A lease that etcd has kept for too long, because every election resets the TTL of leases.
     let granted = bus.etcd.ctl(0, &["lease", "grant", "3600"]).1;

@@ -30,7 +30,7 @@ fn object(kind: &str) -> Value {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn kubernetes_accepts_the_manifest_under_its_strictest_standard() {
-    let Some(kubernetes) = Kubernetes::start() else { return };
+    let kubernetes = Kubernetes::start();
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "dns", "labels": labels}}));
     for object in objects() {

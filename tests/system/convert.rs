@@ -221,9 +221,9 @@ struct Pair {
 }
 
 impl Pair {
-    /// `HOME` in the configuration is its directory, and `DNS` where gdnsd listens. `None`: gdnsd is not installed.
-    fn start(scratch: &Scratch, files: &[(&str, &str)]) -> Option<Self> {
-        let gdnsd = find("gdnsd", "gdnsd", &["/usr/sbin"])?;
+    /// `HOME` in the configuration is its directory, and `DNS` where gdnsd listens.
+    fn start(scratch: &Scratch, files: &[(&str, &str)]) -> Self {
+        let gdnsd = find("gdnsd", "gdnsd", &["/usr/sbin"]);
         let home = scratch.path();
         let theirs: SocketAddr = ([127, 0, 0, 1], ports::free_for_both()).into();
         for (name, text) in files {
@@ -244,15 +244,13 @@ impl Pair {
         let gdnsd = Program::start(command.arg("-c").arg(home).arg("start"), "gdnsd", &home.join("log"));
         until("gdnsd to answer", PATIENCE, || answer(theirs, "ns1", RecordType::A, None).is_some());
         daemon.start();
-        Some(Self { _gdnsd: gdnsd, theirs, daemon })
+        Self { _gdnsd: gdnsd, theirs, daemon }
     }
 }
 
 #[test]
 fn a_converted_configuration_answers_like_gdnsd() {
-    if find("curl", "curl", &[]).is_none() {
-        return;
-    }
+    find("curl", "curl", &[]);
     let (scratch, port) = (Scratch::new("gdnsd"), ports::free());
     let webs = ["127.0.0.21", "127.0.0.22", "127.0.0.23"].map(|address| Web::start(address, port));
     let config = CONFIG.replace("PORT", &port.to_string());
@@ -262,7 +260,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
         ("zones/example.com", ZONE),
         ("zones/more/names", INCLUDED),
     ];
-    let Some(mut pair) = Pair::start(&scratch, &files) else { return };
+    let mut pair = Pair::start(&scratch, &files);
     // Which servers work, and what that makes of a primary address with a secondary one.
     for (works, primary) in [
         ([true, true, true], "127.0.0.21"),
@@ -352,9 +350,7 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
     let rows = [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));
     let _standby = Web::start(STANDBY, port);
     let (config, zone) = all_combinations(port);
-    let Some(mut pair) = Pair::start(&scratch, &[("config", &config), ("zones/example.com", &zone)]) else {
-        return;
-    };
+    let mut pair = Pair::start(&scratch, &[("config", &config), ("zones/example.com", &zone)]);
     assert_eq!(std::fs::read_to_string(pair.daemon.config()).unwrap().matches("{pool: ").count(), 4 * 32);
     // In the second round, every failed address recovers and every other address fails.
     for healthy_row in [0, 1] {
@@ -396,9 +392,7 @@ fn forty_addresses_need_forty_checks_and_are_all_answered() {
         addresses.join(", ")
     );
     let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\nwww 60 DYNA multifo!www\n";
-    let Some(mut pair) = Pair::start(&scratch, &[("config", &config), ("zones/example.com", zone)]) else {
-        return;
-    };
+    let mut pair = Pair::start(&scratch, &[("config", &config), ("zones/example.com", zone)]);
     let checked = pointsman(&pair.daemon.config(), &["check"]);
     assert!(checked.to_string().contains(" 40 checks"), "{checked}");
     let expected = Some(format!("NOERROR A {}", addresses[1..].join(", A ")));
@@ -422,7 +416,7 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
         ("geoip/nets", "198.51.100.0/24 => de\n"),
         ("zones/example.com", WORLD_ZONE),
     ];
-    let Some(mut pair) = Pair::start(&scratch, &files) else { return };
+    let mut pair = Pair::start(&scratch, &files);
     let mut seen = BTreeSet::new();
     for client in [
         "81.2.69.160",
@@ -478,7 +472,7 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
                 all 60 DYNA multifo!all\npool 60 DYNA multifo!pool\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
     let state = "192.0.2.2/* => DOWN\n*/eu => DOWN\nmetafo/api/eu => UP\n";
     let files = [("config", config), ("zones/example.com", zone), ("state/admin_state", state)];
-    let Some(mut pair) = Pair::start(&scratch, &files) else { return };
+    let mut pair = Pair::start(&scratch, &files);
 
     let program = binary().get_program().to_owned();
     let path = format!("{}:/usr/bin:/bin", Path::new(&program).parent().unwrap().display());

@@ -36,9 +36,9 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    pub(crate) fn start() -> Option<Self> {
-        let [east, west] = Postgres::replicated(["east", "west"])?;
-        Some(Self { east, west })
+    pub(crate) fn start() -> Self {
+        let [east, west] = Postgres::replicated(["east", "west"]);
+        Self { east, west }
     }
 
     fn op(&self, role: DatabaseRole, region: &str) -> DatabaseOp {
@@ -291,7 +291,7 @@ pub(crate) fn never_two_writers(old: &[Write], new: &[Write]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_moves_without_a_moment_of_two_writers() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let (old, new) = (pair.east.writer("app"), pair.west.writer("app"));
     let (old_web, new_web) = (pair.east.writer_that_stays("web"), pair.west.writer("web"));
     old.until_acknowledged(WRITES).await;
@@ -361,7 +361,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let with = |proof| {
         let mut op = pair.reader("east");
         op.application.proof = proof;
@@ -385,7 +385,7 @@ async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let before = pair.east.writer("app");
     before.until_acknowledged(WRITES).await;
     let before = before.stop().await;
@@ -457,7 +457,7 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     gives_up_after(&pair.west, "3s");
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
@@ -486,7 +486,7 @@ pub(crate) fn gives_up_after(standby: &Postgres, span: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_lost_connection_does_not_make_a_writer_unreachable() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // The first connection gets no answer, as when a packet filter has lost its state.
     let port = pair.east.port;
     let first = Arc::new(AtomicBool::new(true));
@@ -509,7 +509,7 @@ async fn one_lost_connection_does_not_make_a_writer_unreachable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let delay_replay = |by: &str| {
         pair.west.sql(&format!("ALTER SYSTEM SET recovery_min_apply_delay = '{by}'"));
         pair.west.sql("SELECT pg_reload_conf()");
@@ -553,7 +553,7 @@ async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
 /// transaction, its standby has the beginning of a record without the rest.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     pair.east.sql("INSERT INTO orders (note) VALUES ('the last one')");
     let before = pair.east.sql("SELECT pg_current_wal_lsn()");
     let mut long = pair.east.psql(
@@ -583,7 +583,7 @@ async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     pair.east.wait_for(&pair.west);
     pair.east.kill();
@@ -599,7 +599,7 @@ async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let ask = async |op: DatabaseOp| apply(PROMOTE, op).await;
 
     // A standby with paused replay is refused even if it has nothing left to replay: it would not see the fence.
@@ -671,7 +671,7 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_another_cluster_or_an_orphaned_timeline_is_never_promoted() {
-    let (Some(pair), Some(stranger)) = (Pair::start(), Postgres::stranger("stranger")) else { return };
+    let (pair, stranger) = (Pair::start(), Postgres::stranger("stranger"));
     let standby = stranger.standby("follows-a-stranger");
     stranger.wait_for(&standby);
     let mixed = op(&[("east", &pair.east), ("west", &standby)], DatabaseRole::Writer, "west");
@@ -690,7 +690,7 @@ async fn a_server_of_another_cluster_or_an_orphaned_timeline_is_never_promoted()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_refuses_the_agents_login_is_never_replaced() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // The standby accepts the agent's login, but the old writer refuses it: so the old writer is alive.
     let hba = pair.east.data().join("pg_hba.conf");
     let text = std::fs::read_to_string(&hba).unwrap();
@@ -710,7 +710,7 @@ async fn a_writer_that_refuses_the_agents_login_is_never_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fence_that_is_removed_stops_the_promotion() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     pair.west.sql("ALTER SYSTEM SET recovery_min_apply_delay = '4s'");
     pair.west.sql("SELECT pg_reload_conf()");
     let performing = tokio::spawn(apply(PROMOTE, pair.writer("west")));
@@ -726,7 +726,7 @@ async fn a_fence_that_is_removed_stops_the_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn newer_attempts_end_older_ones_and_older_ones_yield() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let hold = |server: &Postgres, name: &str| {
         let string = format!(
             "host=127.0.0.1 port={} user=pointsman password=points dbname=postgres application_name='{name}'",
@@ -766,7 +766,7 @@ fn lock_of(cluster: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_processes_at_once_end_in_one_promotion() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let (old, new) = (pair.east.writer("app"), pair.west.writer("app"));
     tokio::time::sleep(Duration::from_millis(300)).await;
     let calls: Vec<_> = (0..4).map(|_| tokio::spawn(apply(PROMOTE, pair.writer("west")))).collect();
@@ -794,7 +794,7 @@ async fn two_processes_at_once_end_in_one_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_that_the_fence_does_not_cover_are_reported() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let session = |user: &str| {
         let string = format!("host=127.0.0.1 port={} user={user} dbname=postgres", pair.east.port);
         async move {
@@ -835,7 +835,7 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // A standby is a reader already.
     applied(apply(DEMOTE, pair.reader("west")).await, "west is already a reader");
     applied(observe(DEMOTE, pair.reader("west")).await, "no application can write in west");
@@ -863,7 +863,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_another_standby_has_is_not_discarded_without_approval() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);
     // `west` no longer receives the log that `third` receives.
@@ -891,7 +891,7 @@ async fn data_that_another_standby_has_is_not_discarded_without_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_standby_elsewhere_does_not_hold_up_a_switch() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
     third.kill();
@@ -903,7 +903,7 @@ async fn a_dead_standby_elsewhere_does_not_hold_up_a_switch() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
     third.kill();
@@ -937,7 +937,7 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     pair.east.kill();
     let approved = Call { approved: true, ..call(PROMOTE, pair.writer("west")) };
     let Op::Database(debt) = promoted(perform(approved).await, "west").owed.unwrap().op else { panic!() };
@@ -955,7 +955,7 @@ async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // From PostgreSQL 18 on a login in progress is listed like a session, and only this privilege lets the agent
     // distinguish them at once.
     pair.east.sql("REVOKE pg_monitor FROM pointsman");
@@ -989,7 +989,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
 /// does not wait for it: once it sends the password, it is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_that_delays_its_password_blocks_nothing_and_is_refused() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let (shown, show) = tokio::sync::watch::channel(false);
     let port = pair.east.port;
     let slow = Server::start(move |mut client: TcpStream| {
@@ -1038,7 +1038,7 @@ async fn pooler(server: u16, of_app: u16) -> Server {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fence_that_does_not_hold_stops_everything() {
-    let (Some(pair), Some(elsewhere)) = (Pair::start(), Postgres::stranger("elsewhere")) else { return };
+    let (pair, elsewhere) = (Pair::start(), Postgres::stranger("elsewhere"));
     let pooler = pooler(pair.east.port, elsewhere.port).await;
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port();
@@ -1054,7 +1054,7 @@ fn later(stage: &str, op: DatabaseOp) -> Call {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_writer_does_not_become_the_writer_again_without_approval() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     promoted(apply(PROMOTE, pair.writer("west")).await, "west");
     // The writer does not answer. The old one answers, but is fenced and outdated.
     pair.west.kill();
@@ -1076,7 +1076,7 @@ async fn a_former_writer_does_not_become_the_writer_again_without_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
     // `south` takes over from the dead `east`. `east` comes back, and `west` follows it again.
@@ -1101,7 +1101,7 @@ async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_schema_owned_by_another_role_is_not_written_to() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     pair.east.sql(
         "GRANT CREATE ON DATABASE postgres TO app; SET ROLE app; CREATE SCHEMA pointsman;
          CREATE TABLE pointsman.fence (cluster text); GRANT ALL ON SCHEMA pointsman TO PUBLIC;
@@ -1120,7 +1120,7 @@ async fn a_schema_owned_by_another_role_is_not_written_to() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attempt_ends_in_time_whatever_hangs() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // The old writer is frozen in the middle of the attempt, with its sessions open.
     pair.west.sql("ALTER SYSTEM SET recovery_min_apply_delay = '60s'");
     pair.west.sql("SELECT pg_reload_conf()");
@@ -1144,7 +1144,7 @@ async fn an_attempt_ends_in_time_whatever_hangs() {
 
 #[test]
 fn a_killed_test_server_leaves_no_shared_memory_behind() {
-    let Some(mut server) = Postgres::primary("leak") else { return };
+    let mut server = Postgres::primary("leak");
     let first = shared_memory(server.data()).unwrap();
     server.kill();
     server.start();

@@ -103,14 +103,14 @@ async fn moves_there_and_back(kind: &Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_moves_there_and_back_without_a_lost_write() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     moves_there_and_back(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: MySQL is not in Debian 12"]
 async fn the_role_moves_with_mysql_as_well() {
-    let Some(kind) = Kind::mysql() else { return };
+    let kind = Kind::mysql();
     moves_there_and_back(&kind).await;
 }
 
@@ -141,7 +141,7 @@ async fn hangs_after(statement: &'static str, server: u16) -> servers::Server {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_and_replication_resume_if_the_time_runs_out_while_the_replica_is_stopped() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
     let proxy = hangs_after("IO_THREAD", west.port).await;
@@ -224,20 +224,20 @@ fn log_of(server: &Server) -> WriterLog {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_writer_needs_approval_and_comes_back_read_only() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     a_dead_writer_is_asked_about(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: MySQL is not in Debian 12"]
 async fn a_dead_mysql_writer_needs_approval_as_well() {
-    let Some(kind) = Kind::mysql() else { return };
+    let kind = Kind::mysql();
     a_dead_writer_is_asked_about(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_writer_that_lost_nothing_follows_automatically() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut servers = Server::cluster(&kind, 3);
     let log = Some(Box::new(log_of(&servers[0])));
     // The server is misconfigured: it does not start read-only.
@@ -290,14 +290,14 @@ async fn roles_and_settings(kind: &Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn privileges_granted_through_a_role_count_and_a_replica_keeps_its_settings() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     roles_and_settings(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: MySQL is not in Debian 12"]
 async fn roles_and_settings_of_mysql() {
-    let Some(kind) = Kind::mysql() else { return };
+    let kind = Kind::mysql();
     roles_and_settings(&kind).await;
 }
 
@@ -324,7 +324,7 @@ async fn break_off_until_done(op: &DatabaseOp) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut servers = Server::pair(&kind);
     let (at_east, at_west) = (servers[0].writer(), servers[1].writer());
     at_east.until_acknowledged(WRITES).await;
@@ -367,7 +367,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
     // The standby can apply nothing more, so that it never gets the fence.
     let _lock = servers[1].sql_aside("FLUSH TABLES WITH READ LOCK; SELECT SLEEP(60)");
@@ -387,7 +387,7 @@ async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
     // The standby disconnects from an unresponsive writer after four seconds.
@@ -422,7 +422,7 @@ async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
     let agents = Agents::new(Net::new());
@@ -477,14 +477,14 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_servers_in_a_region_one_is_promoted_and_all_are_made_readers() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     one_of_several_is_promoted(&kind).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: MySQL is not in Debian 12"]
 async fn one_of_several_servers_of_mysql_is_promoted_as_well() {
-    let Some(kind) = Kind::mysql() else { return };
+    let kind = Kind::mysql();
     one_of_several_is_promoted(&kind).await;
 }
 
@@ -523,7 +523,7 @@ async fn a_spare_is_not_treated_as_a_writer_that_has_become_read_only() {
 }
 
 async fn promotes_past_a_spare(fail: fn(&mut Server)) {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut servers = Server::cluster(&kind, 3);
     let mut promote = writer(&servers, "west");
     promote.nodes[2].region = "east".to_owned();

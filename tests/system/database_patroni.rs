@@ -23,11 +23,11 @@ struct Regions {
 }
 
 impl Regions {
-    fn start() -> Option<Self> {
-        let east = Region::start("east", None)?;
+    fn start() -> Self {
+        let east = Region::start("east", None);
         east.sql(ROLES);
-        let west = Region::start("west", Some(&east.wait_for_leader()))?;
-        Some(Self { east, west, scratch: Scratch::new("patroni-secrets") })
+        let west = Region::start("west", Some(&east.wait_for_leader()));
+        Self { east, west, scratch: Scratch::new("patroni-secrets") }
     }
 
     fn secret(&self, name: &str, value: &str) -> SecretRef {
@@ -103,7 +103,7 @@ fn command(text: &str) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_moves_there_and_back_and_each_region_fails_over_automatically() {
-    let Some(mut regions) = Regions::start() else { return };
+    let mut regions = Regions::start();
     regions.east.sql("INSERT INTO orders (note) SELECT 'before' FROM generate_series(1, 100)");
 
     // A user who may not change Patroni's configuration is refused before anything is fenced.
@@ -165,7 +165,7 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_automaticall
 #[test]
 fn a_cross_region_cluster_is_switched_over_and_fails_over_automatically() {
     const PATIENCE: Duration = Duration::from_secs(90);
-    let Some(mut cluster) = Region::start("all", None) else { return };
+    let mut cluster = Region::start("all", None);
     cluster.sql(ROLES);
     cluster.wait_for_standby();
     let [east, west] = cluster.addresses.clone();

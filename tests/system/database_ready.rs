@@ -31,7 +31,7 @@ async fn found(op: &DatabaseOp) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fence_that_would_shut_nobody_out_is_an_obstacle() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let mut op = pair.writer("west");
     op.application = Default::default();
     let is_ready = async || !look(&op).await.iter().any(|finding| finding.stops);
@@ -47,7 +47,7 @@ async fn a_fence_that_would_shut_nobody_out_is_an_obstacle() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     gives_up_after(&pair.west, "10s");
     until_async("nothing to be left to say", Duration::from_secs(20), async || {
         found(&pair.writer("west")).await.is_empty()
@@ -84,7 +84,7 @@ async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let set = |server: &Postgres, setting: &str| {
         server.sql(&format!("ALTER SYSTEM SET {setting}"));
         server.sql("SELECT pg_reload_conf()");
@@ -134,8 +134,8 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
-    let Some(pair) = Pair::start() else { return };
-    let Some(pooler) = Pooler::before(&pair.east) else { return };
+    let pair = Pair::start();
+    let pooler = Pooler::before(&pair.east);
     let mut op = pair.writer("west");
     op.nodes[0].target.address.port = pooler.port;
     let address = format!("127.0.0.1:{}", pooler.port);
@@ -150,7 +150,7 @@ async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
 /// The findings reach the command line, the status, the metric and the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_daemon_reports_obstacles_before_a_workflow_runs() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     gives_up_after(&pair.west, "10s");
     let heard = Arc::new(AtomicUsize::new(0));
     let by_hook = Arc::clone(&heard);

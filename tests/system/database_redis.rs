@@ -27,7 +27,7 @@ use crate::database::{
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
 
-fn redis() -> Option<PathBuf> {
+fn redis() -> PathBuf {
     find("redis-server", "redis-server", &[])
 }
 
@@ -156,13 +156,13 @@ async fn moves_there_and_back(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_primary_moves_there_and_back_without_a_lost_write() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     moves_there_and_back(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fence_survives_a_restart() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut servers: [Server; 2] = Server::cluster(&program, "");
     let done = fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
     assert_eq!(done.outputs["fence_offset"], servers[0].info("master_repl_offset"));
@@ -178,7 +178,7 @@ async fn the_fence_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_move_is_completed_or_undone() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "");
     let [east, west] = &servers;
     // West misses the end of the stream, and cannot get it from a fenced server.
@@ -239,13 +239,13 @@ async fn unsafe_servers_are_refused(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_that_could_lose_their_data_or_their_fence_are_refused() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     unsafe_servers_are_refused(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configuration_file_that_cannot_be_written_stops_the_move_before_the_fence() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "");
     for server in &servers {
         // Permissions do not bind root, but nobody can open a link to itself.
@@ -265,7 +265,7 @@ async fn a_configuration_file_that_cannot_be_written_stops_the_move_before_the_f
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sentinels_redis_cluster_and_one_server_with_two_names_are_refused() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "");
     let mut twice = writer(&servers, "west");
     twice.nodes[1].target.address.port = servers[0].port;
@@ -321,13 +321,13 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_primary_needs_approval_and_its_data_is_saved_on_return() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     a_dead_primary_is_replaced_and_saved(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "repl-ping-replica-period 1");
     let [east, west] = &servers;
     // Only this site is cut off: west still gets east's pings.
@@ -360,7 +360,7 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_more_data_is_detached_and_saved() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut servers: [Server; 3] = Server::cluster(&program, "");
     servers[1].stall();
     servers[0].run("SADD orders late");
@@ -382,7 +382,7 @@ async fn a_replica_with_more_data_is_detached_and_saved() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_offset_says_nothing_is_not_promoted_unasked() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut servers: [Server; 2] = Server::cluster(&program, "");
     let op = unattended(&servers);
     servers.iter_mut().for_each(Server::kill);
@@ -394,7 +394,7 @@ async fn a_replica_whose_offset_says_nothing_is_not_promoted_unasked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_unknown_loss() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut servers: [Server; 2] = Server::cluster(&program, "appendonly no\nsave 3600 1");
     is_refused(&servers, &["east has saved no snapshot yet", "west has saved no snapshot yet"]).await;
     for server in &servers {
@@ -489,13 +489,13 @@ async fn the_daemon_fails_over(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_primary_and_the_clients_move_when_its_server_dies() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     the_daemon_fails_over(&program).await;
 }
 
 #[test]
 fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "");
     let [east, west] = servers.each_ref().map(|server| loopback(server.port));
     let cluster = format!("across: {{east: [\"{east}\"], west: [\"{west}\"]}}");
@@ -531,7 +531,7 @@ fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: Valkey is not in Debian 12"]
 async fn valkey_is_moved_like_redis() {
-    let Some(program) = find_conda("valkey-server") else { return };
+    let program = find_conda("valkey-server");
     moves_there_and_back(&program).await;
     unsafe_servers_are_refused(&program).await;
     a_dead_primary_is_replaced_and_saved(&program).await;

@@ -26,7 +26,7 @@ fn out_of_our_sight(mut op: DatabaseOp) -> DatabaseOp {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approval() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // An idle writer sends nothing unprompted, so the standby requests a keepalive every second.
     gives_up_after(&pair.west, "2s");
     let first = call(PROMOTE, out_of_our_sight(unasked(pair.writer("west"), &pair.east)));
@@ -45,7 +45,7 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     gives_up_after(&pair.west, "12s");
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
@@ -72,7 +72,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_never_times_out_needs_approval() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     gives_up_after(&pair.west, "0");
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
@@ -83,7 +83,7 @@ async fn a_standby_that_never_times_out_needs_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cascading_standby_does_not_prove_that_the_writer_is_alive() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     // `third` receives its log from `west`, and continues to.
     let third = pair.west.standby("third");
     pair.east.wait_for(&third);
@@ -95,7 +95,7 @@ async fn a_cascading_standby_does_not_prove_that_the_writer_is_alive() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_possible_data_loss_is_bounded_and_reported() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let log = log_of(&pair.east);
     pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
     pair.west.sql("SELECT pg_reload_conf()");
@@ -151,7 +151,7 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
 /// plan, shown in the question.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writers_log_position_survives_a_restart_of_the_daemon() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let mut daemon = Daemon::prepare("far-behind");
     let SecretRef::File(password) = pair.east.password("points", "points") else { panic!() };
     let configuration = format!(

@@ -71,7 +71,7 @@ workflows: [{{file: move.yaml{when}}}]
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
-    let Some([e1, e2, w1]) = Postgres::replicated(["e1", "e2", "w1"]) else { return };
+    let [e1, e2, w1] = Postgres::replicated(["e1", "e2", "w1"]);
     let mut w2 = w1.standby("w2");
     set(&e1, "synchronous_standby_names", "e2");
     set(&w1, "synchronous_standby_names", "w2");
@@ -105,7 +105,7 @@ async fn a_cascading_standby_becomes_the_synchronous_one_of_the_new_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine() {
-    let Some([mut east, w1, mut w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
+    let [mut east, w1, mut w2] = Postgres::replicated(["east", "w1", "w2"]);
     east.wait_for(&w1);
     let promote = unasked(op(&[("west", &w1), ("west", &w2), ("east", &east)], Writer, "west"), &east);
     let of_w2 = op(&[("west", &w2), ("west", &w1), ("east", &east)], Writer, "west");
@@ -136,7 +136,7 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
 
 #[test]
 fn the_daemon_promotes_the_standby_with_most_of_the_log() {
-    let Some([mut east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
+    let [mut east, w1, w2] = Postgres::replicated(["east", "w1", "w2"]);
     cut_off(&w1);
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     east.wait_for(&w2);
@@ -149,7 +149,7 @@ fn the_daemon_promotes_the_standby_with_most_of_the_log() {
 
 #[test]
 fn a_standby_that_replays_late_is_not_chosen() {
-    let Some([east, w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
+    let [east, w1, w2] = Postgres::replicated(["east", "w1", "w2"]);
     set(&w1, "recovery_min_apply_delay", "1h");
     let daemon = watch(&east, [&w1, &w2], &format!("stages: {{{PROMOTION}}}"), "");
     assert!(daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "test"]).succeeded());
@@ -159,7 +159,7 @@ fn a_standby_that_replays_late_is_not_chosen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns() {
-    let Some([mut e1, mut e2, west]) = Postgres::replicated(["e1", "e2", "west"]) else { return };
+    let [mut e1, mut e2, west] = Postgres::replicated(["e1", "e2", "west"]);
     let promote = op(&[("east", &e1), ("east", &e2), ("west", &west)], Writer, "west");
     e1.wait_for(&west);
     let promote = DatabaseOp { writer_log: Some(Box::new(log_of(&e1))), ..promote };
@@ -179,7 +179,7 @@ async fn an_approval_does_not_cover_a_standby_with_more_of_the_log_that_returns(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
-    let Some([east, mut w1, w2]) = Postgres::replicated(["east", "w1", "w2"]) else { return };
+    let [east, mut w1, w2] = Postgres::replicated(["east", "w1", "w2"]);
     let nodes = [("east", &east), ("west", &w2), ("west", &w1)];
     let (demote, promote) = (op(&nodes, Reader, "east"), op(&nodes, Writer, "west"));
     east.sql("INSERT INTO orders (note) VALUES ('last')");
@@ -201,7 +201,7 @@ async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
 /// Patroni also begins a new timeline when a server in the source region fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
-    let Some(mut east) = Postgres::primary("east") else { return };
+    let mut east = Postgres::primary("east");
     let west = east.standby("west");
     east.wait_for(&west);
     let op = |role, region| op(&[("east", &east), ("west", &west)], role, region);
@@ -245,7 +245,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
-    let Some([mut east, west, mut spare]) = Postgres::replicated(["east", "west", "spare"]) else { return };
+    let [mut east, west, mut spare] = Postgres::replicated(["east", "west", "spare"]);
     let nodes = [("east", &east), ("east", &spare), ("west", &west)];
     let (stay, promote) = (op(&nodes, Writer, "east"), op(&nodes, Writer, "west"));
     applied(apply("earlier", stay).await, "east was the writer already");
@@ -261,7 +261,7 @@ async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_no_standby_follows_is_not_replaced() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let Pair { east, west } = &pair;
     cut_off(west);
     east.sql("INSERT INTO orders (note) VALUES ('last')");
@@ -278,7 +278,7 @@ async fn a_writer_that_no_standby_follows_is_not_replaced() {
 
 #[test]
 fn writes_made_during_an_execution_count_as_lost() {
-    let Some(mut east) = Postgres::primary("east") else { return };
+    let mut east = Postgres::primary("east");
     let w1 = east.standby("w1");
     let w2 = w1.standby("w2");
     let sure = "sure: {agent: approval, spec: {question: Go}}";

@@ -54,8 +54,8 @@ async fn breaks_at(word: &'static [u8], primary: u16) -> Server {
 }
 
 /// A pair whose replication breaks at the moment at which the fence is written.
-async fn pair_that_parts() -> Option<(Pair, Server)> {
-    let pair = Pair::start()?;
+async fn pair_that_parts() -> (Pair, Server) {
+    let pair = Pair::start();
     let link = breaks_at(b"fencing", pair.east.port).await;
     let conninfo = format!("host=127.0.0.1 port={} user=repl", link.port());
     pair.west.sql(&format!("ALTER SYSTEM SET primary_conninfo = '{conninfo}'"));
@@ -63,12 +63,12 @@ async fn pair_that_parts() -> Option<(Pair, Server)> {
     until("west to follow over the link", Duration::from_secs(20), || {
         pair.west.sql("SELECT sender_port FROM pg_stat_wal_receiver") == link.port().to_string()
     });
-    Some((pair, link))
+    (pair, link)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
-    let Some((pair, _link)) = pair_that_parts().await else { return };
+    let (pair, _link) = pair_that_parts().await;
     let writer = pair.east.writer("app");
     writer.until_acknowledged(WRITES).await;
     let short = Call { timeout: Duration::from_secs(6), ..call(PROMOTE, pair.writer("west")) };
@@ -88,7 +88,7 @@ async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_are_restored_although_a_statement_has_used_up_the_attempts_time() {
-    let Some((pair, _link)) = pair_that_parts().await else { return };
+    let (pair, _link) = pair_that_parts().await;
     let timeout = Duration::from_secs(9);
     let attempt = tokio::spawn(perform(Call { timeout, ..call(PROMOTE, pair.writer("west")) }));
     let deadline = now() + timeout;
@@ -121,7 +121,7 @@ async fn a_remote_agent_is_waited_for_while_it_undoes_a_fence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
-    let Some((pair, _link)) = pair_that_parts().await else { return };
+    let (pair, _link) = pair_that_parts().await;
     // A member that does not answer could be the writer.
     let mut third = pair.west.target();
     third.address.port = ports::free();
@@ -151,7 +151,7 @@ async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_that_is_refused_gives_the_role_back() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     pair.west.block_promotion(true);
     let why =
         not_applied(apply(PROMOTE, pair.writer("west")).await, Retry::Backoff, "west cannot be promoted");
@@ -173,7 +173,7 @@ fn set(server: &Postgres, setting: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     set(&pair.west, "synchronous_standby_names = 'nobody'");
     // While the old writer lives, it is not fenced for a promotion that would leave nobody able to write.
     until_async("the setting to hold", Duration::from_secs(10), async || {
@@ -240,7 +240,7 @@ async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_login_does_not_delay_the_fence() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     // A client delays its password: PostgreSQL waits for a minute, and only a superuser may end the connection.
     let mut slow = TcpStream::connect(("127.0.0.1", pair.east.port)).await.unwrap();
     let mut startup = b"\0\x03\0\0user\0app\0database\0postgres\0\0".to_vec();
@@ -254,7 +254,7 @@ async fn a_slow_login_does_not_delay_the_fence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_out_roles_are_reported_while_the_new_writer_is_unreachable() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     fenced(apply(DEMOTE, pair.reader("east")).await, "east");
     pair.west.kill();
     let outcome = apply(PROMOTE, pair.writer("west")).await;
@@ -266,7 +266,7 @@ async fn locked_out_roles_are_reported_while_the_new_writer_is_unreachable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_are_also_restored_if_a_third_member_responds() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);
     pair.west.block_promotion(true);

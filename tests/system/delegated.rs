@@ -196,15 +196,14 @@ struct Internet {
 }
 
 impl Internet {
-    /// Starts everything; `parents_word` may change the DS records that the parent publishes. `None`:
-    /// something is missing, and was named.
-    fn start(name: &str, keys: &Keys, parents_word: impl FnOnce(&str) -> String) -> Option<Self> {
-        let named = find("named", "bind9", &["/usr/sbin"])?;
-        let keygen = find("dnssec-keygen", "bind9-utils", &["/usr/sbin"])?;
-        let signzone = find("dnssec-signzone", "bind9-utils", &["/usr/sbin"])?;
-        let zonemaster = find("zonemaster-cli", "zonemaster-cli", &[])?;
-        let dnsviz = find("dnsviz", "dnsviz", &[])?;
-        let net = Net::start(2)?;
+    /// Starts everything; `parents_word` may change the DS records that the parent publishes.
+    fn start(name: &str, keys: &Keys, parents_word: impl FnOnce(&str) -> String) -> Self {
+        let named = find("named", "bind9", &["/usr/sbin"]);
+        let keygen = find("dnssec-keygen", "bind9-utils", &["/usr/sbin"]);
+        let signzone = find("dnssec-signzone", "bind9-utils", &["/usr/sbin"]);
+        let zonemaster = find("zonemaster-cli", "zonemaster-cli", &[]);
+        let dnsviz = find("dnsviz", "dnsviz", &[]);
+        let net = Net::start(2);
         net.settle(DAEMON, &DAEMON_ADDRESSES);
         net.settle(WORLD, &WORLD_ADDRESSES);
 
@@ -254,7 +253,7 @@ impl Internet {
         until("both regions to be healthy", PATIENCE, || {
             ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
         });
-        Some(Self { _named: named, daemon, net, zonemaster, dnsviz })
+        Self { _named: named, daemon, net, zonemaster, dnsviz }
     }
 
     fn file(&self, name: &str) -> String {
@@ -327,7 +326,7 @@ fn count(value: &Value, status: &str) -> usize {
 
 #[test]
 fn delegation_checkers_find_no_fault() {
-    let Some(internet) = Internet::start("delegated", &ONE_KEY, str::to_owned) else { return };
+    let internet = Internet::start("delegated", &ONE_KEY, str::to_owned);
     find_nothing(&internet);
 }
 
@@ -335,7 +334,7 @@ fn delegation_checkers_find_no_fault() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn delegation_checkers_find_no_fault_with_split_keys() {
-    let Some(internet) = Internet::start("paired", &PAIR, str::to_owned) else { return };
+    let internet = Internet::start("paired", &PAIR, str::to_owned);
     find_nothing(&internet);
     let dnskeys = internet.daemon.cli(&["keys", "status", ZONE]).out;
     assert!(dnskeys.contains("ksk") && dnskeys.contains("zsk") && dnskeys.contains("ed25519"), "{dnskeys}");
@@ -375,7 +374,7 @@ fn delegation_checkers_find_a_wrong_ds() {
         let last = if ds.pop() == Some('0') { '1' } else { '0' };
         format!("{ds}{last}\n")
     };
-    let Some(internet) = Internet::start("misdelegated", &ONE_KEY, wrong) else { return };
+    let internet = Internet::start("misdelegated", &ONE_KEY, wrong);
     let (lines, findings) = internet.zonemaster();
     let is_error = |line: &&String| line.split_whitespace().nth(1) == Some("ERROR");
     assert!(findings.iter().any(|line| is_error(&line)), "{lines:#?}");

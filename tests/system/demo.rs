@@ -70,11 +70,12 @@ fn processes_of(path: &Path) -> Vec<String> {
     lines.filter(|line| line.contains(path)).map(|line| line.replace('\0', " ")).collect()
 }
 
-fn tools() -> bool {
+fn require_tools() {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let further: Vec<_> = versions.map(|entry| entry.path().join("bin").display().to_string()).collect();
     let further: Vec<&str> = further.iter().map(String::as_str).collect();
-    find("etcd", "etcd-server", &[]).is_some() && find("initdb", "postgresql", &further).is_some()
+    find("etcd", "etcd-server", &[]);
+    find("initdb", "postgresql", &further);
 }
 
 /// Checks that the text contains all of these, in this order.
@@ -193,17 +194,15 @@ fn two_concurrent_demos_show_the_whole_failover() {
 
 #[test]
 fn a_demo_shows_the_whole_failover_with_real_programs() {
-    if tools() {
-        show_the_whole_failover(&["one"], true);
-    }
+    require_tools();
+    show_the_whole_failover(&["one"], true);
 }
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn two_concurrent_demos_show_the_whole_failover_with_real_programs() {
-    if tools() {
-        show_the_whole_failover(&["one", "two"], true);
-    }
+    require_tools();
+    show_the_whole_failover(&["one", "two"], true);
 }
 
 /// Presses Ctrl-C once the output contains `after`.
@@ -225,21 +224,18 @@ fn an_interrupted_demo_cleans_up() {
 
 #[test]
 fn an_interrupted_demo_with_real_programs_cleans_up() {
-    if tools() {
-        // During the start, in the middle of the failover, and while an agent works.
-        let moments = ["(removed at the end", "promote-database (database) begins", "rejoin ("];
-        let picked = pointsman_test_support::every(3, "interrupted");
-        for (_, moment) in moments.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
-            interrupted(&["--real"], moment);
-        }
+    require_tools();
+    // During the start, in the middle of the failover, and while an agent works.
+    let moments = ["(removed at the end", "promote-database (database) begins", "rejoin ("];
+    let picked = pointsman_test_support::every(3, "interrupted");
+    for (_, moment) in moments.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
+        interrupted(&["--real"], moment);
     }
 }
 
 #[test]
 fn a_killed_demo_with_real_programs_leaves_nothing_behind() {
-    if !tools() {
-        return;
-    }
+    require_tools();
     let scratch = Scratch::new("demo-killed");
     let mut demo = Demo::start(&scratch, "demo", &["--real"]);
     demo.until_it_says(KILLED);

@@ -13,8 +13,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
 fn answers_are_sampled_and_the_receiver_may_reconnect() {
-    let Some(capture) = find("fstrm_capture", "fstrm-bin", &[]) else { return };
-    let Some(read) = find("dnstap-read", "bind9-dnsutils", &[]) else { return };
+    let capture = find("fstrm_capture", "fstrm-bin", &[]);
+    let read = find("dnstap-read", "bind9-dnsutils", &[]);
     let mut daemon = Daemon::prepare("dnstap");
     let text = "\
 site: {name: fra1}

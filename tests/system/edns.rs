@@ -98,8 +98,8 @@ fn gist(message: &Message) -> String {
     description.join(" ")
 }
 
-fn has_dig() -> bool {
-    common::find("dig", "bind9-dnsutils", &[]).is_some()
+fn require_dig() {
+    common::find("dig", "bind9-dnsutils", &[]);
 }
 
 /// dig's output, including its warnings.
@@ -222,9 +222,7 @@ fn passes_every_probe_of_rfc_8906() {
 /// The RFC's own tests, made with dig as the RFC shows them.
 #[test]
 fn passes_the_dig_tests_of_rfc_8906() {
-    if !has_dig() {
-        return;
-    }
+    require_dig();
     let daemon = serve("dig", "{nsid: test1}");
     for (arguments, status, also) in [
         ("+noedns +noad +norec soa", "NOERROR", "flags: qr aa;"),
@@ -503,12 +501,11 @@ fn clients_are_still_answered_when_cookies_are_required() {
     let message = over_udp(daemon.dns(), &alone);
     assert_eq!((gist(&message).as_str(), message.questions.len()), ("NOERROR edns:0000", 0));
     assert_eq!(option(&message, COOKIE).unwrap().len(), 24);
-    if has_dig() {
-        let output = dig(daemon.dns(), &format!("+cookie +norec soa {APEX}"));
-        assert!(output.contains("BADCOOKIE, retrying") && output.contains("status: NOERROR"), "{output}");
-        let output = dig(daemon.dns(), &format!("+nocookie +norec soa {APEX}"));
-        assert!(output.contains("retrying in TCP mode") && output.contains("status: NOERROR"), "{output}");
-    }
+    require_dig();
+    let output = dig(daemon.dns(), &format!("+cookie +norec soa {APEX}"));
+    assert!(output.contains("BADCOOKIE, retrying") && output.contains("status: NOERROR"), "{output}");
+    let output = dig(daemon.dns(), &format!("+nocookie +norec soa {APEX}"));
+    assert!(output.contains("retrying in TCP mode") && output.contains("status: NOERROR"), "{output}");
     // Cookies can be switched off, for an address shared with servers that do not have the secret.
     reconfigure(&daemon, "{cookies: {handling: off}}");
     let message = over_udp(daemon.dns(), &apex_query(&[(COOKIE, OWN)]));

@@ -209,9 +209,9 @@ struct Writers {
 }
 
 impl Database {
-    fn start() -> Option<Self> {
-        let [west, east] = Postgres::replicated(["eu-west", "us-east"])?;
-        Some(Self { west, east })
+    fn start() -> Self {
+        let [west, east] = Postgres::replicated(["eu-west", "us-east"]);
+        Self { west, east }
     }
 
     fn cluster(&self) -> String {
@@ -372,12 +372,9 @@ async fn everything_moves_when_two_of_three_members_are_killed() {
 }
 
 async fn quorum_is_lost(how: How) {
-    if !Unbound::is_installed() {
-        return;
-    }
-    let Some(mut eu_etcd) = Etcd::start(3) else { return };
-    let Some(us_etcd) = Etcd::start(3) else { return };
-    let Some(database) = Database::start() else { return };
+    let mut eu_etcd = Etcd::start(3);
+    let us_etcd = Etcd::start(3);
+    let database = Database::start();
     let mut site = prepare("failover");
     let sessions = etcd_cluster(&[("eu-west", &eu_etcd), ("us-east", &us_etcd)]);
     let clusters = format!("clusters:\n{sessions}{}", database.cluster());
@@ -386,7 +383,7 @@ async fn quorum_is_lost(how: How) {
     let [storefront, petstore] = promises(&site.daemon);
     site.start();
     assert_eq!(site.daemon.dns(), site.address("dns"));
-    let Some(unbound) = Unbound::start(ZONE, site.address("dns")) else { return };
+    let unbound = Unbound::start(ZONE, site.address("dns"));
     let client = Client::start(unbound.address, &[STOREFRONT, PETSTORE]);
     let writers = database.writers();
     sleep(Duration::from_secs(2)).await;
@@ -550,8 +547,8 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_killed_daemon_resumes_its_execution() {
-    let Some(mut etcd) = Etcd::start(3) else { return };
-    let Some(database) = Database::start() else { return };
+    let mut etcd = Etcd::start(3);
+    let database = Database::start();
     let mut site = prepare("killed");
     let clusters = format!("clusters:\n{}{}", etcd_cluster(&[("eu-west", &etcd)]), database.cluster());
     let gate = site.target("us-east").url("/gate");

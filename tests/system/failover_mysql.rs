@@ -55,7 +55,7 @@ workflows:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_and_the_clients_move_when_its_server_dies() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut servers = Server::pair(&kind);
     let mut daemon = Daemon::prepare("failover-mysql");
     daemon.write("pointsman.yaml", &configuration(&servers));

@@ -257,7 +257,7 @@ services:
 
 #[test]
 fn answers_change_when_the_database_changes() {
-    let Some(program) = find("dig", "bind9-dnsutils", &[]) else { return };
+    let program = find("dig", "bind9-dnsutils", &[]);
     let well = TcpListener::bind("127.0.0.1:0").unwrap();
     let check = format!(
         "{{layers: {{reach: [{{tcp: {{address: \"{}\", interval: 100ms, rise: 1}}}}]}}}}",

@@ -71,10 +71,10 @@ fn units(daemon: &Daemon, net: &Net, server: &str, arguments: &str) -> [(&'stati
 #[test]
 fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let _alone = Systemd::turn();
-    let Some(net) = Net::start(3) else { return };
-    let Some(mut eu) = Postgres::primary_on("eu", &net.host(EU)) else { return };
+    let net = Net::start(3);
+    let mut eu = Postgres::primary_on("eu", &net.host(EU));
     let us = eu.standby_on("us", &net.host(US));
-    let Some(mut etcd) = Etcd::start_on(&[net.host(SITE)]) else { return };
+    let mut etcd = Etcd::start_on(&[net.host(SITE)]);
     eu.sql(GRANTS);
     eu.wait_for(&us);
     us.sql("ALTER SYSTEM SET wal_receiver_timeout = '5s'");
@@ -94,7 +94,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     });
     eu.shut_down();
     let units = units(&daemon, &net, &eu.command_line(), &format!("--data {}", eu.data().display()));
-    let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
+    let systemd = Systemd::start(&net.host(EU), &units);
     assert_eq!(systemd.state(SERVER), "inactive");
     let (begun, output) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{output}");
@@ -208,21 +208,21 @@ fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Po
 
 #[test]
 fn an_unreachable_mariadb_is_stopped_and_comes_back_read_only() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     is_stopped_and_comes_back_read_only(&kind);
 }
 
 #[test]
 #[ignore = "long: MySQL is not in Debian 12"]
 fn an_unreachable_mysql_is_stopped_as_well() {
-    let Some(kind) = Kind::mysql() else { return };
+    let kind = Kind::mysql();
     is_stopped_and_comes_back_read_only(&kind);
 }
 
 fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let _alone = Systemd::turn();
-    let Some(net) = Net::start(3) else { return };
-    let Some(etcd) = Etcd::start_on(&[net.host(SITE)]) else { return };
+    let net = Net::start(3);
+    let etcd = Etcd::start_on(&[net.host(SITE)]);
     let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
     let mut daemon = Daemon::prepare("guard-mysql");
     let cluster = format!(
@@ -240,7 +240,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     // No site is running yet that could confirm that the store is current.
     let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
     assert!(allowed.succeeded(), "{allowed}");
-    let Some(systemd) = Systemd::start(&net.host(EU), &units) else { return };
+    let systemd = Systemd::start(&net.host(EU), &units);
     let (begun, output) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{output}");
     eu.until_up();
@@ -271,7 +271,8 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
 /// The test writes the guard's keys itself, so that it controls when the lease ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
-    let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let mut pair = Pair::start();
+    let etcd = Etcd::start(1);
     let store = store(&etcd);
     let [guard, lease] =
         ["guard", "lease"].map(|key| format!("{}guards/petstore-db/east/{key}/server", store.prefix));
@@ -301,7 +302,8 @@ pub(crate) fn store(etcd: &Etcd) -> EtcdStore {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_new_writers_guard_is_checked_first_and_a_cleanly_stopped_guard_is_barred() {
-    let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let mut pair = Pair::start();
+    let etcd = Etcd::start(1);
     let store = store(&etcd);
     let key = |key: &str| format!("{}guards/petstore-db/{key}", store.prefix);
     let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
@@ -321,7 +323,7 @@ async fn the_new_writers_guard_is_checked_first_and_a_cleanly_stopped_guard_is_b
 /// The guard's own work, without systemd.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_notice() {
-    let Some(mut etcd) = Etcd::start(1) else { return };
+    let mut etcd = Etcd::start(1);
     let (store, data) = (store(&etcd), Scratch::new("guarded"));
     let asked = Arc::new(AtomicUsize::new(0));
     let alone = move || {

@@ -82,14 +82,15 @@ workflows: [{{file: move.yaml, when: {{region: eu, turns: [no_quorum, unreachabl
 #[test]
 fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
     let _alone = Systemd::turn();
-    let Some((mut pair, mut etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let mut pair = Pair::start();
+    let mut etcd = Etcd::start(1);
     let mut daemon = Daemon::prepare("guard-rollback");
     configure(&daemon, &etcd, &pair);
     pair.west.shut_down();
     pair.east.shut_down();
     let units = [units(&daemon, "eu", &pair.east), units(&daemon, "us", &pair.west)].concat();
     let units: Vec<_> = units.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
-    let Some(systemd) = Systemd::start(&Host::here(), &units) else { return };
+    let systemd = Systemd::start(&Host::here(), &units);
     let show = |property: &str, unit: &str| systemd.ctl(&["show", "--value", "--property", property, unit]).1;
     let prefix = store(&etcd).prefix;
     let bar = |region: &str| format!("{prefix}guards/shop-db/{region}/barred");
@@ -146,7 +147,8 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
-    let Some((mut pair, etcd)) = Pair::start().zip(Etcd::start(1)) else { return };
+    let mut pair = Pair::start();
+    let etcd = Etcd::start(1);
     let (store, lease) = (store(&etcd), Duration::from_secs(6));
     let put =
         |key: &str, value: &str| assert!(etcd.ctl(0, &["put", &format!("{}{key}", store.prefix), value]).0);
@@ -169,7 +171,7 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it_stops() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     let (store, data) = (store(&etcd), Scratch::new("guarded"));
     let key = |key: &str| format!("{}guards/db/east/{key}", store.prefix);
     let guard = Guard {

@@ -58,13 +58,15 @@ fn a_server_that_the_test_ends_fails_nothing() {
 fn a_shared_directory_is_filled_again_only_after_a_failure() {
     let scratch = Scratch::new("harness");
     let path = scratch.path().join("harness");
-    let fill = |name: &str, result| {
-        shared::fill_once(&path, || std::fs::write(path.join(name), "").ok().and(result))
+    let fill = |name: &str| {
+        shared::fill_once(&path, || {
+            std::fs::write(path.join(name), "").unwrap();
+            assert_ne!(name, "half");
+        });
     };
-    assert_eq!(
-        [fill("half", None), fill("whole", Some(())), fill("again", Some(()))],
-        [None, Some(()), Some(())]
-    );
+    assert!(std::panic::catch_unwind(|| fill("half")).is_err());
+    fill("whole");
+    fill("again");
     assert_eq!(["half", "whole", "again"].map(|name| path.join(name).exists()), [false, true, false]);
 }
 
@@ -83,7 +85,7 @@ fn clients_leave_a_failed_region() {
 
 #[test]
 fn a_planned_move_keeps_all_rows() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let site = Replicated::postgres(&[&fra, &ams], Setup::default());
     insert(&fra, 10).unwrap();
     site.move_to_ams();

@@ -59,8 +59,8 @@ pub struct Helm {
 }
 
 impl Helm {
-    pub fn find() -> Option<Self> {
-        Some(Self { program: find_conda("helm")?, home: Scratch::new("helm") })
+    pub fn find() -> Self {
+        Self { program: find_conda("helm"), home: Scratch::new("helm") }
     }
 
     /// Runs a command on the chart. Without `--kubeconfig` it knows no cluster.
@@ -87,7 +87,7 @@ fn the_chart_has_the_version_of_the_program() {
 
 #[test]
 fn the_objects_follow_the_configuration_and_the_shipped_files() {
-    let Some(helm) = Helm::find() else { return };
+    let helm = Helm::find();
     let linted = helm.run(&["lint", "--strict"], &everything());
     assert!(linted.succeeded(), "{linted}");
     let objects = helm.render(&everything());
@@ -121,7 +121,7 @@ fn the_objects_follow_the_configuration_and_the_shipped_files() {
 
 #[test]
 fn the_usual_values_reach_their_objects() {
-    let Some(helm) = Helm::find() else { return };
+    let helm = Helm::find();
     let mut values = everything();
     values["initContainers"] = json!([{"name": "plugins", "image": "none"}]);
     values["securityContext"] = json!({"readOnlyRootFilesystem": false});
@@ -153,7 +153,7 @@ fn the_usual_values_reach_their_objects() {
 
 #[test]
 fn only_the_named_database_clusters_are_granted() {
-    let Some(helm) = Helm::find() else { return };
+    let helm = Helm::find();
     let clusters = [("a", "one"), ("b", "two"), ("a", "three")]
         .map(|(space, name)| json!({"namespace": space, "name": name}));
     let account = json!({"create": false, "name": "own"});
@@ -176,7 +176,7 @@ fn only_the_named_database_clusters_are_granted() {
 
 #[test]
 fn values_that_cannot_work_are_refused() {
-    let Some(helm) = Helm::find() else { return };
+    let helm = Helm::find();
     let sites = |from: &str, to: &str| json!({"replicas": 2, "config": SITES.replace(from, to)});
     let secret_keys = "zones: [{name: a.test, dnssec: {directory: /etc/pointsman-secrets/keys}}]\nmode:";
     for (values, expected) in [
@@ -210,7 +210,7 @@ fn values_that_cannot_work_are_refused() {
 
 #[test]
 fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
-    let Some(helm) = Helm::find() else { return };
+    let helm = Helm::find();
     let mut daemon = Daemon::prepare("helm-pod");
     let http = ports::free();
     daemon.http = Some(([127, 0, 0, 1], http).into());
@@ -244,8 +244,8 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
-    let Some(helm) = Helm::find() else { return };
-    let Some(kubernetes) = Kubernetes::start() else { return };
+    let helm = Helm::find();
+    let kubernetes = Kubernetes::start();
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "edge", "labels": labels}}));
     let admin = kubernetes.admin();

@@ -114,9 +114,7 @@ fn updates_and_transfers_need_the_consent_of_the_current_files() {
         daemon.write("pointsman.yaml", &config.replace(old, new));
         crash(&mut daemon);
         let name = format!("n{nth}.{ZONE}");
-        let Some(_) = nsupdate(daemon.dns(), ZONE, true, &format!("update add {name} 60 A 192.0.2.7")) else {
-            return;
-        };
+        let _ = nsupdate(daemon.dns(), ZONE, true, &format!("update add {name} 60 A 192.0.2.7"));
         assert_eq!(
             [!daemon.addresses(&name).is_empty(), fetch(daemon.dns(), ZONE, &[]).is_some()],
             expected,

@@ -54,11 +54,11 @@ fn ds_fields(text: &str) -> Vec<String> {
 /// Other programs can read our key files, and we can read theirs.
 #[test]
 fn key_files_are_compatible_with_other_programs() {
-    let Some(dsfromkey) = find("dnssec-dsfromkey", "bind9-utils", &["/usr/sbin"]) else { return };
-    let Some(keygen) = find("dnssec-keygen", "bind9-utils", &["/usr/sbin"]) else { return };
-    let Some(key2ds) = find("ldns-key2ds", "ldnsutils", &[]) else { return };
-    let Some(ldns_keygen) = find("ldns-keygen", "ldnsutils", &[]) else { return };
-    let Some(openssl) = find("openssl", "openssl", &[]) else { return };
+    let dsfromkey = find("dnssec-dsfromkey", "bind9-utils", &["/usr/sbin"]);
+    let keygen = find("dnssec-keygen", "bind9-utils", &["/usr/sbin"]);
+    let key2ds = find("ldns-key2ds", "ldnsutils", &[]);
+    let ldns_keygen = find("ldns-keygen", "ldnsutils", &[]);
+    let openssl = find("openssl", "openssl", &[]);
     let scratch = Scratch::new("key-files");
     let here = scratch.path();
     let zone = Name::parse(ZONE).unwrap();
@@ -625,7 +625,7 @@ fn with_several_sites_keys_come_from_an_operator() {
 /// at that moment, and the daemon is killed.
 #[test]
 fn a_key_is_rolled_while_everything_validates() {
-    let Some(delv) = find("delv", "bind9-dnsutils", &[]) else { return };
+    let delv = find("delv", "bind9-dnsutils", &[]);
     let mut parent = Parent::start();
     // Time for the validator to learn of the new DS before the old one becomes invalid.
     let dnssec = format!(

@@ -45,7 +45,7 @@ async fn a_list_of_nodes_that_is_too_large_is_read_in_pages() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_region_follows_its_nodes_and_zones() {
-    let Some(mut kubernetes) = Kubernetes::start() else { return };
+    let mut kubernetes = Kubernetes::start();
     let set = |name: &str, ready: &str| {
         kubernetes.expose(
             &format!("/api/v1/nodes/{name}"),
@@ -87,7 +87,7 @@ fn a_region_follows_its_nodes_and_zones() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn answers_follow_load_balancers() {
-    let Some(mut kubernetes) = Kubernetes::start() else { return };
+    let mut kubernetes = Kubernetes::start();
     let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     kubernetes.ask("POST", "/api/v1/namespaces", &space);
     let ingresses = "/apis/networking.k8s.io/v1/namespaces/shop/ingresses";
@@ -172,8 +172,8 @@ fn answers_follow_load_balancers() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
-    let Some(program) = find_foreign("external-dns", "external-dns") else { return };
-    let Some(kubernetes) = Kubernetes::start() else { return };
+    let program = find_foreign("external-dns", "external-dns");
+    let kubernetes = Kubernetes::start();
     let mut daemon = Daemon::prepare("external-dns");
     write_key(&daemon);
     daemon.write(

@@ -162,10 +162,7 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
 
 #[test]
 fn answers_of_a_signed_zone_validate_with_each_map() {
-    let (Some(dig), Some(delv)) = (find("dig", "bind9-dnsutils", &[]), find("delv", "bind9-dnsutils", &[]))
-    else {
-        return;
-    };
+    let (dig, delv) = (find("dig", "bind9-dnsutils", &[]), find("delv", "bind9-dnsutils", &[]));
     let zones =
         "zones: [{name: gtm.example.com, file: gtm.example.com.zone, dnssec: {parent: {servers: []}}}]\n";
     let mut daemon = prepare("latency-signed", zones);

@@ -183,7 +183,7 @@ fn a_report_says_when_the_load_had_left() {
 
 #[test]
 fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
-    let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
+    let prometheus = find("prometheus", "prometheus", &[]);
     let scratch = Scratch::new("load-prometheus");
     let at = |name: &str| scratch.path().join(name);
     let (old, is_up) = (Clock.now().wall.as_millisecond() - 130_000, Arc::new(AtomicBool::new(true)));

@@ -55,7 +55,7 @@ fn standard_error() {
 #[test]
 fn journald() {
     if !rustix::process::geteuid().is_root() {
-        return lacks("root, to replace the socket of journald");
+        lacks("root, to replace the socket of journald");
     }
     let mut site = Deployment::new("log-journal", &["fra", "ams"]);
     let path = site.daemon.directory().join("journal");

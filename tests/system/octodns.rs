@@ -20,7 +20,7 @@ mail: [{type: MX, ttl: 300, value: {exchange: www.a.test., preference: 10}}, {ty
 fn octodns_synchronises_a_zone_with_its_files() {
     let programs = cache().join("octodns/bin");
     let missing = "octodns-bind (run tests/install-tools-long.sh)";
-    let Some(sync) = find("octodns-sync", missing, &[programs.to_str().unwrap()]) else { return };
+    let sync = find("octodns-sync", missing, &[programs.to_str().unwrap()]);
     let mut daemon = Daemon::prepare("octodns");
     write_key(&daemon);
     daemon.write("a.zone", ZONE);
@@ -58,7 +58,7 @@ zones: {{a.test.: {{sources: [files], targets: [pointsman]}}}}
     };
     sync(&["--doit", "--force"]);
     let answered = |name: &str, rtype: &str| {
-        let printed = dig(dns, &["+short", name, rtype]).unwrap();
+        let printed = dig(dns, &["+short", name, rtype]);
         let mut lines: Vec<_> = printed.lines().map(str::to_owned).collect();
         lines.sort();
         lines

@@ -249,7 +249,7 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
     let mut site = prepare("restart");
     let disk = Disk::new(site.daemon.directory().join("disk"));
     if !disk.mounted {
-        return lacks("root, to mount a file system");
+        lacks("root, to mount a file system");
     }
     site.daemon.edit("path: state", "path: disk/state");
     site.start();
@@ -436,7 +436,7 @@ fn table_generations_only_grow() {
 
 #[test]
 fn serves_on_the_sockets_that_systemd_passes() {
-    let Some(activate) = find("systemd-socket-activate", "systemd", &[]) else { return };
+    let activate = find("systemd-socket-activate", "systemd", &[]);
     let mut site = prepare("activation");
     let address = site.address("dns");
     let listen = address.to_string();
@@ -526,7 +526,7 @@ fn tool(program: &Path, arguments: &[&str], input: &str) -> CommandOutput {
 
 #[test]
 fn prometheus_accepts_the_metrics_and_the_alerts() {
-    let Some(promtool) = find("promtool", "prometheus", &[]) else { return };
+    let promtool = find("promtool", "prometheus", &[]);
     for arguments in [
         ["check", "rules", "config/prometheus/alerts.yml"],
         ["test", "rules", "tests/prometheus/alerts_test.yml"],
@@ -660,7 +660,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
 
 #[test]
 fn the_unit_is_valid_and_hardened() {
-    let Some(analyze) = find("systemd-analyze", "systemd", &[]) else { return };
+    let analyze = find("systemd-analyze", "systemd", &[]);
     let scratch = Scratch::new("unit");
     let units = ["pointsman.service", "pointsman.socket"].map(|name| {
         let unit = std::fs::read_to_string(repository().join("systemd").join(name)).unwrap();

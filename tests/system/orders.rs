@@ -77,7 +77,7 @@ fn clients_are_not_sent_to_an_unfit_region() {
 
 #[test]
 fn a_changed_policy_sends_no_clients_to_a_standby() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let setup = Setup { more: CHANNELS, ..Setup::default() };
     let mut site = Replicated::postgres(&[&fra, &ams], setup);
     let daemon = &mut site.daemon;
@@ -109,7 +109,7 @@ fn a_changed_policy_sends_no_clients_to_a_standby() {
 
 #[test]
 fn writing_clients_are_not_sent_to_a_standby() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let setup = Setup { more: CHANNELS, ..Setup::default() };
     let site = Replicated::postgres(&[&fra, &ams], setup);
     let daemon = &site.daemon;
@@ -181,7 +181,7 @@ fn a_failback_needs_approval() {
 
 #[test]
 fn maintenance_is_one_command() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let setup = Setup { triggers: &["fra", "ams"], more: CHANNELS, ..Setup::default() };
     let site = Replicated::postgres(&[&fra, &ams], setup);
     let drain = ["region", "drain", "fra", "--expires", "1h", "--reason", "switch upgrade"];

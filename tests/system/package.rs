@@ -48,10 +48,8 @@ fn built() -> Vec<PathBuf> {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn the_package_installs_upgrades_and_removes_cleanly() {
-    let Some(debootstrap) = find("debootstrap", "debootstrap", &["/usr/sbin"]) else { return };
-    if find("dh", "debhelper", &[]).is_none() {
-        return;
-    }
+    let debootstrap = find("debootstrap", "debootstrap", &["/usr/sbin"]);
+    find("dh", "debhelper", &[]);
     let packages = built();
     let is_debug = |path: &&PathBuf| path.to_string_lossy().contains("dbgsym");
     let package = packages.iter().find(|path| !is_debug(path)).expect("a package");

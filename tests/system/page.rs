@@ -57,9 +57,7 @@ fn curl(arguments: &[&str]) -> String {
 
 #[test]
 fn browsers_get_a_page_and_scripts_the_list() {
-    if find("curl", "curl", &[]).is_none() {
-        return;
-    }
+    find("curl", "curl", &[]);
     let daemon = start("page");
     let url = format!("http://{}/", daemon.http.unwrap());
     assert!(curl(&[&url]).starts_with("pointsman\n"));
@@ -73,9 +71,7 @@ fn browsers_get_a_page_and_scripts_the_list() {
 
 #[test]
 fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
-    if find("curl", "curl", &[]).is_none() {
-        return;
-    }
+    find("curl", "curl", &[]);
     let daemon = start("page-refusals");
     for path in ["", "page.js", "page.css", "parts/dom.js"] {
         let head =
@@ -101,10 +97,8 @@ fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
 /// Prometheus has a result for each expression of the dashboard.
 #[test]
 fn every_dashboard_expression_has_a_result() {
-    let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
-    if find("curl", "curl", &[]).is_none() {
-        return;
-    }
+    let prometheus = find("prometheus", "prometheus", &[]);
+    find("curl", "curl", &[]);
     let mut daemon = start("dashboard");
     let (http, port) = (daemon.http.unwrap(), ports::free());
     let config = std::fs::read_to_string(daemon.config()).unwrap();

@@ -15,12 +15,12 @@ use crate::dnssec::resolvers::{addresses, is_secure, resolve};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A signed zone in which `shop` has a pool in `eu`, with an nginx at each of the first addresses of the loopback.
-fn start(name: &str, servers: u8, keys: &str) -> Option<(Deployment, Vec<WebServer>)> {
+fn start(name: &str, servers: u8, keys: &str) -> (Deployment, Vec<WebServer>) {
     let mut deployment = Deployment::new(name, &["eu", "us"]);
     let port = ports::free();
     let only_shop = format!("if ($host != {SHOP}) {{ return 421; }}");
     let nginx = (1..=servers).map(|last| WebServer::start(&Host::loopback(last), &[(port, "")], &only_shop));
-    let nginx = nginx.collect::<Option<_>>()?;
+    let nginx = nginx.collect();
     deployment.configure(&format!(
         "zones: [{{name: gtm.example.com, file: gtm.example.com.zone, dnssec: {{parent: {{servers: []}}}}}}]
 pools: {{web: {{addresses: {:?}, check: {{http: 'http://${{host}}:{port}/'}}, {keys}}}}}
@@ -36,7 +36,7 @@ services:
         Vec::from_iter((1..=servers).map(|last| Host::loopback(last).address))
     ));
     deployment.start();
-    Some((deployment, nginx))
+    (deployment, nginx)
 }
 
 fn last_octets(addresses: &[String]) -> Vec<u8> {
@@ -51,7 +51,7 @@ fn until_answer(deployment: &Deployment, expected: &[u8]) {
     until(&format!("{expected:?}"), PATIENCE, || last_octets(&deployment.daemon.addresses(SHOP)) == expected);
 }
 
-fn validator(Deployment { daemon, .. }: &Deployment) -> Option<Unbound> {
+fn validator(Deployment { daemon, .. }: &Deployment) -> Unbound {
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
@@ -60,8 +60,8 @@ fn validator(Deployment { daemon, .. }: &Deployment) -> Option<Unbound> {
 
 #[test]
 fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
-    let Some((mut deployment, mut nginx)) = start("pool-kill", 8, "at_least: 7") else { return };
-    let Some(unbound) = validator(&deployment) else { return };
+    let (mut deployment, mut nginx) = start("pool-kill", 8, "at_least: 7");
+    let unbound = validator(&deployment);
     let until_validated = |expected: &[u8]| {
         until(&format!("{expected:?}"), PATIENCE, || {
             let answer = resolve(unbound.address, SHOP, RecordType::A);
@@ -85,18 +85,18 @@ fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
 
 #[test]
 fn a_whole_pool_without_hints_is_signed() {
-    let Some((deployment, _nginx)) = start("pool-whole", 2, "") else { return };
+    let (deployment, _nginx) = start("pool-whole", 2, "");
     deployment.daemon.edit("eu: {pool: web,", "eu: {pool: web} #");
     deployment.daemon.run(&["reload"]);
-    let Some(unbound) = validator(&deployment) else { return };
+    let unbound = validator(&deployment);
     let answer = resolve(unbound.address, SHOP, RecordType::A);
     assert!(is_secure(&answer) && last_octets(&addresses(&answer)) == [1, 2], "{answer:?}");
 }
 
 #[test]
 fn hints_and_the_additional_section_have_the_same_subset() {
-    let Some((deployment, mut nginx)) = start("pool-hints", 4, "answer_at_most: 2") else { return };
-    let Some(unbound) = validator(&deployment) else { return };
+    let (deployment, mut nginx) = start("pool-hints", 4, "answer_at_most: 2");
+    let unbound = validator(&deployment);
     nginx[0].kill();
     let daemon = &deployment.daemon;
     until("the address to leave", PATIENCE, || {
@@ -116,7 +116,7 @@ fn hints_and_the_additional_section_have_the_same_subset() {
 
 #[test]
 fn drains_are_guarded_survive_a_crash_and_expire() {
-    let Some((mut deployment, _nginx)) = start("pool-drain", 2, "") else { return };
+    let (mut deployment, _nginx) = start("pool-drain", 2, "");
     let order = |deployment: &Deployment, line: &str| {
         deployment.daemon.cli(&Vec::from_iter(line.split(' ').chain(["--reason", "test"])))
     };

@@ -168,7 +168,7 @@ fn the_loss_of_addresses_is_predicted() {
 
 #[test]
 fn the_console_shows_pools_and_drains() {
-    let Some(mut browser) = Browser::start("pools-page") else { return };
+    let mut browser = Browser::start("pools-page");
     let (site, _servers) = in_maintenance("pools-page");
     for (page, text) in [
         ("regions/eu", "2 of 4 usable"),

@@ -35,19 +35,19 @@ pub struct Primary {
 }
 
 impl Primary {
-    pub fn bind(zone: &str) -> Option<Self> {
-        Self::start(tool("named", "bind9")?.args(["-f", "-c", "server.conf"]), zone, |home, port| {
-            Some(format!(
+    pub fn bind(zone: &str) -> Self {
+        Self::start(tool("named", "bind9").args(["-f", "-c", "server.conf"]), zone, |home, port| {
+            format!(
                 "options {{ directory \"{home}\"; managed-keys-directory \"{home}\"; session-keyfile \"{home}/session.key\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none; recursion no; dnssec-validation no; }};\n\
                  controls {{ }};\nkey transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\n\
                  zone a.test {{ type primary; file \"zone\"; allow-update {{ key transfer-key; }}; allow-transfer {{ any; }}; notify no; }};\n"
-            ))
+            )
         })
     }
 
-    fn knot(zone: &str) -> Option<Self> {
-        Self::start(tool("knotd", "knot")?.args(["-c", "server.conf"]), zone, |home, port| {
-            Some(format!(
+    fn knot(zone: &str) -> Self {
+        Self::start(tool("knotd", "knot").args(["-c", "server.conf"]), zone, |home, port| {
+            format!(
                 "\
 server:
     rundir: \"{home}\"
@@ -71,13 +71,13 @@ zone:
     file: \"{home}/zone\"
     acl: [updated, fetched]
 "
-            ))
+            )
         })
     }
 
-    fn powerdns(zone: &str) -> Option<Self> {
+    fn powerdns(zone: &str) -> Self {
         let config = ["--config-dir=.", "--config-name=a"];
-        Self::start(tool("pdns_server", "pdns-server")?.args(config), zone, |home, port| {
+        Self::start(tool("pdns_server", "pdns-server").args(config), zone, |home, port| {
             let text = format!(
                 "launch=gsqlite3\ngsqlite3-database={home}/zones\nlocal-address=127.0.0.1:{port}\nsocket-dir={home}\n\
                  dnsupdate=yes\nsecurity-poll-suffix=\n"
@@ -87,53 +87,49 @@ zone:
                 let output = command.current_dir(home).output().unwrap();
                 assert!(output.status.success(), "{command:?}: {output:?}");
             };
-            run(tool("sqlite3", "sqlite3")?
+            run(tool("sqlite3", "sqlite3")
                 .args(["zones", ".read /usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"]));
             for arguments in [
                 &["load-zone", "a.test", "zone"][..],
                 &["import-tsig-key", "transfer-key", "hmac-sha256", SECRET],
                 &["set-meta", "a.test", "TSIG-ALLOW-DNSUPDATE", "transfer-key"],
             ] {
-                run(tool("pdnsutil", "pdns-server")?.args(config).args(arguments));
+                run(tool("pdnsutil", "pdns-server").args(config).args(arguments));
             }
-            Some(text)
+            text
         })
     }
 
     /// `configure` gets the server's directory and port, and returns the text of `server.conf`.
-    fn start(
-        command: &mut Command,
-        zone: &str,
-        configure: impl FnOnce(&str, u16) -> Option<String>,
-    ) -> Option<Self> {
+    fn start(command: &mut Command, zone: &str, configure: impl FnOnce(&str, u16) -> String) -> Self {
         let (scratch, port) = (Scratch::new("primary"), ports::free_for_both());
         let home = scratch.path();
         std::fs::write(home.join("zone"), zone).unwrap();
-        std::fs::write(home.join("server.conf"), configure(home.to_str().unwrap(), port)?).unwrap();
+        std::fs::write(home.join("server.conf"), configure(home.to_str().unwrap(), port)).unwrap();
         let program = Program::start(command.current_dir(home), "the primary", &home.join("log"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         until("the primary to answer", PATIENCE, || fetch(address, "a.test", &[]).is_some());
-        Some(Self { address, _program: program, _scratch: scratch })
+        Self { address, _program: program, _scratch: scratch }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bind() {
-    let Some(primary) = Primary::bind(ZONE) else { return };
+    let primary = Primary::bind(ZONE);
     late_calls_and_wrong_keys_change_nothing(&primary).await;
     stages_side_by_side_all_get_through(&primary);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn knot() {
-    let Some(primary) = Primary::knot(ZONE) else { return };
+    let primary = Primary::knot(ZONE);
     late_calls_and_wrong_keys_change_nothing(&primary).await;
     stages_side_by_side_all_get_through(&primary);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn powerdns() {
-    let Some(primary) = Primary::powerdns(ZONE) else { return };
+    let primary = Primary::powerdns(ZONE);
     late_calls_and_wrong_keys_change_nothing(&primary).await;
     stages_side_by_side_all_get_through(&primary);
 }

@@ -42,7 +42,7 @@ async fn run_as(port: u16, directory: &std::path::Path, identity: &str, more: &s
 /// them for five more minutes, with the time of the query.
 #[tokio::test]
 async fn an_old_sample_counts_as_missing() {
-    let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
+    let prometheus = find("prometheus", "prometheus", &[]);
     let scratch = Scratch::new("prometheus-old");
     let at = |name: &str| scratch.path().join(name);
     let old = Clock.now().wall.as_millisecond() - 76_000;
@@ -132,7 +132,7 @@ async fn an_old_sample_counts_as_missing() {
 
 #[tokio::test]
 async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
-    let Some(prometheus) = find("prometheus", "prometheus", &[]) else { return };
+    let prometheus = find("prometheus", "prometheus", &[]);
     let scratch = Scratch::new("prometheus");
     let at = |name: &str| scratch.path().join(name);
     let port = ports::free();

@@ -31,7 +31,7 @@ fn command<'a>(text: &'a str, verb: &str) -> &'a str {
 
 #[test]
 fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let mut site = Replicated::postgres(&[&fra, &ams], setup());
     // One of the channels accepts messages and never answers.
     site.target("ams").set_stalled(true);
@@ -95,7 +95,7 @@ fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
 
 #[test]
 fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let mut site = Replicated::postgres(&[&fra, &ams], setup());
     let state = site.daemon.directory().join("state");
     // At the very first start there is no earlier state to adopt.

@@ -52,10 +52,10 @@ fn json(path: &Path) -> Value {
 
 #[test]
 fn the_image_is_valid_and_its_program_answers_without_privileges() {
-    let Some(skopeo) = find("skopeo", "skopeo", &[]) else { return };
-    let Some(umoci) = find("umoci", "umoci", &[]) else { return };
+    let skopeo = find("skopeo", "skopeo", &[]);
+    let umoci = find("umoci", "umoci", &[]);
     if !rustix::process::geteuid().is_root() {
-        return lacks("root, to enter the image");
+        lacks("root, to enter the image");
     }
     let scratch = Scratch::new("image");
     let (here, out) = (scratch.path(), scratch.path().join("out"));
@@ -77,7 +77,7 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     std::fs::write(root.join("etc/pointsman/pointsman.yaml"), config).unwrap();
     std::fs::write(root.join("etc/pointsman/zone"), ZONE).unwrap();
     let strings = |key: &str| process[key].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
-    let mut command = Command::new(find("unshare", "util-linux", &[]).unwrap());
+    let mut command = Command::new(find("unshare", "util-linux", &[]));
     command.env_clear().envs(strings("env").map(|pair| pair.split_once('=').unwrap()));
     command.args(["--pid", "--fork", "--mount-proc", "--setuid=65532", "--setgid=65532"]);
     command.arg("--root").arg(&root).args(strings("args"));
@@ -93,7 +93,7 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
 fn the_bill_of_materials_is_valid_and_has_a_licence_for_everything() {
     let python = cache().join("cyclonedx/bin/python");
     if !python.exists() {
-        return lacks("cyclonedx-python-lib (run tests/install-tools.sh)");
+        lacks("cyclonedx-python-lib (run tests/install-tools.sh)");
     }
     let scratch = Scratch::new("sbom");
     let out = scratch.path().join("out");
@@ -111,8 +111,8 @@ fn the_bill_of_materials_is_valid_and_has_a_licence_for_everything() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_release_has_all_artefacts_and_its_image_is_reproducible() {
-    let Some(helm) = find_conda("helm") else { return };
-    let Some(_) = find("dh", "debhelper", &[]) else { return };
+    let helm = find_conda("helm");
+    let _ = find("dh", "debhelper", &[]);
     let scratch = Scratch::new("release");
     let [first, second] = ["first", "second"].map(|name| scratch.path().join(name));
     run(release(&first).env("HELM", &helm));

@@ -32,11 +32,11 @@ fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
 }
 
-/// The binary of a released commit. `None`: it is not available; the reason was printed.
-pub fn release(commit: &str) -> Option<PathBuf> {
+/// The binary of a released commit.
+pub fn release(commit: &str) -> PathBuf {
     let variable = format!("POINTSMAN_TEST_{}", commit.to_uppercase());
     let given = std::env::var_os(&variable).map(PathBuf::from);
-    given.or_else(|| {
+    given.unwrap_or_else(|| {
         find_foreign(&format!("pointsman-{commit}"), &format!("{variable} or a build of that commit"))
     })
 }
@@ -60,8 +60,8 @@ fn on_the_state(name: &str, which: &str) -> Daemon {
     daemon
 }
 
-/// A command that runs a program at the samples' time. `None`: libfaketime is missing; the reason was printed.
-fn at_that_time(program: &Path) -> Option<Command> {
+/// A command that runs a program at the samples' time.
+fn at_that_time(program: &Path) -> Command {
     at_time(program, THEN.parse().unwrap())
 }
 
@@ -102,7 +102,7 @@ fn is_whole(daemon: &Daemon) {
 fn a_released_state_directory_loads_completely() {
     for which in ["state", "state-killed"] {
         let mut daemon = on_the_state("released-state", which);
-        let Some(command) = at_that_time(&tested()) else { return };
+        let command = at_that_time(&tested());
         daemon.start_by(command);
         until("cancelled to be over", PATIENCE, || {
             daemon.executions().iter().any(|view| view.state == State::Cancelled)
@@ -110,7 +110,7 @@ fn a_released_state_directory_loads_completely() {
         is_whole(&daemon);
         // The same from the store that this version has written.
         daemon.kill();
-        daemon.start_by(at_that_time(&tested()).unwrap());
+        daemon.start_by(at_that_time(&tested()));
         is_whole(&daemon);
     }
 }
@@ -118,7 +118,7 @@ fn a_released_state_directory_loads_completely() {
 #[test]
 fn the_history_has_what_a_released_version_stored() {
     let mut daemon = on_the_state("released-history", "state-killed");
-    let Some(command) = at_that_time(&tested()) else { return };
+    let command = at_that_time(&tested());
     daemon.start_by(command);
     let history = history(&daemon, "");
     assert_eq!(history.warnings, [""; 0]);
@@ -159,7 +159,7 @@ fn configurations_are_still_accepted() {
 fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     if let Some(arguments) = step["cli"].as_array() {
         let arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
-        let mut command = at_time(&tested(), time).unwrap();
+        let mut command = at_time(&tested(), time);
         command.current_dir(daemon.directory()).args(["--config", "pointsman.yaml"]).args(arguments);
         let output = CommandOutput::from(command.output().unwrap());
         return (output.code.unwrap().into(), if output.out.is_empty() { output.err } else { output.out });
@@ -264,7 +264,7 @@ fn events(log: &str) -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn transcript() {
     let mut daemon = on_the_state("released-transcript", "state");
-    let Some(command) = at_that_time(&tested()) else { return };
+    let command = at_that_time(&tested());
     daemon.start_by(command);
     until("the regions to be known", PATIENCE, || {
         ["eu", "us", "ap"].iter().all(|region| daemon.health(region) == "healthy")
@@ -334,21 +334,20 @@ struct Replaceable {
 }
 
 impl Replaceable {
-    /// `None`: libfaketime is missing.
-    fn start(name: &str, program: &Path) -> Option<Self> {
+    fn start(name: &str, program: &Path) -> Self {
         let mut daemon = on_the_state(name, "state");
         if program != Path::new(BINARY) {
             let config = std::fs::read_to_string(daemon.config()).unwrap();
             std::fs::write(daemon.config(), with_system_resolver(&config)).unwrap();
         }
         install(&daemon, program);
-        daemon.start_by(at_that_time(&daemon.directory().join("pointsman"))?);
+        daemon.start_by(at_that_time(&daemon.directory().join("pointsman")));
         let group = Pid::from_raw(daemon.pid() as i32).unwrap();
         until("cancelled to be over", PATIENCE, || {
             daemon.executions().iter().any(|view| view.state == State::Cancelled)
         });
         is_whole(&daemon);
-        Some(Self { daemon, group })
+        Self { daemon, group }
     }
 }
 
@@ -361,7 +360,7 @@ impl Drop for Replaceable {
 /// Upgrades to a program that opens the store and answers, but dies before it reports that it serves: the old process
 /// must continue as before.
 fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
-    let Some(mut it) = Replaceable::start(name, old) else { return };
+    let mut it = Replaceable::start(name, old);
     let daemon = &mut it.daemon;
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     install(daemon, BINARY.as_ref());
@@ -396,9 +395,9 @@ fn a_successor_that_fails_with_the_store_open_leaves_it_as_it_was() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
-    let Some(released) = release("90f9a3a") else { return };
+    let released = release("90f9a3a");
     // That release cannot be kept from asking the system's resolver.
-    let Some(net) = Net::start(1) else { return };
+    let net = Net::start(1);
     net.host(0).run(|| {
         goes_on_after_a_failed_upgrade("released-program", &released);
         is_upgraded(&released);
@@ -406,7 +405,7 @@ fn the_released_version_survives_a_failed_upgrade_and_completes_the_next() {
 }
 
 fn is_upgraded(released: &Path) {
-    let Some(mut it) = Replaceable::start("released-upgrade", released) else { return };
+    let mut it = Replaceable::start("released-upgrade", released);
     install(&it.daemon, BINARY.as_ref());
     let output = it.daemon.cli(&["upgrade"]);
     assert!(output.succeeded(), "{output}");

@@ -33,11 +33,9 @@ fn schema(kind: &str) -> Value {
     serde_json::from_str(&output.out).unwrap()
 }
 
-/// `None`: the validator is not installed.
-fn validate(kind: &str, documents: &[Value]) -> Option<Verdicts> {
+fn validate(kind: &str, documents: &[Value]) -> Verdicts {
     if !Path::new("/usr/lib/python3/dist-packages/jsonschema").exists() {
         lacks("python3-jsonschema");
-        return None;
     }
     let scratch = Scratch::new("schema");
     let request = scratch.path().join("request");
@@ -49,7 +47,7 @@ fn validate(kind: &str, documents: &[Value]) -> Option<Verdicts> {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(serde_json::from_slice(&output.stdout).unwrap())
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// A YAML text as JSON, with anchors and merge keys resolved.
@@ -119,7 +117,7 @@ fn every_file_of_the_repository_validates() {
     for (kind, files) in [("config", configs), ("workflow", workflows), ("include", included)] {
         assert!(files.len() >= 35, "only {} files for `{kind}`", files.len());
         let (paths, documents): (Vec<_>, Vec<_>) = files.into_iter().unzip();
-        let Some(verdicts) = validate(kind, &documents) else { return };
+        let verdicts = validate(kind, &documents);
         let wrong: Vec<_> = paths.iter().zip(verdicts.errors).filter(|(_, error)| error.is_some()).collect();
         assert!(wrong.is_empty(), "{wrong:#?}");
     }
@@ -186,7 +184,7 @@ fn both_refuse_an_unknown_key_in_every_mapping() {
             changed
         });
         let changed: Vec<Value> = changed.collect();
-        let Some(verdicts) = validate(kind, &changed) else { return };
+        let verdicts = validate(kind, &changed);
         let (mut refused, mut wrong) = (0, Vec::new());
         for ((pointer, changed), error) in pointers.iter().zip(&changed).zip(verdicts.errors) {
             let errors = parser_errors(kind, &changed.to_string()).unwrap_or_default();
@@ -211,7 +209,7 @@ fn the_parser_knows_every_key_of_the_schema() {
         ("workflow", reference("workflow"), 20),
     ] {
         let file = document(&text);
-        let Some(verdicts) = validate(kind, std::slice::from_ref(&file)) else { return };
+        let verdicts = validate(kind, std::slice::from_ref(&file));
         assert!(verdicts.allowed.len() >= least, "only {} mappings of `{kind}`", verdicts.allowed.len());
         for (pointer, keys) in verdicts.allowed {
             let mut changed = excerpt(&file, &pointer);
@@ -228,7 +226,7 @@ fn the_parser_knows_every_key_of_the_schema() {
 /// Asserts that the schema and the parser both accept the first texts, and both refuse the others.
 fn assert_agree(kind: &str, valid: &[String], invalid: &[String]) {
     let documents: Vec<Value> = valid.iter().chain(invalid).map(|text| document(text)).collect();
-    let Some(verdicts) = validate(kind, &documents) else { return };
+    let verdicts = validate(kind, &documents);
     let cases = valid.iter().map(|text| (text, true)).chain(invalid.iter().map(|text| (text, false)));
     let wrong = cases.zip(verdicts.errors).filter_map(|((text, is_valid), schema)| {
         let parser = parser_errors(kind, text);
@@ -313,7 +311,7 @@ fn both_agree_on_parameters_and_the_forms_of_workflows() {
 #[test]
 fn an_included_file_has_only_services_and_workflows() {
     let documents = ["", "services:\nworkflows: {file: a}", "regions: {}"].map(document);
-    let Some(verdicts) = validate("include", &documents) else { return };
+    let verdicts = validate("include", &documents);
     assert_eq!(verdicts.errors.iter().map(Option::is_none).collect::<Vec<_>>(), [true, true, false]);
 }
 

@@ -21,9 +21,7 @@ const STAYS: usize = 3;
 
 #[test]
 fn a_failed_web_server_is_detected_within_the_printed_bound() {
-    let (Some(net), Some(python)) = (Net::start(4), find("python3", "python3", &["/usr/bin"])) else {
-        return;
-    };
+    let (net, python) = (Net::start(4), find("python3", "python3", &["/usr/bin"]));
     let scratch = Scratch::new("seconds");
     let mut servers: Vec<Program> = [REFUSES, SILENT, STAYS]
         .map(|host| {

@@ -133,7 +133,7 @@ fn answers_too_large_for_udp_are_served_over_tcp() {
 #[test]
 fn dig_agrees() {
     if Command::new("dig").arg("-v").output().is_err() {
-        return lacks("dig (bind9-dnsutils)");
+        lacks("dig (bind9-dnsutils)");
     }
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let port = running.addresses[0].port().to_string();

@@ -132,7 +132,7 @@ fn another_program_starts_a_workflow_with_its_token() {
 
 #[test]
 fn a_schedule_starts_a_drill() {
-    let Some(soon) = at_time(Path::new(BINARY), "2030-01-07T08:59:50Z".parse().unwrap()) else { return };
+    let soon = at_time(Path::new(BINARY), "2030-01-07T08:59:50Z".parse().unwrap());
     let starts = "schedule: {from: west, at: [\"09:00\"], drill: {percent: 5, lasts: 2s}}";
     let site = start("start-schedule", starts, soon);
     until("the drill to have passed", PATIENCE, || {

@@ -27,8 +27,8 @@ struct Web {
 }
 
 impl Web {
-    fn start(host: u8, port: u16) -> Option<Self> {
-        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"])?, Scratch::new("steering-nginx"));
+    fn start(host: u8, port: u16) -> Self {
+        let (binary, scratch) = (find("nginx", "nginx", &["/usr/sbin"]), Scratch::new("steering-nginx"));
         let (at, address) = (scratch.path().display(), SocketAddr::from(([127, 0, 0, host], port)));
         let config = format!(
             "daemon off; master_process off; pid {at}/pid; error_log {at}/errors; events {{}}
@@ -47,7 +47,7 @@ impl Web {
         let program =
             Program::start(Command::new(binary).arg("-c").arg(file), "nginx", &scratch.path().join("output"));
         until("nginx", PATIENCE, || TcpStream::connect(address).is_ok());
-        Some(Self { address, program, scratch })
+        Self { address, program, scratch }
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -55,7 +55,7 @@ impl Web {
     }
 }
 
-fn webs() -> Option<Vec<Web>> {
+fn webs() -> Vec<Web> {
     let port = ports::free();
     (1..=3).map(|host| Web::start(host, port)).collect()
 }
@@ -102,7 +102,7 @@ fn assert_has(text: &str, part: &str) {
 
 #[test]
 fn the_floor_readmits_a_region_only_while_its_application_replies() {
-    let Some(mut webs) = webs() else { return };
+    let mut webs = webs();
     let daemon = start("floor", &webs, |_| String::new(), "policy: {all: [a, b, c]}, serve_at_least: 100%");
     std::fs::write(webs[0].file("500"), "").unwrap();
     std::fs::write(webs[1].file("502"), "").unwrap();
@@ -124,7 +124,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    fn start(web: &Web, port: u16) -> Option<Self> {
+    fn start(web: &Web, port: u16) -> Self {
         let address = SocketAddr::new(web.address.ip(), port);
         let config = format!(
             "global\n maxconn 100\ndefaults\n mode http\n retries 0\n timeout connect 5s\n timeout client 60s\n \
@@ -132,15 +132,15 @@ impl Proxy {
             web.address
         );
         std::fs::write(web.file("haproxy.cfg"), config).unwrap();
-        let mut command = Command::new(find("haproxy", "haproxy", &["/usr/sbin"])?);
+        let mut command = Command::new(find("haproxy", "haproxy", &["/usr/sbin"]));
         command.args(["-db", "-f"]).arg(web.file("haproxy.cfg"));
         let program = Program::start(&mut command, "haproxy", &web.file("haproxy.log"));
         until("HAProxy", PATIENCE, || TcpStream::connect(address).is_ok());
-        Some(Self { address, program })
+        Self { address, program }
     }
 }
 
-fn proxies(webs: &[Web]) -> Option<Vec<Proxy>> {
+fn proxies(webs: &[Web]) -> Vec<Proxy> {
     let port = ports::free();
     webs.iter().map(|web| Proxy::start(web, port)).collect()
 }
@@ -154,15 +154,15 @@ fn hosts(daemon: &Daemon) -> String {
 
 #[test]
 fn a_rolling_restart_of_haproxy_is_forgiven_once() {
-    let Some(webs) = webs() else { return };
-    let Some(mut proxies) = proxies(&webs) else { return };
+    let webs = webs();
+    let mut proxies = proxies(&webs);
     let checks = proxies.iter().map(|proxy| check(proxy.address, "")).collect();
     let keys = "policy: {all: [a, b, c]}, failback: {auto: {after: 1h, over: 1h, forgive: 2m}}";
     let daemon = start_with("rolling", checks, |_| String::new(), keys);
     let mut restart = |at: usize, others: &str| {
         proxies[at].program.kill();
         until("the withdrawal", PATIENCE, || hosts(&daemon) == others);
-        proxies[at] = Proxy::start(&webs[at], proxies[at].address.port()).unwrap();
+        proxies[at] = Proxy::start(&webs[at], proxies[at].address.port());
         until("the recovery", PATIENCE, || daemon.health(REGIONS[at]) == "healthy");
         hosts(&daemon)
     };
@@ -173,8 +173,8 @@ fn a_rolling_restart_of_haproxy_is_forgiven_once() {
 
 #[test]
 fn the_floor_tells_the_application_from_haproxy() {
-    let Some(mut webs) = webs() else { return };
-    let Some(proxies) = proxies(&webs) else { return };
+    let mut webs = webs();
+    let proxies = proxies(&webs);
     let marks =
         ["", "application: {header: 'Server: NGINX'}", "application: {status: [500-599], body: nginx}"];
     let checks = proxies.iter().zip(marks).map(|(proxy, marks)| check(proxy.address, marks)).collect();
@@ -197,7 +197,7 @@ fn the_floor_tells_the_application_from_haproxy() {
 /// Ten caches with equally many clients put a load of 120 on region a, whose capacity is 100.
 #[test]
 fn clients_behind_real_caches_spill_until_the_load_fits() {
-    let (Some(mut webs), Some(prometheus)) = (webs(), find("prometheus", "prometheus", &[])) else { return };
+    let (mut webs, prometheus) = (webs(), find("prometheus", "prometheus", &[]));
     let logs: Vec<PathBuf> = webs.iter().map(|web| web.file("requests")).collect();
     let export = move || {
         let count = |log: &PathBuf| std::fs::metadata(log).map_or(0, |it| it.len() / 2);
@@ -239,7 +239,7 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
             .unwrap()
     };
     let caches = (0..10).map(|tenth| Unbound::asking_from(source(tenth), "gtm.example.com", daemon.dns()));
-    let Some(caches) = caches.collect::<Option<Vec<Unbound>>>() else { return };
+    let caches = caches.collect::<Vec<Unbound>>();
     // One request for each cache. Returns the last digit of each address.
     let visit = |port: u16| {
         let each = caches.iter().map(|cache| {

@@ -201,7 +201,7 @@ fn run(program: &Path, arguments: &[&str]) -> String {
 
 #[test]
 fn kdig_is_answered_over_every_transport() {
-    let Some(kdig) = find("kdig", "knot-dnsutils", &[]) else { return };
+    let kdig = find("kdig", "knot-dnsutils", &[]);
     let served = serve(&limits());
     let ca = format!("+tls-ca={}", served.pki.path("server.pem").display());
     let host = format!("+tls-hostname={HOST}");
@@ -243,7 +243,7 @@ fn kdig_is_answered_over_every_transport() {
 
 #[test]
 fn dig_is_answered_over_tls_and_https() {
-    let Some(dig) = find("dig", "bind9-dnsutils", &[]) else { return };
+    let dig = find("dig", "bind9-dnsutils", &[]);
     let served = serve(&limits());
     let ca = format!("+tls-ca={}", served.pki.path("server.pem").display());
     let host = format!("+tls-hostname={HOST}");
@@ -306,12 +306,8 @@ fn hickorys_clients_are_answered() {
 
 #[test]
 fn unbound_forwards_to_us_over_tls() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let served = serve(&limits());
-    let unbound =
-        Unbound::start_forwarding("example.com", served.tls, HOST, &served.pki.path("server.pem")).unwrap();
+    let unbound = Unbound::start_forwarding("example.com", served.tls, HOST, &served.pki.path("server.pem"));
     let seen = common::client::addresses(unbound.address, "storefront.example.com");
     assert_eq!(seen, ["192.0.2.10"]);
     let counts = served.server.stop();
@@ -320,7 +316,7 @@ fn unbound_forwards_to_us_over_tls() {
 
 #[test]
 fn https_errors_explain_the_invalid_request() {
-    let Some(curl) = find("curl", "curl", &[]) else { return };
+    let curl = find("curl", "curl", &[]);
     let served = serve(&limits());
     let (ca, port) = (served.pki.path("server.pem"), served.https.port());
     let base = format!("https://{HOST}:{port}");
@@ -750,9 +746,8 @@ fn quic_answers_from_the_address_that_was_asked() {
     const THIS: &str = "streams::quic_answers_from_the_address_that_was_asked";
     const INSIDE: &str = "POINTSMAN_TEST_IN_NAMESPACE";
     if std::env::var_os(INSIDE).is_none() {
-        if find("unshare", "util-linux", &[]).is_none() || find("ip", "iproute2", &["/sbin"]).is_none() {
-            return;
-        }
+        find("unshare", "util-linux", &[]);
+        find("ip", "iproute2", &["/sbin"]);
         let this = std::env::current_exe().unwrap();
         let script = format!(
             "ip link set lo up && ip -6 addr add fd00::1/128 dev lo nodad && ip -6 addr add fd00::2/128 dev lo nodad && \
@@ -852,7 +847,7 @@ fn proxy_headers_are_accepted_only_from_listed_balancers() {
 
 #[test]
 fn works_behind_haproxy() {
-    let Some(haproxy) = find("haproxy", "haproxy", &["/usr/sbin"]) else { return };
+    let haproxy = find("haproxy", "haproxy", &["/usr/sbin"]);
     let limits = DnsLimits { tcp_connections_per_client_max: 1, ..limits() };
     let served = serve(&limits);
     let scratch = Scratch::new("haproxy");
@@ -906,7 +901,7 @@ backend tls
 /// dnsdist receives queries over UDP and forwards them over TCP, with a header that says so.
 #[test]
 fn works_behind_dnsdist_for_udp_queries() {
-    let Some(dnsdist) = find("dnsdist", "dnsdist", &["/usr/bin", "/usr/sbin"]) else { return };
+    let dnsdist = find("dnsdist", "dnsdist", &["/usr/bin", "/usr/sbin"]);
     let served = serve(&limits());
     let scratch = Scratch::new("dnsdist");
     let [dns, _, _] = served.proxied;

@@ -19,9 +19,8 @@ struct Window {
 }
 
 impl Window {
-    /// `None`: tmux is not installed.
-    fn open(daemon: &Daemon) -> Option<Self> {
-        let window = Self { tmux: find("tmux", "tmux", &[])?, scratch: Scratch::new("tmux") };
+    fn open(daemon: &Daemon) -> Self {
+        let window = Self { tmux: find("tmux", "tmux", &[]), scratch: Scratch::new("tmux") };
         let directory = window.scratch.path();
         let script = format!("echo $$ > pid; exec {:?} --config {:?} top\n", tested(), daemon.config());
         std::fs::write(directory.join("top"), script).unwrap();
@@ -37,7 +36,7 @@ impl Window {
         ]);
         window.run("stty -g > before; echo earlier $((6 * 7))");
         window.wait_for(&["earlier 42"]);
-        Some(window)
+        window
     }
 
     fn command(&self) -> Command {
@@ -153,7 +152,7 @@ const PROBLEMS: [&str; 4] = ["NEEDS YOU", "東京", "CRITICAL", "fra has been un
 #[test]
 fn shows_an_incident_and_scrolls_filters_and_resizes() {
     let daemon = incident();
-    let Some(window) = Window::open(&daemon) else { return };
+    let window = Window::open(&daemon);
     window.run("sh top");
     window.wait_for(&PROBLEMS);
     assert!(window.has_colour());
@@ -179,7 +178,7 @@ fn shows_an_incident_and_scrolls_filters_and_resizes() {
 #[test]
 fn says_that_its_data_is_stale_while_the_daemon_hangs_or_is_gone() {
     let mut daemon = incident();
-    let Some(window) = Window::open(&daemon) else { return };
+    let window = Window::open(&daemon);
     window.run("sh top");
     window.wait_for(&PROBLEMS);
     daemon.pause();
@@ -195,7 +194,7 @@ fn says_that_its_data_is_stale_while_the_daemon_hangs_or_is_gone() {
 #[test]
 fn a_slow_command_shows_its_progress_and_erases_it() {
     let daemon = incident();
-    let Some(window) = Window::open(&daemon) else { return };
+    let window = Window::open(&daemon);
     daemon.pause();
     window.run(&format!("{:?} --config {:?} api revoked", tested(), daemon.config()));
     window.wait_for(&["working ("]);
@@ -206,7 +205,7 @@ fn a_slow_command_shows_its_progress_and_erases_it() {
 #[test]
 fn restores_the_terminal() {
     let daemon = absent();
-    let Some(window) = Window::open(&daemon) else { return };
+    let window = Window::open(&daemon);
     let start = |line: &str| {
         window.run(line);
         window.wait_for(&["NO DATA", "cannot be reached"]);
@@ -232,7 +231,7 @@ fn restores_the_terminal() {
 #[test]
 fn ends_when_its_terminal_is_closed() {
     let daemon = absent();
-    let Some(window) = Window::open(&daemon) else { return };
+    let window = Window::open(&daemon);
     window.run("sh top");
     window.wait_for(&["NO DATA"]);
     let stat = format!("/proc/{}/stat", window.read("pid"));

@@ -93,7 +93,7 @@ fn a_collector_that_comes_late_gets_each_execution_once() {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_real_collector_accepts_the_trace() {
-    let Some(otelcol) = find_foreign("otelcol", "an OpenTelemetry collector") else { return };
+    let otelcol = find_foreign("otelcol", "an OpenTelemetry collector");
     let port = ports::free();
     let daemon = ran("traces-collected", port);
     daemon.write(

@@ -219,7 +219,7 @@ fn every_change_has_a_higher_serial_in_answers_transfers_and_exports() {
     let keys = resolve(daemon.dns(), "a.example", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
-    let Some(unbound) = Unbound::validating("a.example", daemon.dns(), &anchors) else { return };
+    let unbound = Unbound::validating("a.example", daemon.dns(), &anchors);
     for (name, rtype) in [
         ("a.example", RecordType::SOA),
         ("h1.a.example", RecordType::A),
@@ -319,7 +319,7 @@ fn older_clients_use_weak_algorithms_or_their_address() {
     .into_iter()
     .enumerate()
     {
-        let Some(mut nsupdate) = tool("nsupdate", "bind9-dnsutils") else { return };
+        let mut nsupdate = tool("nsupdate", "bind9-dnsutils");
         let port = daemon.dns().port();
         daemon.write("lines", &format!("server 127.0.0.1 {port}\nlocal {local}\nzone a.example\nupdate add h{nth}.a.example 60 A 192.0.2.1\nsend\n"));
         let output = nsupdate
@@ -397,12 +397,12 @@ fn explain_and_alias_targets_respect_views() {
         [RecordType::A, RecordType::AAAA].map(|rtype| ask(&daemon, "a.example", rtype)),
         ["10.0.0.1", "2001:db8::1"]
     );
-    let Some(outside) = dig(daemon.dns(), &["-b", "127.0.0.9", "+short", "a.example"]) else { return };
+    let outside = dig(daemon.dns(), &["-b", "127.0.0.9", "+short", "a.example"]);
     assert_eq!(outside.trim(), "192.0.2.1");
     let keys = resolve(daemon.dns(), "a.example", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
-    let Some(unbound) = Unbound::validating("a.example", daemon.dns(), &anchors) else { return };
+    let unbound = Unbound::validating("a.example", daemon.dns(), &anchors);
     let answer = resolve(unbound.address, "a.example", RecordType::A);
     assert!(is_secure(&answer) && answer.to_string().contains("10.0.0.1"), "{answer}");
 }

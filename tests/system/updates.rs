@@ -48,9 +48,6 @@ fn prepare(name: &str, allow: &str) -> Daemon {
 /// An update of a signed zone is signed, and the zone has a new serial.
 #[test]
 fn a_signed_zone_stays_signed() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let mut daemon = Daemon::prepare("updates-signed");
     write_key(&daemon);
     daemon.write("a.zone", ZONE);
@@ -62,12 +59,9 @@ fn a_signed_zone_stays_signed() {
     let keys = resolve(daemon.dns(), "signed.example.com", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
-    let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors).unwrap();
-    let Some(output) =
-        nsupdate(daemon.dns(), "signed.example.com", false, "update add new.signed.example.com 60 TXT fresh")
-    else {
-        return;
-    };
+    let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors);
+    let output =
+        nsupdate(daemon.dns(), "signed.example.com", false, "update add new.signed.example.com 60 TXT fresh");
     assert_eq!(output, "", "{}", daemon.log());
     let answer = resolve(unbound.address, "new.signed.example.com", RecordType::TXT);
     assert!(is_secure(&answer) && !answer.sections[0].is_empty(), "{answer}\n{}", daemon.log());
@@ -75,9 +69,9 @@ fn a_signed_zone_stays_signed() {
     assert!(is_secure(&soa) && soa.sections[0][0].to_string().contains(" 2 3600"), "{soa}");
 }
 
-/// Sends an update by nsupdate; `None` if that is not installed. Returns its output, which is empty on success.
-pub fn nsupdate(server: SocketAddr, zone: &str, tcp: bool, lines: &str) -> Option<String> {
-    let mut command = tool("nsupdate", "bind9-dnsutils")?;
+/// Sends an update by nsupdate. Returns its output, which is empty on success.
+pub fn nsupdate(server: SocketAddr, zone: &str, tcp: bool, lines: &str) -> String {
+    let mut command = tool("nsupdate", "bind9-dnsutils");
     command.args(["-t", "5", "-r", "1", "-y", &with_key("transfer-key", "hmac-sha256", SECRET)]);
     if tcp {
         command.arg("-v");
@@ -87,7 +81,7 @@ pub fn nsupdate(server: SocketAddr, zone: &str, tcp: bool, lines: &str) -> Optio
     let text = format!("server {} {}\nzone {zone}\n{lines}\nsend\n", server.ip(), server.port());
     client.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let output = client.wait_with_output().unwrap();
-    Some(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
+    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 /// The records of the zone without its serial.
@@ -101,14 +95,14 @@ fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
     let mut daemon = prepare("updates", "{key: transfer-key, names: [\"_acme-challenge.*\"], types: [TXT]}");
     daemon.start();
     let add = "update add _acme-challenge.www.a.test 60 TXT \"token\"";
-    let Some(output) = nsupdate(daemon.dns(), "a.test", false, add) else { return };
+    let output = nsupdate(daemon.dns(), "a.test", false, add);
     assert_eq!(output, "", "{}", daemon.log());
     let token = |daemon: &Daemon| records(daemon.dns()).iter().any(|record| record.contains("\"token\""));
     assert!(token(&daemon), "served when it is answered");
     for refused in
         ["update add www.a.test 60 TXT \"x\"", "update add _acme-challenge.a.test 60 SRV 0 0 1 www.a.test."]
     {
-        let output = nsupdate(daemon.dns(), "a.test", true, refused).unwrap();
+        let output = nsupdate(daemon.dns(), "a.test", true, refused);
         assert!(output.contains("REFUSED"), "{refused}: {output}");
     }
     daemon.kill();
@@ -140,11 +134,11 @@ fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
 fn updates_have_the_same_effect_as_in_bind() {
     let mut daemon = prepare("updates-beside-bind", EVERYTHING);
     daemon.start();
-    let Some(bind) = Primary::bind(ZONE) else { return };
+    let bind = Primary::bind(ZONE);
     let same = |lines: &str| {
         for tcp in [false, true] {
-            let Some(theirs) = nsupdate(bind.address, "a.test", tcp, lines) else { return };
-            let ours = nsupdate(daemon.dns(), "a.test", tcp, lines).unwrap();
+            let theirs = nsupdate(bind.address, "a.test", tcp, lines);
+            let ours = nsupdate(daemon.dns(), "a.test", tcp, lines);
             assert_eq!(ours, theirs, "{lines}\n{}", daemon.log());
             assert_eq!(records(daemon.dns()), records(bind.address), "{lines}");
         }

@@ -91,7 +91,7 @@ fn finish_move(site: &Deployment) {
 
 #[test]
 fn the_daemon_keeps_working_and_hands_over_between_two_stages() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     let mut site = start("upgrade-waits", BINARY.as_ref(), Some(&etcd));
     run(&site, "move");
     let mut upgrade = waiting_upgrade(&site);
@@ -159,15 +159,17 @@ fn checks_continue_while_the_successor_has_the_store() {
     assert!(!site.daemon.log().contains("daemon.upgrade_failed"));
 }
 
-fn released() -> Option<PathBuf> {
+fn released() -> PathBuf {
     let given = std::env::var_os("POINTSMAN_TEST_FE94A44").map(PathBuf::from);
-    given.or_else(|| find_foreign("pointsman-fe94a44", "POINTSMAN_TEST_FE94A44 or a build of that commit"))
+    given.unwrap_or_else(|| {
+        find_foreign("pointsman-fe94a44", "POINTSMAN_TEST_FE94A44 or a build of that commit")
+    })
 }
 
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_command_waits_on_behalf_of_a_released_daemon() {
-    let Some(released) = released() else { return };
+    let released = released();
     // The successor is the released program too, so only the command can wait.
     let site = start("upgrade-old-daemon", &released, None);
     run(&site, "move");
@@ -185,7 +187,7 @@ fn the_command_waits_on_behalf_of_a_released_daemon() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_successor_waits_on_behalf_of_a_released_daemon() {
-    let Some(released) = released() else { return };
+    let released = released();
     let mut site = start("upgrade-old-signal", &released, None);
     run(&site, "move");
     install(&site.daemon, BINARY.as_ref());

@@ -92,15 +92,12 @@ fn a_changed_view_is_applied_and_a_broken_one_is_not() {
 
 #[test]
 fn views_of_a_signed_zone_are_signed() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let mut daemon = prepare("views-signed");
     daemon.start();
     let keys = resolve(daemon.dns(), "signed.example.com", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
-    let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors).unwrap();
+    let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors);
     for (name, rtype, expected) in [
         ("host", RecordType::A, "10.0.0.1"),
         ("host", RecordType::TXT, "both"),

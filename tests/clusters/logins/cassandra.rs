@@ -12,7 +12,7 @@ const MASTER: (&str, &str) = ("cassandra", "cassandra");
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn cassandra_by_roles_over_tls() {
-    let Some(net) = Net::start(2) else { return };
+    let net = Net::start(2);
     let house = House::new("cassandra-logins");
     let more = format!(
         "client_encryption_options:\n  enabled: true\n  optional: false\n  require_client_auth: true\n  \
@@ -22,7 +22,7 @@ async fn cassandra_by_roles_over_tls() {
         house.made.ca.display(),
     );
     let trust = TrustFiles { ca: Some(house.made.ca.clone()), identity: Some(house.made.client.clone()) };
-    let Some(cassandra) = Cassandra::start_with(&net, &[0], &more, Some(trust)) else { return };
+    let cassandra = Cassandra::start_with(&net, &[0], &more, Some(trust));
     for statement in [
         "ALTER ROLE pointsman WITH PASSWORD = 's3cr3t-of-pointsman'",
         "CREATE ROLE blind WITH PASSWORD = 's3cr3t-of-pointsman' AND LOGIN = true",

@@ -13,8 +13,8 @@ const MASTER: &str = "s3cr3t0f-0000-4000-8000-000000000001";
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn consul_by_token_over_tls() {
-    let Some(consul) = find_foreign("consul", "consul 1.8.7 of Debian 11") else { return };
-    let Some(curl) = find("curl", "curl", &[]) else { return };
+    let consul = find_foreign("consul", "consul 1.8.7 of Debian 11");
+    let curl = find("curl", "curl", &[]);
     let house = House::new("consul-logins");
     let [https, server, lan, wan] = [(); 4].map(|()| ports::free());
     let text = format!(

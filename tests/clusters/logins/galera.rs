@@ -8,8 +8,8 @@ use crate::logins::{House, RIGHT, START, WRONG};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn galera_users_over_tls() {
-    let Some(galera) = Galera::find(1, false) else { return };
-    let Some(server) = find("mariadbd", "mariadb-server", &["/usr/sbin"]) else { return };
+    let galera = Galera::find(1, false);
+    let server = find("mariadbd", "mariadb-server", &["/usr/sbin"]);
     let house = House::new("galera-logins");
     Galera::seed(house.scratch.path());
     let own = house.path("n0");

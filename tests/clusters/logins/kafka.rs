@@ -14,9 +14,9 @@ struct Broker {
     scram_only: u16,
 }
 
-fn start(house: &House) -> Option<Broker> {
-    let java = find("java", "default-jre-headless", &[])?;
-    let jars = format!("{}/*", maven::jars("kafka/pom.xml", "kafka-3.9.1")?.display());
+fn start(house: &House) -> Broker {
+    let java = find("java", "default-jre-headless", &[]);
+    let jars = format!("{}/*", maven::jars("kafka/pom.xml", "kafka-3.9.1").display());
     let [inside, controller, sasl, mutual, scram_only] = [(); 5].map(|()| ports::free());
     let text = format!(
         "process.roles=broker,controller
@@ -86,14 +86,14 @@ auto.create.topics.enable=false
     until_done("kafka.admin.AclCommand", &rights);
     let half = ["--add", "--force", "--allow-principal", "User:half", "--operation", "Describe", "--cluster"];
     until_done("kafka.admin.AclCommand", &half);
-    Some(Broker { program, sasl, mutual, scram_only })
+    Broker { program, sasl, mutual, scram_only }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn kafka_with_every_login_method() {
     let house = House::new("kafka-logins");
-    let Some(broker) = start(&house) else { return };
+    let broker = start(&house);
     assert!(broker.program.pid() > 0);
     let at = |port: u16, options: &str| house.door("kafka", &[format!("127.0.0.1:{port}")], options);
     let login = |user: &str, mechanism: &str| {

@@ -96,7 +96,7 @@ const USERS: &str = r#"accounts {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nats_users_over_tls() {
-    let Some(program) = find("nats-server", "nats-server", &["/usr/sbin"]) else { return };
+    let program = find("nats-server", "nats-server", &["/usr/sbin"]);
     let house = House::new("nats-logins");
     let servers = start(&house, &program, USERS, "timeout: 5");
     let admin = r#"{"verbose":false,"user":"admin","pass":"s3cr3t-of-admin"}"#;
@@ -149,7 +149,7 @@ async fn nats_users_over_tls() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn nats_with_tls_first_and_a_token() {
-    let Some(program) = find_foreign("nats-server-2.10", "nats-server 2.10 of Debian 13") else { return };
+    let program = find_foreign("nats-server-2.10", "nats-server 2.10 of Debian 13");
     let house = House::new("nats-first");
     let who = format!("authorization {{token: \"{RIGHT}\"}}");
     let servers = start(&house, &program, &who, "timeout: 15, verify: true, handshake_first: true");

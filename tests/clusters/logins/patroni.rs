@@ -7,8 +7,8 @@ use crate::logins::House;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn patroni_over_tls() {
-    let Some(mut patroni) = Patroni::find(1) else { return };
-    let Some(net) = Net::start(2) else { return };
+    let mut patroni = Patroni::find(1);
+    let net = Net::start(2);
     let house = House::new("patroni-logins");
     patroni.rest = format!(
         ", certfile: {}, keyfile: {}, cafile: {}, verify_client: required",

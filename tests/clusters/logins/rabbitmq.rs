@@ -1,6 +1,6 @@
 //! RabbitMQ: the management API and AMQP over TLS with client certificates, users with tags and permissions.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ impl Drop for Server {
 }
 
 /// Starts a single node on loopback, with these ports for its API and for AMQP.
-fn start(house: &House, api: u16, amqp: u16) -> Option<Server> {
-    find("rabbitmq-server", "rabbitmq-server", &[BIN])?;
-    let epmd = find("epmd", "erlang-base", &[])?;
+fn start(house: &House, api: u16, amqp: u16) -> Server {
+    find("rabbitmq-server", "rabbitmq-server", &[BIN]);
+    let epmd = find("epmd", "erlang-base", &[]);
     let (home, n) = (house.path("home"), house.path("rabbitmq"));
     for directory in [&home, &n.join("log")] {
         std::fs::create_dir_all(directory).unwrap();
@@ -76,7 +76,7 @@ fn start(house: &House, api: u16, amqp: u16) -> Option<Server> {
         .env("LANG", "C.UTF-8")
         .env("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "+S 1:1 -kernel inet_dist_use_interface {127,0,0,1}");
     let program = Program::start(&mut command, "rabbitmq-server", &house.path("rabbitmq.log"));
-    Some(Server { program, _names: names })
+    Server { program, _names: names }
 }
 
 /// Sends a request to the management API as the default user of a new node. Returns whether it worked.
@@ -90,10 +90,10 @@ fn tell(house: &House, curl: &Path, api: u16, path: &str, body: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rabbitmq_users_over_tls() {
-    let Some(curl): Option<PathBuf> = find("curl", "curl", &[]) else { return };
+    let curl = find("curl", "curl", &[]);
     let house = House::new("rabbitmq-logins");
     let [api, amqp] = [(); 2].map(|()| ports::free());
-    let Some(_server) = start(&house, api, amqp) else { return };
+    let _server = start(&house, api, amqp);
     let queue = r#"{"durable":true,"arguments":{"x-queue-type":"quorum","x-max-length":1}}"#;
     until("the queue to be made", START, || {
         std::thread::sleep(Duration::from_millis(300));

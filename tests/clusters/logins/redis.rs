@@ -31,7 +31,7 @@ fn launch(house: &House, server: &Path, name: &str, text: &str, sentinel: bool) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_users_over_tls() {
-    let Some(server) = find("redis-server", "redis-server", &[]) else { return };
+    let server = find("redis-server", "redis-server", &[]);
     let house = House::new("redis-logins");
     let [port, watched, renamed] = [(); 3].map(|()| ports::free());
     // Users with the permissions that docs/reference/systems.md lists, and with fewer.

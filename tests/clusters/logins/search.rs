@@ -37,9 +37,9 @@ fn rights(house: &House) {
     );
 }
 
-fn start(house: &House, port: u16) -> Option<Program> {
-    let java = find("java", "default-jre-headless", &[])?;
-    let home = OPENSEARCH.secured_home()?;
+fn start(house: &House, port: u16) -> Program {
+    let java = find("java", "default-jre-headless", &[]);
+    let home = OPENSEARCH.secured_home();
     let rules = house.path("opensearch-security");
     std::fs::create_dir_all(&rules).unwrap();
     for file in std::fs::read_dir(home.join("plugins/opensearch-security/config")).unwrap() {
@@ -77,16 +77,16 @@ fn start(house: &House, port: u16) -> Option<Program> {
     command.arg(format!("-Dlog4j.configurationFile={}", log.display()));
     command.args(["-cp", &format!("{0}/start:{0}/lib/*", home.display()), "Launcher"]);
     command.arg(&home).arg(house.scratch.path());
-    Some(Program::start(&mut command, "opensearch", &house.path("opensearch.log")))
+    Program::start(&mut command, "opensearch", &house.path("opensearch.log"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn opensearch_users_over_tls() {
-    let Some(curl) = find("curl", "curl", &[]) else { return };
+    let curl = find("curl", "curl", &[]);
     let house = House::new("opensearch-logins");
     let port = ports::free();
-    let Some(_program) = start(&house, port) else { return };
+    let _program = start(&house, port);
     let at = format!("https://127.0.0.1:{port}");
     until("OpenSearch to make an index", START, || {
         std::thread::sleep(Duration::from_millis(500));

@@ -9,8 +9,8 @@ use crate::logins::{House, START, WRONG};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn vault_by_token_over_tls() {
-    let Some(vault) = find_conda("vault") else { return };
-    let Some(curl) = find("curl", "curl", &[]) else { return };
+    let vault = find_conda("vault");
+    let curl = find("curl", "curl", &[]);
     let house = House::new("vault-logins");
     let [api, cluster] = [(); 2].map(|()| ports::free());
     std::fs::create_dir_all(house.path("data")).unwrap();

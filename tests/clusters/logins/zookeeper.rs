@@ -8,10 +8,10 @@ use crate::logins::House;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_over_tls() {
-    let Some(java) = find("java", "default-jre-headless", &[]) else { return };
+    let java = find("java", "default-jre-headless", &[]);
     let jars = "/usr/share/java";
     if !Path::new(jars).join("zookeeper.jar").is_file() || !Path::new(jars).join("netty-all.jar").is_file() {
-        return lacks("zookeeper");
+        lacks("zookeeper");
     }
     let house = House::new("zookeeper-logins");
     let port = ports::free();

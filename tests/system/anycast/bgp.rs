@@ -124,8 +124,9 @@ impl Drop for Client {
 }
 
 fn no_query_is_lost(speaker: Speaker) {
-    let Some(net) = find("bird", "bird2", SBIN).and_then(|_| Net::start(ROUTER + 1)) else { return };
-    let Some(etcd) = Etcd::start_on(&[net.host(ROUTER)]) else { return };
+    find("bird", "bird2", SBIN);
+    let net = Net::start(ROUTER + 1);
+    let etcd = Etcd::start_on(&[net.host(ROUTER)]);
     let (shop, router) = (Shop::start_on(&net.host(ROUTER)), Scratch::new("router"));
     let _router = bird(&net, ROUTER, router.path(), ROUTER_CONFIG);
     let config = format!(
@@ -185,7 +186,6 @@ async fn with_bird_no_query_is_lost_while_a_site_is_drained_and_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn with_exabgp_no_query_is_lost_while_a_site_is_drained_and_stopped() {
-    if find("exabgp", "exabgp", SBIN).is_some() {
-        no_query_is_lost(Speaker::Exabgp);
-    }
+    find("exabgp", "exabgp", SBIN);
+    no_query_is_lost(Speaker::Exabgp);
 }

@@ -26,7 +26,7 @@ fn leader(site: &Daemon) -> Option<usize> {
 
 #[test]
 fn of_two_drains_at_once_one_is_refused() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     let sites = pair("drain-race", &etcd);
     for round in 0..6 {
         let output = std::thread::scope(|scope| {
@@ -54,7 +54,7 @@ fn of_two_drains_at_once_one_is_refused() {
 
 #[test]
 fn a_drain_survives_restarts_and_yields_when_no_other_site_is_left() {
-    let Some(mut etcd) = Etcd::start(1) else { return };
+    let mut etcd = Etcd::start(1);
     let [mut ams, mut fra] = pair("drain-last", &etcd);
     assert_says(&drain(&ams, "fra1", &[]), 0, "in force at ams1, fra1");
     fra.kill();
@@ -75,7 +75,7 @@ fn a_drain_survives_restarts_and_yields_when_no_other_site_is_left() {
 
 #[test]
 fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     let sites = pair("stop-leader", &etcd);
     let (old, new) = leader(&sites[0]).map(|old| (old, 1 - old)).unwrap();
     signal(sites[old].pid(), Signal::TERM);
@@ -86,7 +86,8 @@ fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn sites_of_the_first_release_are_not_drained_or_relied_on() {
-    let Some((first, etcd)) = first_release().zip(Etcd::start(1)) else { return };
+    let first = first_release();
+    let etcd = Etcd::start(1);
     let (mut old, mut new) = (sharing("drain-old", 0, &etcd, ""), sharing("drain-old", 1, &etcd, ""));
     let until_leader = |site: &Daemon, expected| {
         until("both sites to be connected", PATIENCE, || {

@@ -86,7 +86,7 @@ fn an_upgrade_neither_waits_nor_changes_the_advice() {
 
 #[test]
 fn a_socket_that_does_not_answer_withdraws_the_site_and_its_tests_are_not_counted() {
-    let Some(net) = Net::start(1) else { return };
+    let net = Net::start(1);
     let dns = "dns: {announce_after: 2s, rate_limit: {responses_per_second: 1, all_per_second: 1, slip: 0}}";
     let mut site = prepare(
         "anycast-socket",

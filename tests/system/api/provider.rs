@@ -53,8 +53,8 @@ fn query(url: &str) -> BTreeMap<String, String> {
 }
 
 impl Provider {
-    pub async fn start(site: &Site) -> Option<Self> {
-        let pem = Command::new(find("openssl", "openssl", &[])?)
+    pub async fn start(site: &Site) -> Self {
+        let pem = Command::new(find("openssl", "openssl", &[]))
             .args(["genpkey", "-algorithm", "RSA"])
             .output()
             .unwrap()
@@ -87,7 +87,7 @@ impl Provider {
         let issuer = format!("https://127.0.0.1:{}/staff/", server.port());
         configure(site, &issuer, "1");
         state.lock().unwrap().issuer = issuer;
-        Some(Self { state, server })
+        Self { state, server }
     }
 
     pub fn contacts(&self) -> usize {

@@ -136,9 +136,7 @@ fn the_listener_is_handed_over_by_an_upgrade() {
 fn a_generated_client_gives_orders() {
     let programs = cache().join("openapi/bin");
     let package = "openapi-python-client (run tests/install-tools.sh)";
-    let Some(generator) = find("openapi-python-client", package, &[programs.to_str().unwrap()]) else {
-        return;
-    };
+    let generator = find("openapi-python-client", package, &[programs.to_str().unwrap()]);
     let site = Site::start("api-generated", &[("alice", OPERATOR)], "");
     let document = site.connect().ask("GET /v1/openapi.json", &site.bearer("alice"), "");
     assert_eq!(document.json(), site.daemon.cli_json::<serde_json::Value>(&["api", "openapi"]));

@@ -81,7 +81,7 @@ fn a_restore_names_the_revocations_that_it_loses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store() {
-    let Some(mut etcd) = Etcd::start(1) else { return };
+    let mut etcd = Etcd::start(1);
     let links = [(); 2].map(|()| Link::to(&etcd.url(0)));
     let mut sites = [0, 1].map(|n| {
         let mut site = Site::prepare(&format!("revoke-{n}"), &ROLES, "");

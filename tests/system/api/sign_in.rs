@@ -47,7 +47,7 @@ fn a_session_is_limited_in_time_and_to_its_own_page() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_valid_id_token_with_a_known_group_signs_in() {
     let site = Site::start("sign-in-tokens", &ROLES, "");
-    let Some(provider) = Provider::start(&site).await else { return };
+    let provider = Provider::start(&site).await;
     for (claims, status) in [
         (json!({}), 200),
         (json!({"groups": "sre"}), 200),
@@ -92,7 +92,7 @@ async fn only_a_valid_id_token_with_a_known_group_signs_in() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_subject_identifies_a_person() {
     let site = Site::start("sign-in-persons", &ROLES, "");
-    let Some(provider) = Provider::start(&site).await else { return };
+    let provider = Provider::start(&site).await;
     site.daemon.order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
     let approve = |headers: &str| {
         let view = site.daemon.until_execution(State::Paused);
@@ -141,7 +141,7 @@ async fn the_subject_identifies_a_person() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_group_ends_a_session_and_a_silent_provider_does_not() {
     let mut site = Site::start("sign-in-provider", &ROLES, "");
-    let Some(provider) = Provider::start(&site).await else { return };
+    let provider = Provider::start(&site).await;
     let [removed, blocked, kept] = [(); 3].map(|()| provider.sign_in(&site, json!({})).cookie());
     provider.state.lock().unwrap().claims = json!({"groups": []});
     until("the group to be gone", PATIENCE, || dial(&site, &removed) == 403);

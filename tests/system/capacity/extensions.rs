@@ -15,13 +15,13 @@ const ROLLOUTS: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts";
 const SCALED: &str = "/apis/keda.sh/v1alpha1/namespaces/shop/scaledobjects";
 const AUTOSCALERS: &str = "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers";
 
-fn start() -> Option<Kubernetes> {
-    let cluster = Kubernetes::start()?;
+fn start() -> Kubernetes {
+    let cluster = Kubernetes::start();
     cluster.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
     let binding = json!({"metadata": {"name": "guest"}, "subjects": [{"kind": "User", "name": "guest"}],
         "roleRef": {"kind": "Role", "name": "pointsman-capacity"}});
     cluster.ask("POST", &format!("{RBAC}/rolebindings"), &binding);
-    Some(cluster)
+    cluster
 }
 
 fn grant(cluster: &Kubernetes, rules: usize) {
@@ -31,9 +31,9 @@ fn grant(cluster: &Kubernetes, rules: usize) {
 }
 
 /// Adds the idle Deployment `worker` and the Rollout `api`, both under KEDA.
-fn install(cluster: &Kubernetes) -> Option<()> {
-    cluster.install_definition("keda/keda.sh_scaledobjects.yaml")?;
-    cluster.install_definition("argo-rollouts/rollout-crd.yaml")?;
+fn install(cluster: &Kubernetes) {
+    cluster.install_definition("keda/keda.sh_scaledobjects.yaml");
+    cluster.install_definition("argo-rollouts/rollout-crd.yaml");
     cluster.workload("Deployment", "worker", 0);
     let rollout = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "metadata": {"name": "api"},
         "spec": {"strategy": {"canary": {"trafficRouting": {}}}}});
@@ -56,7 +56,6 @@ fn install(cluster: &Kubernetes) -> Option<()> {
         &format!("{AUTOSCALERS}/worker"),
         &json!({"metadata": {"ownerReferences": [owner]}}),
     );
-    Some(())
 }
 
 /// Performs a call while pods start.
@@ -74,9 +73,9 @@ fn with_pods(cluster: &Kubernetes, call: impl FnOnce() -> Outcome + Send) -> Out
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn rollouts_and_scaled_objects_are_raised_and_restored() {
-    let Some(cluster) = start() else { return };
+    let cluster = start();
     grant(&cluster, usize::MAX);
-    let Some(()) = install(&cluster) else { return };
+    let () = install(&cluster);
     let (guest, api) = (cluster.kubeconfig("guest"), format!("{ROLLOUTS}/api"));
     let specs = || ["api", "worker"].map(|name| cluster.get(&format!("{SCALED}/{name}"))["spec"].clone());
     let (before, full) = (specs(), op(&guest, 100, &[]));
@@ -123,7 +122,7 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_missing_definition_or_permission_is_a_note() {
-    let Some(cluster) = start() else { return };
+    let cluster = start();
     grant(&cluster, REQUIRED_RULES);
     cluster.workload("Deployment", "web", 1);
     let (admin, guest) = (cluster.admin(), cluster.kubeconfig("guest"));
@@ -132,7 +131,7 @@ fn a_missing_definition_or_permission_is_a_note() {
     let advice = findings(&op(&guest, 100, &named[..1]), false);
     assert!(advice.contains("`patch`") && !advice.contains("scaledobjects"), "{advice}");
 
-    let Some(()) = install(&cluster) else { return };
+    let () = install(&cluster);
     for (replicas, left_out) in [(&named[..], "rollout/api"), (&[], "deployment/worker")] {
         let op = op(&guest, 100, replicas);
         let advice = findings(&op, false);

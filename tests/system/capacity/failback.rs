@@ -12,7 +12,7 @@ const MANUAL: &str = include_str!("../../../docs/reference/kubernetes-capacity.m
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_failback_takes_back_the_capacity_of_the_failover() {
-    let Some(cluster) = Kubernetes::start() else { return };
+    let cluster = Kubernetes::start();
     cluster.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
     let (kubeconfig, port) = (cluster.admin().display().to_string(), cluster.port);
     let regions = [("eu", 2), ("us", 0)].map(|(name, pods)| {

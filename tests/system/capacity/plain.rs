@@ -18,7 +18,7 @@ use crate::common::servers::Server;
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_real_cluster_gets_its_pods_and_keeps_them() {
-    let Some(kubernetes) = Kubernetes::start() else { return };
+    let kubernetes = Kubernetes::start();
     let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     kubernetes.ask("POST", "/api/v1/namespaces", &space);
     kubernetes.workload("Deployment", "web", 2);

@@ -33,8 +33,8 @@ struct Nsd {
     _scratch: Scratch,
 }
 
-fn start() -> Option<Nsd> {
-    let binary = find("nsd", "nsd", &["/usr/sbin"])?;
+fn start() -> Nsd {
+    let binary = find("nsd", "nsd", &["/usr/sbin"]);
     let scratch = Scratch::new("nsd");
     let port = ports::free_for_both();
     // More TXT data than a datagram can carry.
@@ -55,7 +55,7 @@ fn start() -> Option<Nsd> {
     until("nsd to answer", Duration::from_secs(20), || {
         !client::addresses(([127, 0, 0, 1], port).into(), "www.example.com").is_empty()
     });
-    Some(Nsd { port, _program: program, _scratch: scratch })
+    Nsd { port, _program: program, _scratch: scratch }
 }
 
 fn check(port: u16, name: &str, rtype: RecordType) -> DnsCheck {
@@ -84,7 +84,7 @@ async fn see(check: DnsCheck) -> Finding {
 
 #[tokio::test]
 async fn evaluates_the_answers_of_a_real_server() {
-    let Some(nsd) = start() else { return };
+    let nsd = start();
     let a = |name: &str| check(nsd.port, name, RecordType::A);
     passes(see(a("www.example.com")).await, "NOERROR, A 192.0.2.1");
     passes(see(a("alias.example.com")).await, "NOERROR, A 192.0.2.1");

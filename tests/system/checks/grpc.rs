@@ -69,11 +69,10 @@ struct Health {
     _scratch: Scratch,
 }
 
-fn start() -> Option<Health> {
-    let python = find("python3", "python3", &[]).map(|_| "/usr/bin/python3")?;
+fn start() -> Health {
     // Only Debian's own interpreter finds Debian's Python modules.
-    let package = find("grpc/__init__.py", "python3-grpcio", &["/usr/lib/python3/dist-packages"]);
-    package?;
+    let python = "/usr/bin/python3";
+    find("grpc/__init__.py", "python3-grpcio", &["/usr/lib/python3/dist-packages"]);
     let scratch = Scratch::new("grpc");
     let certificates = certificates(scratch.path());
     let [clear, secure, bare, mutual] = std::array::from_fn(|_| ports::free());
@@ -86,7 +85,7 @@ fn start() -> Option<Health> {
             .iter()
             .all(|port| std::net::TcpStream::connect(("127.0.0.1", *port)).is_ok())
     });
-    Some(Health { clear, secure, bare, mutual, certificates, _program: program, _scratch: scratch })
+    Health { clear, secure, bare, mutual, certificates, _program: program, _scratch: scratch }
 }
 
 fn check(url: &str, service: &str) -> GrpcCheck {
@@ -100,7 +99,7 @@ async fn see(check: GrpcCheck) -> Finding {
 
 #[tokio::test]
 async fn every_health_status_of_a_real_server_is_recognised() {
-    let Some(server) = start() else { return };
+    let server = start();
     let url = format!("http://127.0.0.1:{}", server.clear);
     passes(see(check(&url, "")).await, "the server is SERVING in ");
     passes(see(check(&url, "shop.Cart")).await, "`shop.Cart` is SERVING in ");
@@ -140,7 +139,7 @@ async fn every_health_status_of_a_real_server_is_recognised() {
 
 #[tokio::test]
 async fn proxies_and_other_protocols_are_distinguished_from_the_service() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     // A proxy that does not know the path says nothing about the service.
     let url = format!("http://127.0.0.1:{}", nginx.h2c);
     unknown(see(check(&url, "")).await, "does not offer grpc.health.v1 (status 404)");

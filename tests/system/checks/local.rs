@@ -39,7 +39,7 @@ impl Pair {
 
 #[test]
 fn pings_with_either_kind_of_socket() {
-    let Some(net) = common::net::Net::start(2) else { return };
+    let net = common::net::Net::start(2);
     let pair = Pair(net);
     // First no group may send unprivileged pings, so that the test's own privileges are used; then every group may.
     for groups in ["1 0", "0 2147483647"] {
@@ -101,7 +101,7 @@ fn pings_with_either_kind_of_socket() {
 
 #[test]
 fn a_dead_address_does_not_hide_one_that_replies() {
-    let Some(net) = common::net::Net::start(2) else { return };
+    let net = common::net::Net::start(2);
     let pair = Pair(net);
     pair.0.settle(0, &["2001:db8::1"]);
     let scratch = Scratch::new("icmp-both");
@@ -123,8 +123,8 @@ fn a_dead_address_does_not_hide_one_that_replies() {
 
 #[test]
 fn a_ping_without_permission_suggests_a_working_fix() {
-    let Some(net) = common::net::Net::start(1) else { return };
-    let Some(setpriv) = find("setpriv", "util-linux", &["/usr/bin"]) else { return };
+    let net = common::net::Net::start(1);
+    let setpriv = find("setpriv", "util-linux", &["/usr/bin"]);
     let pair = Pair(net);
     pair.allow("1 0");
     let scratch = Scratch::new("icmp");

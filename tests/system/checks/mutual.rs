@@ -20,8 +20,8 @@ struct Demanding {
     _program: Program,
 }
 
-fn start(scratch: &Scratch, certificates: &Certificates, version: &str) -> Option<Demanding> {
-    let openssl = find("openssl", "openssl", &[])?;
+fn start(scratch: &Scratch, certificates: &Certificates, version: &str) -> Demanding {
+    let openssl = find("openssl", "openssl", &[]);
     let port = ports::free();
     let mut command = Command::new(openssl);
     command.args(["s_server", "-www", "-Verify", "1", "-verify_return_error", version]);
@@ -30,7 +30,7 @@ fn start(scratch: &Scratch, certificates: &Certificates, version: &str) -> Optio
     command.arg("-CAfile").arg(&certificates.ca);
     let program = Program::start(&mut command, "s_server", &scratch.path().join("s_server.log"));
     until("s_server", Duration::from_secs(20), || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
-    Some(Demanding { port, _program: program })
+    Demanding { port, _program: program }
 }
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
     // A certificate by an unknown CA with the same name, as after a CA was renewed.
     let stranger = certificates(strange.path()).client;
     for version in ["-tls1_2", "-tls1_3"] {
-        let Some(server) = start(&scratch, &own, version) else { return };
+        let server = start(&scratch, &own, version);
         let port = server.port;
         let web = |identity: Pair| {
             let get = http(&format!("https://localhost:{port}/"));
@@ -97,7 +97,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
 
 #[tokio::test]
 async fn a_server_without_tls_fails_the_check() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let tls = TcpTls {
         server_name: "localhost".to_owned(),
         ca: Some(nginx.certificates.ca.clone()),
@@ -117,7 +117,7 @@ async fn a_server_without_tls_fails_the_check() {
 
 #[tokio::test]
 async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let who = |port: u16, path: &str, identity: Pair, wanted: &str| {
         CheckKind::Http(
             HttpCheck {

@@ -24,9 +24,9 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx. `None`: not installed.
-    pub fn start() -> Option<Self> {
-        let binary = find("nginx", "nginx", &["/usr/sbin"])?;
+    /// Starts nginx.
+    pub fn start() -> Self {
+        let binary = find("nginx", "nginx", &["/usr/sbin"]);
         let scratch = Scratch::new("nginx");
         let certificates = certificates(scratch.path());
         let [plain, h2c, tls, old, asking] = std::array::from_fn(|_| ports::free());
@@ -42,7 +42,7 @@ impl Nginx {
                 .iter()
                 .all(|port| std::net::TcpStream::connect(("127.0.0.1", *port)).is_ok())
         });
-        Some(Self { plain, h2c, tls, old, asking, certificates, _program: program, _scratch: scratch })
+        Self { plain, h2c, tls, old, asking, certificates, _program: program, _scratch: scratch }
     }
 }
 

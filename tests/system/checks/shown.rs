@@ -43,7 +43,7 @@ regions:
 
 #[test]
 fn shows_the_result_of_each_phase() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let scratch = Scratch::new("probe");
     let file = scratch.path().join("pointsman.yaml");
     std::fs::write(&file, configuration(&nginx, ports::free())).unwrap();

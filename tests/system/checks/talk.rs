@@ -22,7 +22,7 @@ fn talk(port: u16, send: &str, expect: &str) -> CheckKind {
 
 #[tokio::test]
 async fn matches_the_expected_text_from_a_real_server() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let ask = "GET /healthz HTTP/1.0\r\n\r\n";
     passes(run(talk(nginx.plain, ask, "200 OK")).await, "heard `200 OK` in ");
     let regex = regex::bytes::Regex::new("(?s)^HTTP/1\\.[01] 200 .*\"green\"").unwrap();

@@ -12,7 +12,7 @@ use crate::common::openssl::{Made, make};
 use crate::common::{Program, Scratch, find, ports, until};
 
 fn serve(scratch: &Scratch, made: &Made, options: &[&str]) -> (u16, Program) {
-    let openssl = find("openssl", "openssl", &[]).unwrap();
+    let openssl = find("openssl", "openssl", &[]);
     let port = ports::free();
     let mut command = Command::new(openssl);
     command.args(["s_server", "-www", "-accept", &format!("127.0.0.1:{port}")]).args(options);
@@ -30,9 +30,9 @@ fn curl_trusts(curl: &PathBuf, url: &str, made: &Made) -> bool {
 
 #[tokio::test]
 async fn checks_trust_the_same_servers_as_curl() {
-    let Some(curl) = find("curl", "curl", &[]) else { return };
+    let curl = find("curl", "curl", &[]);
     let scratch = Scratch::new("trust");
-    let Some(all) = make(scratch.path()) else { return };
+    let all = make(scratch.path());
     let mut trusted = 0;
     for made in all {
         for version in ["-tls1_2", "-tls1_3"] {
@@ -63,7 +63,7 @@ async fn checks_trust_the_same_servers_as_curl() {
 #[tokio::test]
 async fn version_1_certificates_work_as_client_certificates() {
     let scratch = Scratch::new("shown");
-    let Some(all) = make(scratch.path()) else { return };
+    let all = make(scratch.path());
     let made = all.iter().find(|made| made.how == "signed, without extensions").unwrap();
     let ca = made.ca.to_str().unwrap();
     let demand = ["-Verify", "1", "-verify_return_error", "-CAfile", ca];

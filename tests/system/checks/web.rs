@@ -41,7 +41,7 @@ fn json(check: HttpCheck, pointer: &str, wanted: serde_json::Value) -> HttpCheck
 
 #[tokio::test]
 async fn uses_the_configured_http_version() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let clear =
         |port: u16, version| HttpCheck { version, ..http(&format!("http://127.0.0.1:{port}/protocol")) };
     let ca = Some(nginx.certificates.ca.clone());
@@ -77,7 +77,7 @@ async fn uses_the_configured_http_version() {
 
 #[tokio::test]
 async fn sends_the_configured_request() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     for port in [nginx.plain, nginx.h2c] {
         let version = if port == nginx.h2c { HttpVersion::V2 } else { HttpVersion::Auto };
         let check = HttpCheck { version, ..http(&format!("http://127.0.0.1:{port}/method")) };
@@ -109,7 +109,7 @@ async fn sends_the_configured_request() {
 
 #[tokio::test]
 async fn evaluates_the_response() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let check = |path: &str| http(&format!("http://127.0.0.1:{}{path}", nginx.plain));
     passes(see(expecting(check("/healthz"), "\"green\"")).await, "status 200 in ");
     // A maintenance page with status 200 passes a check that tests only the status.
@@ -146,7 +146,7 @@ async fn evaluates_the_response() {
 
 #[tokio::test]
 async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let base = format!("http://127.0.0.1:{}", nginx.plain);
     let check = |path: &str, redirects| HttpCheck { redirects, ..http(&format!("{base}{path}")) };
     fails(see(check("/twice", 0)).await, "status 301 (to ");
@@ -207,7 +207,7 @@ async fn redirects_to_more_private_addresses_are_refused() {
 
 #[tokio::test]
 async fn credentials_are_not_sent_to_another_host() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let scratch = Scratch::new("secret-header");
     let token = scratch.path().join("token");
     std::fs::write(&token, "s3cret").unwrap();
@@ -225,7 +225,7 @@ async fn credentials_are_not_sent_to_another_host() {
 
 #[tokio::test]
 async fn old_tls_versions_are_refused() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let check = |port, min_version| {
         CheckKind::Tls(TlsCheck {
             address: at("127.0.0.1", port),
@@ -241,7 +241,7 @@ async fn old_tls_versions_are_refused() {
     fails(run(check(nginx.old, TlsVersion::V1_3)).await, "speaks TLS 1.2 at best, wanted TLS 1.3");
 
     // Older TLS versions are not supported, and the message says so.
-    let Some(openssl) = find("openssl", "openssl", &[]) else { return };
+    let openssl = find("openssl", "openssl", &[]);
     let scratch = Scratch::new("openssl");
     let port = ports::free();
     let mut command = std::process::Command::new(openssl);

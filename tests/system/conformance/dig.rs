@@ -132,7 +132,7 @@ const ASKED: &[Asked<'_>] = &[
 
 #[test]
 fn output_matches_dig() {
-    let Some(dig) = find("dig", "bind9-dnsutils", &[]) else { return };
+    let dig = find("dig", "bind9-dnsutils", &[]);
     let mut daemon = Daemon::prepare("dig");
     daemon.write("example.com.zone", ZONE);
     daemon.write("pointsman.yaml", CONFIG);

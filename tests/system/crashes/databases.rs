@@ -59,15 +59,15 @@ impl System for Postgresql {
     const CHANGES: &[&str] = OF_POSTGRESQL;
     const POINTS: usize = 25;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let [eu, us] = Postgres::replicated(["eu", "us"])?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let [eu, us] = Postgres::replicated(["eu", "us"]);
         let places = [&eu, &us].map(|server| {
             let port = proxy.before(&server.target().address.to_string()).port();
             vec![format!("host=127.0.0.1 port={port} user=pointsman")]
         });
         let files =
             files(daemon, "postgres", places, "application: {proof: {user: app, password: {file: apples}}}");
-        Some((Self { servers: [eu, us], applications: None, moves: 0 }, files))
+        (Self { servers: [eu, us], applications: None, moves: 0 }, files)
     }
 
     fn prepare(&mut self, to: usize) {
@@ -116,15 +116,15 @@ impl System for Mariadb {
     ];
     const POINTS: usize = 15;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let servers = mysql_pair::Server::pair(&Kind::mariadb()?);
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let servers = mysql_pair::Server::pair(&Kind::mariadb());
         let places =
             servers.each_ref().map(|server| vec![proxy.before(&server.address().to_string()).to_string()]);
         let options = "user: pointsman, proof: {user: shop, password: {file: apples}}, replication: {user: replica, password: {file: copy}}";
         let mut files = files(daemon, "mysql", places, options);
         // The promotion alone has to make the old writer follow.
         files.stages.truncate(1);
-        Some((Self { servers, applications: None, moves: 0 }, files))
+        (Self { servers, applications: None, moves: 0 }, files)
     }
 
     fn prepare(&mut self, to: usize) {
@@ -178,12 +178,12 @@ impl System for StandbyCluster {
     const CHANGES: &[&str] = OF_POSTGRESQL;
     const POINTS: usize = 25;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let eu = Region::start("eu", None)?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let eu = Region::start("eu", None);
         eu.sql(ROLES);
-        let us = Region::start("us", Some(&eu.wait_for_leader()))?;
+        let us = Region::start("us", Some(&eu.wait_for_leader()));
         let files = under_patroni(proxy, daemon, [&eu.addresses, &us.addresses], false);
-        Some((Self { regions: [eu, us], moves: 0 }, files))
+        (Self { regions: [eu, us], moves: 0 }, files)
     }
 
     fn prepare(&mut self, to: usize) {
@@ -215,11 +215,11 @@ impl System for Switchover {
     const CHANGES: &[&str] = OF_POSTGRESQL;
     const POINTS: usize = 10;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let cluster = Region::start("all", None)?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let cluster = Region::start("all", None);
         cluster.sql(ROLES);
         let files = under_patroni(proxy, daemon, [&cluster.addresses[..1], &cluster.addresses[1..]], true);
-        Some((Self { cluster, moves: 0 }, files))
+        (Self { cluster, moves: 0 }, files)
     }
 
     fn prepare(&mut self, to: usize) {
@@ -250,8 +250,8 @@ impl System for Bootstrap {
     const POINTS: usize = 2;
     const ASKS: bool = true;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let mut scene = Scene::prepare("crashes-galera", 2, Galera::find(2, false)?)?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let mut scene = Scene::prepare("crashes-galera", 2, Galera::find(2, false));
         Galera::seed(scene.scratch.path());
         scene.start_member(0);
         scene.system.until_synced(scene.scratch.path(), 0);
@@ -260,7 +260,7 @@ impl System for Bootstrap {
         let files = files(daemon, "galera", [vec![proxy.before(&eu).to_string()], vec![us]], "user: founder");
         daemon.write("points", "w4tch");
         let stages = vec!["agent: database, spec: {cluster: db, role: bootstrap}".to_owned()];
-        Some((Self(scene), Files { stages, ..files }))
+        (Self(scene), Files { stages, ..files })
     }
 
     fn prepare(&mut self, _: usize) {

@@ -36,8 +36,8 @@ trait System: Sized {
     /// Whether the workflow needs an approval.
     const ASKS: bool = false;
 
-    /// Starts the system, and writes files that the configuration names. `None`: not installed.
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)>;
+    /// Starts the system, and writes files that the configuration names.
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files);
     /// Gets ready for a move.
     fn prepare(&mut self, _to: usize) {}
     /// Checks that the move was made once.
@@ -82,13 +82,13 @@ struct Site<S> {
 }
 
 impl<S: System> Site<S> {
-    fn start(ways: &[Way]) -> Option<Self> {
+    fn start(ways: &[Way]) -> Self {
         let (daemon, proxy, port) = (Daemon::prepare("crashes"), Proxy::new(S::CHANGES), ports::free());
-        let (system, Files { top, region, stages }) = S::start(&proxy, &daemon)?;
+        let (system, Files { top, region, stages }) = S::start(&proxy, &daemon);
         let mut agents = format!("  Http: {{url: \"http://127.0.0.1:{port}\", token: {{file: token}}}}\n");
         let mut bus = None;
         if ways.contains(&Way::Kafka) {
-            let (kafka, etcd) = bus.insert((Kafka::start_here()?, Etcd::start(1)?));
+            let (kafka, etcd) = bus.insert((Kafka::start_here(), Etcd::start(1)));
             kafka.create_topic("calls", 1, &[]);
             let (broker, member) = (kafka.address(0), etcd.url(0));
             let text = format!(
@@ -118,7 +118,7 @@ impl<S: System> Site<S> {
         let mut site = Self { daemon, agents, port, proxy, system, moves: 0, _regions: regions, _bus: bus };
         ways.iter().for_each(|way| site.start_agent(*way));
         site.daemon.start();
-        Some(site)
+        site
     }
 
     fn start_agent(&mut self, way: Way) {
@@ -203,9 +203,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 fn with_site<S: System>(ways: &[Way], test: impl FnOnce(Site<S>)) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _inside = runtime.enter();
-    if let Some(site) = Site::start(ways) {
-        test(site);
-    }
+    test(Site::start(ways));
 }
 
 /// One point for each victim.

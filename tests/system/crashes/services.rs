@@ -33,8 +33,8 @@ impl System for Hooks {
     const CHANGES: &[&str] = &["HTTP/1.1"];
     const POINTS: usize = 6;
 
-    fn start(proxy: &Proxy, _: &Daemon) -> Option<(Self, Files)> {
-        let curl = find("curl", "curl", &[])?.display().to_string();
+    fn start(proxy: &Proxy, _: &Daemon) -> (Self, Files) {
+        let curl = find("curl", "curl", &[]).display().to_string();
         let done = Arc::<Mutex<Vec<String>>>::default();
         let (written, read) = (Arc::clone(&done), Arc::clone(&done));
         let route =
@@ -56,7 +56,7 @@ impl System for Hooks {
         ];
         let stages = stages.map(|keys| format!("agent: {keys}")).into();
         let top = format!("channels: {{people: {{webhook: {{url: '{hooks}/told'}}}}}}");
-        Some((Self { done, shop, moves: 0, _server: server }, Files { top, stages, ..Files::default() }))
+        (Self { done, shop, moves: 0, _server: server }, Files { top, stages, ..Files::default() })
     }
 
     fn check(&mut self, _: usize, _: &Proxy) {
@@ -79,21 +79,21 @@ struct DynamicUpdate {
 impl System for DynamicUpdate {
     const POINTS: usize = 3;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let bind = Primary::bind(crate::primaries::ZONE)?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let bind = Primary::bind(crate::primaries::ZONE);
         daemon.write("secret", SECRET);
         let server = proxy.before(&bind.address.to_string());
         let top = "keys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}".to_owned();
         let stages = vec![format!(
             "agent: update, spec: {{server: '{server}', key: transfer-key, zone: a.test, {RECORDS}}}"
         )];
-        Some((Self { bind, moves: 0 }, Files { top, stages, ..Files::default() }))
+        (Self { bind, moves: 0 }, Files { top, stages, ..Files::default() })
     }
 
     fn check(&mut self, to: usize, _: &Proxy) {
         self.moves += 1;
         assert_eq!(client::addresses(self.bind.address, "www.a.test"), [format!("192.0.2.1{to}")]);
-        let mut dig = tool("dig", "bind9-dnsutils").unwrap();
+        let mut dig = tool("dig", "bind9-dnsutils");
         dig.args(["@127.0.0.1", "-p", &self.bind.address.port().to_string(), "+short", "a.test", "SOA"]);
         let soa = String::from_utf8(dig.output().unwrap().stdout).unwrap();
         assert_eq!(
@@ -109,8 +109,8 @@ struct Route53(Moto);
 impl System for Route53 {
     const POINTS: usize = 3;
 
-    fn start(proxy: &Proxy, daemon: &Daemon) -> Option<(Self, Files)> {
-        let moto = Moto::start()?;
+    fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
+        let moto = Moto::start();
         daemon.write("id", &moto.changes[0]);
         daemon.write("key", &moto.changes[1]);
         let (zone, endpoint) = (&moto.zone, proxy.before(moto.endpoint.trim_start_matches("http://")));
@@ -119,7 +119,7 @@ impl System for Route53 {
         );
         let stages =
             vec![format!("agent: update, spec: {{route53: {{{route53}}}, zone: example.org, {RECORDS}}}")];
-        Some((Self(moto), Files { stages, ..Files::default() }))
+        (Self(moto), Files { stages, ..Files::default() })
     }
 
     fn check(&mut self, to: usize, proxy: &Proxy) {
@@ -145,8 +145,8 @@ impl System for Scale {
     const CHANGES: &[&str] = &["\x17\x03\x03"];
     const POINTS: usize = 5;
 
-    fn start(proxy: &Proxy, _: &Daemon) -> Option<(Self, Files)> {
-        let kubernetes = Arc::new(Kubernetes::start()?);
+    fn start(proxy: &Proxy, _: &Daemon) -> (Self, Files) {
+        let kubernetes = Arc::new(Kubernetes::start());
         kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
         kubernetes.workload("Deployment", "web", 1);
         kubernetes.autoscaler("Deployment", "web", 1, 2);
@@ -162,7 +162,7 @@ impl System for Scale {
         });
         let region = format!("kubernetes: {{kubeconfig: {{file: {}}}}},", file.display());
         let stages = vec!["agent: capacity".to_owned()];
-        Some((Self { kubernetes, generation: 0 }, Files { region, stages, ..Files::default() }))
+        (Self { kubernetes, generation: 0 }, Files { region, stages, ..Files::default() })
     }
 
     fn prepare(&mut self, _: usize) {

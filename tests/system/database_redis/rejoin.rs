@@ -86,13 +86,13 @@ pub(super) async fn writes_are_approved_and_saved(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_only_the_old_primary_has_are_approved_and_saved() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     writes_are_approved_and_saved(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_whose_file_would_be_overwritten_keeps_its_data() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers = diverged(&program, "").await;
     let stage = rejoin(reader(&servers, "east"), LostCommits::Save);
     let found = Agents::new(Net::new()).ready(&stage.op).await;
@@ -103,7 +103,7 @@ async fn a_server_whose_file_would_be_overwritten_keeps_its_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_is_checked_again_after_the_save() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers = diverged(&program, KEEPS_FILES).await;
     let [east, west] = &servers;
     east.run("CONFIG SET rdb-key-save-delay 2000000");
@@ -116,7 +116,7 @@ async fn the_writer_is_checked_again_after_the_save() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attempt_can_end_anywhere() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers = diverged(&program, KEEPS_FILES).await;
     let stage = || Call { attempt: 2, ..rejoin(reader(&servers, "east"), LostCommits::Save) };
     let saved = format!(
@@ -131,7 +131,7 @@ async fn an_attempt_can_end_anywhere() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_has_only_fallen_behind_is_repointed_without_a_question() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 3] = Server::cluster(&program, "");
     let [east, _, south] = &servers;
     south.stall();
@@ -148,7 +148,7 @@ async fn a_replica_that_has_only_fallen_behind_is_repointed_without_a_question()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_without_masterauth_is_not_ready_and_is_not_said_to_follow() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, KEEPS_FILES);
     servers[0].run("CONFIG SET masterauth \"\"");
     let found = Agents::new(Net::new()).ready(&rejoin(reader(&servers, "east"), LostCommits::Ask).op).await;

@@ -149,7 +149,7 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_monitoring_moves_there_and_back_under_load_and_interruptions() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     monitoring_moves_with_the_writer(&program).await;
 }
 
@@ -176,7 +176,7 @@ async fn sentinels_fail_over_within_their_region(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn started_sentinels_fail_over_only_within_their_region() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     sentinels_fail_over_within_their_region(&program).await;
 }
 
@@ -233,13 +233,13 @@ async fn a_lost_region_returns(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sentinels_that_return_with_their_region_do_not_undo_the_failover() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     a_lost_region_returns(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut regions = Regions::start(&program, NEVER);
     // East has no server left whose fence or repointing would stop them.
     regions.servers[..2].iter_mut().for_each(Server::kill);
@@ -257,7 +257,7 @@ async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_that_would_fight_with_sentinels_is_refused() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let mut regions = Regions::start(&program, NEVER);
     for region in [0, 1] {
         regions.sentinels[region][1].kill();
@@ -292,7 +292,7 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_that_fails_leaves_the_writer_monitored() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let regions = Regions::start(&program, NEVER);
     let [east, _, west, _] = &regions.servers;
     regions.sentinels[0][1].run("SENTINEL REMOVE carts");
@@ -391,14 +391,14 @@ async fn unattended_cycles(program: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_returns_is_fenced_and_rejoined_without_an_operator() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     unattended_cycles(&program).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: Valkey is not in Debian 12"]
 async fn valkey_and_its_sentinels_are_moved_and_rejoined_like_redis() {
-    let Some(program) = find_conda("valkey-server") else { return };
+    let program = find_conda("valkey-server");
     super::rejoin::writes_are_approved_and_saved(&program).await;
     monitoring_moves_with_the_writer(&program).await;
     sentinels_fail_over_within_their_region(&program).await;

@@ -12,10 +12,7 @@ use crate::dnssec::resolvers::{addresses, is_secure, resolve};
 
 #[test]
 fn alias_targets_are_signed_as_they_change() {
-    if !Unbound::is_installed() {
-        return;
-    }
-    let Some(cloud) = Cloud::start("shop A 192.0.2.1\nspare A 192.0.2.2\n") else { return };
+    let cloud = Cloud::start("shop A 192.0.2.1\nspare A 192.0.2.2\n");
     let mut daemon = Daemon::prepare("signed-alias");
     daemon.write("gtm.example.com.zone", &format!("{ZONE}@ 60 ALIAS shop.cloud.example.\n"));
     let config = format!(
@@ -37,7 +34,7 @@ services:
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
-    let unbound = Unbound::validating("gtm.example.com", daemon.dns(), &anchors).unwrap();
+    let unbound = Unbound::validating("gtm.example.com", daemon.dns(), &anchors);
     let secure = |name: &str, rtype: RecordType| {
         let message = resolve(unbound.address, name, rtype);
         assert!(is_secure(&message), "{name} {rtype}:\n{message}\n{}", daemon.log());

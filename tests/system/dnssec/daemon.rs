@@ -16,9 +16,6 @@ const US: &str = "198.51.100.10";
 
 #[test]
 fn a_daemon_signs_and_renews_signatures() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let [eu, us] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let mut daemon = Daemon::prepare("signed");
     let [eu, us] = [&eu, &us].map(|region| region.local_addr().unwrap());
@@ -54,7 +51,7 @@ services:
     let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
     assert_eq!(anchors.len(), 1);
-    let unbound = Unbound::validating("gtm.example.com", daemon.dns(), &anchors).unwrap();
+    let unbound = Unbound::validating("gtm.example.com", daemon.dns(), &anchors);
     let secure = |text: &str, rtype: RecordType| {
         let message = resolve(unbound.address, text, rtype);
         assert!(is_secure(&message), "{text} {rtype}:\n{message}\n{}", daemon.log());

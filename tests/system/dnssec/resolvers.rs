@@ -65,7 +65,7 @@ impl Running {
         self.flip(pick, ttl);
     }
 
-    fn unbound(&self, keys: &ZoneKeys) -> Option<Unbound> {
+    fn unbound(&self, keys: &ZoneKeys) -> Unbound {
         Unbound::validating("example.com", self.address, &anchors(keys))
     }
 }
@@ -187,16 +187,13 @@ const DYNAMIC: &[(&str, u16)] = &[
 
 #[test]
 fn an_unbound_validates_every_state() {
-    if !Unbound::is_installed() {
-        return;
-    }
     for (algorithm, states) in
         [(Algorithm::EcdsaP256Sha256, states()), (Algorithm::Ed25519, states().split_off(3))]
     {
         let keys = one_key("example.com", algorithm);
         for (state, pick) in states {
             let running = Running::start(&keys, &pick, zoo::SERVICE_TTL);
-            let unbound = running.unbound(&keys).unwrap();
+            let unbound = running.unbound(&keys);
             for (text, rtype) in STATIC.iter().chain(DYNAMIC) {
                 let rtype = RecordType(*rtype);
                 let message = resolve(unbound.address, text, rtype);
@@ -219,13 +216,10 @@ fn an_unbound_validates_every_state() {
 
 #[test]
 fn an_unbound_follows_flips_and_failbacks() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let keys = many_keys("example.com");
     let one = |region| move |_: &str| Pick::One(vec![(region, 1)]);
     let running = Running::start(&keys, one(EU), 1);
-    let unbound = running.unbound(&keys).unwrap();
+    let unbound = running.unbound(&keys);
     let secure = |text: &str, rtype| {
         let message = resolve(unbound.address, text, rtype);
         assert!(is_secure(&message), "{text} {rtype}:\n{message}");
@@ -253,13 +247,10 @@ fn an_unbound_follows_flips_and_failbacks() {
 
 #[test]
 fn unbound_keeps_validating_when_signatures_are_renewed() {
-    if !Unbound::is_installed() {
-        return;
-    }
     let keys = one_key("example.com", Algorithm::EcdsaP256Sha256);
     let one = |_: &str| Pick::One(vec![(EU, 1)]);
     let mut running = Running::start(&keys, one, 1);
-    let unbound = running.unbound(&keys).unwrap();
+    let unbound = running.unbound(&keys);
     for _ in 0..3 {
         for (text, rtype) in
             [("storefront.example.com", 1), ("nothing.example.com", 1), ("host.example.com", 15)]
@@ -274,20 +265,17 @@ fn unbound_keeps_validating_when_signatures_are_renewed() {
 
 #[test]
 fn a_wrong_trust_anchor_fails_validation() {
-    if !Unbound::is_installed() {
-        return;
-    }
     // Shows that the tests above can fail: with another key as its anchor, Unbound rejects the answers.
     let (keys, others) =
         (one_key("example.com", Algorithm::Ed25519), one_key("example.com", Algorithm::Ed25519));
     let running = Running::start(&keys, |_| Pick::One(vec![(EU, 1)]), 1);
-    let unbound = running.unbound(&others).unwrap();
+    let unbound = running.unbound(&others);
     assert_eq!(resolve(unbound.address, "host.example.com", RecordType::A).rcode(), Rcode::SERVFAIL);
 }
 
 #[test]
 fn delv_validates_every_state() {
-    let Some(delv) = find("delv", "bind9-dnsutils", &[]) else { return };
+    let delv = find("delv", "bind9-dnsutils", &[]);
     let keys = many_keys("example.com");
     let scratch = Scratch::new("delv");
     let anchor = scratch.path().join("anchor");

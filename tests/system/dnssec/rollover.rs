@@ -94,7 +94,7 @@ impl ValidatedZone {
         let table = Arc::new(ArcSwap::from_pointee(zoo::table()));
         let server = Server::start(sockets, Arc::clone(&table), &zoo::config(CONFIG).dns, None).unwrap();
         let anchors = crate::dnssec::resolvers::anchors(&parent_keys);
-        let unbound = Unbound::validating_below(&["corp", "x.corp"], address, &anchors).unwrap();
+        let unbound = Unbound::validating_below(&["corp", "x.corp"], address, &anchors);
         let (ring, keys) = (KeyRing::new(), BTreeMap::new());
         let mut zone = Self {
             ring,
@@ -215,9 +215,6 @@ fn key_of(ds: &[u8], zone: &ValidatedZone) -> u16 {
 #[test]
 fn an_unbound_follows_a_combined_key() {
     use KeyState::*;
-    if !Unbound::is_installed() {
-        return;
-    }
     let mut zone = ValidatedZone::start(Layout::Csk, Algorithm::default());
     zone.becomes(&[Published]);
     zone.at += 1;
@@ -245,9 +242,6 @@ fn an_unbound_follows_a_combined_key() {
 #[test]
 fn an_unbound_follows_a_pair_of_keys() {
     use KeyState::*;
-    if !Unbound::is_installed() {
-        return;
-    }
     let mut zone = ValidatedZone::start(Layout::KskZsk, Algorithm::Ed25519);
     zone.becomes(&[Published, Active]);
     zone.at += 1;

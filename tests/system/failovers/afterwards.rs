@@ -8,7 +8,7 @@ use crate::common::{PATIENCE, until};
 
 #[test]
 fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
-    let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
+    let [mut fra, mut ams, lon] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
@@ -30,7 +30,7 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
 
 #[test]
 fn an_obligation_stays_visible_after_a_reload_has_removed_its_region() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     fra.kill();
     world.asks();
@@ -55,7 +55,7 @@ services: {shop: {names: [shop.gtm.example.com], policy: {failover: [ams]}, answ
 
 #[test]
 fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.move_to_ams();
     world.until_seen_as_writer(&ams);
@@ -72,7 +72,7 @@ fn a_finished_move_is_not_recommended_again_while_its_writer_is_frozen() {
 /// A secrets manager that still points at the old writer creates such roles.
 #[test]
 fn a_fence_that_a_new_role_has_undone_is_put_back() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.move_to_ams();
     let earlier = world.messages().len();
@@ -101,7 +101,7 @@ fn fix_in(text: &str) -> Option<Vec<String>> {
 
 #[test]
 fn clients_that_a_cancel_leaves_at_the_fence_raise_an_alert_with_the_fix() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let stages = &[PROMOTE, "linger: {agent: wait, spec: {for: 2m}}", DIAL];
     let world = Replicated::postgres(&[&fra, &ams], Setup { stages, ..Setup::default() });
     world.start_move();

@@ -75,7 +75,7 @@ fn assert_moved_with_token(topology: &Topology, site: &Replicated, to: usize) {
 #[test]
 #[ignore = "needs Kubernetes and CloudNativePG"]
 fn ten_planned_moves_under_load_lose_nothing() {
-    let Some(topology) = Topology::start() else { return };
+    let topology = Topology::start();
     let site = topology.daemon(&NAMES);
     eprintln!("{}", site.ready(0));
     under_load(&topology, || {
@@ -91,7 +91,7 @@ fn ten_planned_moves_under_load_lose_nothing() {
 #[test]
 #[ignore = "needs Kubernetes and CloudNativePG"]
 fn a_daemon_that_is_killed_at_any_step_finishes_the_move() {
-    let Some(topology) = Topology::start() else { return };
+    let topology = Topology::start();
     let mut site = topology.daemon(&[]);
     let steps: [fn(&Region, &Region) -> bool; 6] = [
         |old, _| old.insert(0).is_err(),
@@ -148,7 +148,7 @@ fn assert_fenced_and_counted(site: &Replicated, old: &Region) {
 #[test]
 #[ignore = "needs Kubernetes and CloudNativePG"]
 fn a_server_that_returns_before_its_api_is_fenced_by_sql_and_later_rebuilt() {
-    let Some(topology) = Topology::start() else { return };
+    let topology = Topology::start();
     let [fra, ams] = &topology.regions;
     let site = topology.daemon(&["fra"]);
     lose_writer(&topology, &site);
@@ -176,7 +176,7 @@ fn a_server_that_returns_before_its_api_is_fenced_by_sql_and_later_rebuilt() {
 #[test]
 #[ignore = "needs Kubernetes and CloudNativePG"]
 fn a_server_that_returns_after_its_api_never_accepts_a_write() {
-    let Some(topology) = Topology::start() else { return };
+    let topology = Topology::start();
     let fra = &topology.regions[0];
     let site = topology.daemon(&["fra"]);
     lose_writer(&topology, &site);
@@ -193,7 +193,7 @@ fn a_server_that_returns_after_its_api_never_accepts_a_write() {
 #[test]
 #[ignore = "needs Kubernetes and CloudNativePG"]
 fn a_planned_move_is_forced_only_with_an_approval() {
-    let Some(topology) = Topology::start() else { return };
+    let topology = Topology::start();
     let [fra, ams] = &topology.regions;
     let site = topology.daemon(&[]);
     topology.net.cut_port(2, 0, 6443);

@@ -14,7 +14,7 @@ use crate::common::{PATIENCE, copy_directory, until};
 
 #[test]
 fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off", "logging_collector = on"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off", "logging_collector = on"]);
     set(&servers[1], "autovacuum", "off");
     let (world, mut hosts) = start(&servers, &rejoin_stage(""));
     for host in &mut hosts {
@@ -50,9 +50,7 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
 
 #[test]
 fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
-    let Some(mut servers) = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]) else {
-        return;
-    };
+    let mut servers = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]);
     let [fra, _] = &mut servers;
     // Neither could be rewound.
     let elsewhere = fra.data().with_extension("wal");
@@ -88,9 +86,7 @@ fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
 
 #[test]
 fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
-    let Some(mut servers) = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]) else {
-        return;
-    };
+    let mut servers = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]);
     let segment = servers[0].sql("SELECT pg_walfile_name(pg_switch_wal())");
     let (world, _hosts) = start(&servers, &rejoin_stage(""));
     let [fra, ams] = &mut servers;
@@ -111,7 +107,7 @@ fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
 
 #[test]
 fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
-    let Some(servers) = postgres::<2>(&[]) else { return };
+    let servers = postgres::<2>(&[]);
     let [fra, ams] = &servers;
     fra.sql("CREATE UNLOGGED TABLE sessions AS SELECT generate_series(1, 7) AS id");
     let (mut world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
@@ -137,7 +133,7 @@ fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
 
 /// Saves two copies with unique data and a spare copy, which the binary under test has kept, without their database files.
 fn record_copies(sample: &Path) {
-    let servers = postgres::<2>(&["autovacuum = off"]).unwrap();
+    let servers = postgres::<2>(&["autovacuum = off"]);
     let [fra, ams] = &servers;
     set(ams, "autovacuum", "off");
     let (world, hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
@@ -165,7 +161,7 @@ fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
     if std::env::var_os("POINTSMAN_BLESS").is_some() && !sample.exists() {
         record_copies(&sample);
     }
-    let Some(servers) = postgres::<2>(&[]) else { return };
+    let servers = postgres::<2>(&[]);
     let (world, mut hosts) = start(&servers, &rejoin_stage(""));
     let work = hosts[0].file().with_file_name("work");
     hosts[0].stop_agent();

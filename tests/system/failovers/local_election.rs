@@ -9,11 +9,11 @@ use crate::common::until;
 use crate::database_patroni::follows;
 
 fn stays_in_its_region(lose_leader: fn(&mut Region)) {
-    let Some(mut fra) = Region::start("fra", None) else { return };
+    let mut fra = Region::start("fra", None);
     fra.sql(ROLES);
     fra.wait_for_standby();
     let first = fra.wait_for_leader();
-    let Some(ams) = Region::start("ams", Some(&format!("\"{}\"", fra.addresses.join(",")))) else { return };
+    let ams = Region::start("ams", Some(&format!("\"{}\"", fra.addresses.join(","))));
     let servers =
         [&fra, &ams].map(|it| it.addresses.each_ref().map(|host| format!("host={host} user=pointsman")));
     // The fixture's own cluster has a short `time_to_truth`, and this test is about the default.

@@ -28,7 +28,7 @@ fn asks_and_leaves_the_writer_alone(world: &Replicated, fra: &Postgres) {
 
 #[test]
 fn a_move_to_a_manually_promoted_standby_needs_approval() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     promote_by_hand(&fra, &ams);
     world.order(&["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--even-if-unfit"]);
@@ -37,7 +37,7 @@ fn a_move_to_a_manually_promoted_standby_needs_approval() {
 
 #[test]
 fn a_retry_after_a_manual_promotion_needs_approval() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup { single_attempt: Some("6s"), ..Setup::default() });
     disconnect(&ams);
     world.start_move();
@@ -50,7 +50,7 @@ fn a_retry_after_a_manual_promotion_needs_approval() {
 /// `lon` has all of the log of the fenced `fra`, and nothing of the writer `ams`.
 #[test]
 fn a_standby_that_never_followed_the_last_writer_needs_approval() {
-    let Some([fra, mut ams, lon]) = postgres(&[]) else { return };
+    let [fra, mut ams, lon] = postgres(&[]);
     let setup = Setup { options: "unreachable_writer: promote", triggers: &["ams"], ..Setup::default() };
     let world = Replicated::postgres(&[&fra, &ams, &lon], setup);
     let planned = world.move_to_ams();
@@ -70,7 +70,7 @@ fn a_standby_that_never_followed_the_last_writer_needs_approval() {
 /// copy.
 #[test]
 fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let [mut fra, ams] = Server::pair(&kind);
     let world = Replicated::mariadb(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     let scratch = Scratch::new("disk");
@@ -105,7 +105,7 @@ fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
 
 #[test]
 fn the_counted_loss_reaches_the_report_and_the_channel() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     disconnect(&ams);
     for _ in 0..25 {
@@ -129,7 +129,7 @@ fn the_counted_loss_reaches_the_report_and_the_channel() {
 /// Fails over from `fra`, which has 25 commits of its own. These commands fail on `ams`, so the attempt ends between
 /// the promotion and its record. `ams` then reuses the ids of the lost transactions and restarts.
 fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon: bool) {
-    let Some([mut fra, mut ams]) = postgres(&[]) else { return };
+    let [mut fra, mut ams] = postgres(&[]);
     fra.sql(&format!(
         "CREATE FUNCTION fail() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
          CREATE EVENT TRIGGER fail ON ddl_command_start WHEN TAG IN ({failing_commands}) EXECUTE FUNCTION fail()"

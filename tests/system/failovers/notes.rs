@@ -7,7 +7,7 @@ use crate::common::{PATIENCE, until};
 
 #[test]
 fn ready_fails_as_soon_as_a_move_has_left_no_standby() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.ready(0);
     world.move_to_ams();
@@ -16,7 +16,7 @@ fn ready_fails_as_soon_as_a_move_has_left_no_standby() {
 
 #[test]
 fn slots_and_unlogged_tables_are_named() {
-    let Some([fra, ams]) = postgres(&["wal_level = logical"]) else { return };
+    let [fra, ams] = postgres(&["wal_level = logical"]);
     fra.sql("SELECT pg_create_logical_replication_slot('change_capture', 'pgoutput')");
     fra.sql("SELECT pg_create_physical_replication_slot('wal_archiver')");
     fra.sql("CREATE UNLOGGED TABLE carts AS SELECT 1 AS id");
@@ -31,7 +31,7 @@ fn slots_and_unlogged_tables_are_named() {
 
 #[test]
 fn too_little_retained_wal_for_a_rewind_is_named() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let retain = |size| [&fra, &ams].map(|server| set(server, "wal_keep_size", size));
     retain("0");
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
@@ -53,7 +53,7 @@ fn too_little_retained_wal_for_a_rewind_is_named() {
 /// promotion, a new `primary_conninfo` is not enough to make it follow.
 #[test]
 fn a_standby_that_will_not_follow_is_named() {
-    let Some([fra, ams, lon]) = postgres(&[]) else { return };
+    let [fra, ams, lon] = postgres(&[]);
     let setup = Setup { stages: &[PROMOTE, DIAL, DEMOTE], ..Setup::default() };
     let world = Replicated::postgres(&[&fra, &ams, &lon], setup);
     let ready = world.ready(0);

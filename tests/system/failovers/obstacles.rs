@@ -52,7 +52,7 @@ fn moves_now(world: &Replicated) {
 }
 
 fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     fra.sql(&format!("ALTER ROLE app {privilege}"));
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.ready(0);
@@ -81,7 +81,7 @@ fn a_superuser_with_a_session() {
 
 #[test]
 fn a_superuser_that_is_declared_as_the_application() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     fra.sql("ALTER ROLE app SUPERUSER");
     let setup = Setup { options: "application: {roles: [app]}", ..Setup::default() };
     let world = Replicated::postgres(&[&fra, &ams], setup);
@@ -95,8 +95,8 @@ fn a_superuser_that_is_declared_as_the_application() {
 /// A fenced subscriber would keep consuming the publisher's changes, which the new writer would never get.
 #[test]
 fn an_enabled_subscription() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
-    let publisher = Postgres::primary_with("publisher", &["wal_level = logical"]).unwrap();
+    let [fra, ams] = postgres(&[]);
+    let publisher = Postgres::primary_with("publisher", &["wal_level = logical"]);
     let table = "CREATE TABLE prices (id int PRIMARY KEY)";
     publisher.sql(&format!("{table}; CREATE PUBLICATION prices FOR TABLE prices"));
     fra.sql(table);
@@ -123,7 +123,7 @@ fn an_enabled_subscription() {
 /// `read_only` does not stop an event whose definer is privileged.
 #[test]
 fn a_running_event_scheduler() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let [fra, ams] = Server::pair(&kind);
     fra.sql(
         "CREATE EVENT shop.tick ON SCHEDULE EVERY 1 SECOND DO INSERT INTO shop.orders (note) VALUES (UUID());
@@ -141,7 +141,7 @@ fn a_running_event_scheduler() {
 /// The replica's GTID position says that it has everything.
 #[test]
 fn a_filtered_replica() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let [fra, ams] = Server::pair(&kind);
     ams.sql("STOP SLAVE; SET GLOBAL replicate_wild_ignore_table = 'shop.orders'; START SLAVE");
     fra.sql("INSERT INTO shop.orders (note) VALUES ('filtered')");
@@ -154,7 +154,7 @@ fn a_filtered_replica() {
 /// Half of such a statement stays on the writer, and its replicas stop at it.
 #[test]
 fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let [fra, ams] = Server::pair(&kind);
     fra.sql("CREATE TABLE shop.prices ENGINE = MyISAM SELECT seq AS id, 0 AS cents FROM shop.seq_1_to_40");
     let world = Replicated::mariadb(&[&fra, &ams], Setup::default());

@@ -9,7 +9,7 @@ fn a_move_that_an_operator_would_undo_is_refused_before_the_fence() {
         ("Crunchy", "cluster_name = 'shop-ha'"),
         ("Zalando", "bg_mon.listen_address = '127.0.0.1'"),
     ] {
-        let Some([fra, ams]) = postgres(&[setting]) else { return };
+        let [fra, ams] = postgres(&[setting]);
         fra.sql("CREATE ROLE _crunchyrepl; CREATE ROLE robot_zmon");
         let site = Replicated::postgres(&[&fra, &ams], Setup::default());
         assert!(names(&site.ready(1), operator));
@@ -22,7 +22,7 @@ fn a_move_that_an_operator_would_undo_is_refused_before_the_fence() {
 
 #[test]
 fn a_named_key_allows_that_move() {
-    let Some([fra, ams]) = postgres(&["cnpg.config_sha256 = '0'"]) else { return };
+    let [fra, ams] = postgres(&["cnpg.config_sha256 = '0'"]);
     let site =
         Replicated::postgres(&[&fra, &ams], Setup { options: "ignore_operator: true", ..Setup::default() });
     assert!(names(&site.ready(0), "CloudNativePG"));
@@ -31,7 +31,7 @@ fn a_named_key_allows_that_move() {
 
 #[test]
 fn roles_that_an_operator_has_left_behind_stop_nothing() {
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let [fra, ams] = postgres(&[]);
     fra.sql("CREATE ROLE _crunchyrepl; CREATE ROLE robot_zmon");
     Replicated::postgres(&[&fra, &ams], Setup::default()).move_to_ams();
 }

@@ -35,7 +35,7 @@ async fn refuse(port: u16) -> impl Fn() -> usize {
 
 #[test]
 fn a_triggered_promotion_tries_the_dead_writer_once() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let setup = Setup { options: "interval: 3s", triggers: &["fra"], ..Setup::default() };
     // Without TLS the first message of a connection is the login.
     let members = [&fra, &ams].map(|server| format!("{} user=pointsman sslmode=disable", server.place()));
@@ -48,7 +48,7 @@ fn a_triggered_promotion_tries_the_dead_writer_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_checks_of_the_same_server_replace_tries() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     pair.east.kill();
     let logins = refuse(pair.east.port).await;
     for (refusing, tries) in [(&pair.west, 3), (&pair.east, 1)] {
@@ -61,7 +61,7 @@ async fn only_the_checks_of_the_same_server_replace_tries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_has_returned_since_the_last_check_is_fenced() {
-    let Some(pair) = Pair::start() else { return };
+    let pair = Pair::start();
     let op = DatabaseOp { refusing: vec![pair.east.target().address], ..pair.writer("west") };
     let promotion = applied(apply(PROMOTE, unasked(op, &pair.east)).await, "");
     assert!(promotion.owed.is_none() && is_fenced(&pair.east));
@@ -69,7 +69,7 @@ async fn a_writer_that_has_returned_since_the_last_check_is_fenced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_obligation_does_not_keep_the_results_of_checks() {
-    let Some(mut pair) = Pair::start() else { return };
+    let mut pair = Pair::start();
     let op = DatabaseOp { refusing: vec![pair.east.target().address], ..pair.writer("west") };
     let op = unasked(op, &pair.east);
     pair.east.kill();

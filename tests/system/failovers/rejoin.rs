@@ -118,7 +118,7 @@ fn saved_orders(host: &DatabaseHost) -> String {
 
 #[test]
 fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
-    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let servers = postgres::<2>(&["autovacuum = off"]);
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.ready(0);
@@ -144,7 +144,7 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
 #[test]
 fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_saved() {
     const NOTES: &str = "SELECT note FROM orders";
-    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let servers = postgres::<2>(&["autovacuum = off"]);
     set(&servers[1], "autovacuum", "off");
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
     let _runtime = runtime().enter();
@@ -202,7 +202,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
 
 #[test]
 fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let stage = rejoin_stage("lost_commits: save").replace("max_attempts: 60", "max_attempts: 1");
     let (world, hosts) = start(&servers, &stage);
     let [fra, ams] = &mut servers;
@@ -234,7 +234,7 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
 
 #[test]
 fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_rewind() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
     let [fra, ams] = &mut servers;
     insert(fra, 30).unwrap();
@@ -254,7 +254,7 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 
 #[test]
 fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
     let ([fra, _], host) = (&mut servers, &hosts[0]);
     world.move_to_ams();
@@ -279,7 +279,7 @@ fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
 
 #[test]
 fn lost_commits_are_counted_approved_and_saved() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage(""));
     let [fra, ams] = &mut servers;
     fail_with_loss(&world, fra, ams);
@@ -301,7 +301,7 @@ fn lost_commits_are_counted_approved_and_saved() {
 
 #[test]
 fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commit() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, mut hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
     let [fra, ams] = &mut servers;
     fail_with_loss(&world, fra, ams);
@@ -326,7 +326,7 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
 
 #[test]
 fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage(""));
     let [fra, ams] = &mut servers;
     fail_with_loss(&world, fra, ams);
@@ -341,7 +341,7 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
 
 #[test]
 fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
-    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let servers = postgres::<2>(&["autovacuum = off"]);
     let [fra, ams] = &servers;
     set(ams, "autovacuum", "off");
     let (world, hosts) = start(&servers, &rejoin_stage(""));
@@ -366,7 +366,7 @@ fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
 
 #[test]
 fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
     let [fra, ams] = &mut servers;
     fail_with_loss(&world, fra, ams);
@@ -380,7 +380,7 @@ fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
 
 #[test]
 fn a_schedule_fails_back_only_while_the_writer_is_away() {
-    let Some(servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let servers = postgres::<2>(&["autovacuum = off"]);
     set(&servers[1], "autovacuum", "off");
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.move_to_ams();
@@ -411,7 +411,7 @@ fn a_schedule_fails_back_only_while_the_writer_is_away() {
 
 #[test]
 fn a_server_whose_log_the_writer_has_recycled_gets_a_copy_and_keeps_its_old_data() {
-    let Some(servers) = postgres::<2>(&[]) else { return };
+    let servers = postgres::<2>(&[]);
     let [fra, ams] = &servers;
     let (world, hosts) = start(&servers, &rejoin_stage(""));
     insert(fra, 5).unwrap();
@@ -430,7 +430,7 @@ fn a_server_whose_log_the_writer_has_recycled_gets_a_copy_and_keeps_its_old_data
 
 #[test]
 fn a_third_standby_is_repointed_with_its_slot_and_name() {
-    let Some(servers) = postgres::<3>(&[]) else { return };
+    let servers = postgres::<3>(&[]);
     let [fra, ams, lon] = &servers;
     fra.sql("SELECT pg_create_physical_replication_slot('london')");
     set(lon, "primary_slot_name", "london");
@@ -447,7 +447,7 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
 
 #[test]
 fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and_rewound() {
-    let Some(mut servers) = postgres::<3>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
     let [fra, ams, lon] = &mut servers;
     disconnect(ams);
@@ -467,7 +467,7 @@ fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and
 
 #[test]
 fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers() {
-    let Some(mut servers) = postgres::<3>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage(""));
     let [fra, ams, lon] = &mut servers;
     // Both standbys get the whole log, and are promoted at its end.
@@ -492,7 +492,7 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
 
 #[test]
 fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, _hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
     let [fra, ams] = &mut servers;
     let backup = fra.data().with_extension("backup");
@@ -519,7 +519,7 @@ fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
 
 #[test]
 fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
-    let Some(servers) = postgres::<2>(&[]) else { return };
+    let servers = postgres::<2>(&[]);
     let [fra, ams] = &servers;
     let stage = rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1");
     let (world, mut hosts) = start(&servers, &stage);
@@ -546,7 +546,7 @@ fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
 
 #[test]
 fn an_agent_for_a_database_runs_no_programs() {
-    let Some(servers) = postgres::<2>(&[]) else { return };
+    let servers = postgres::<2>(&[]);
     let marker = servers[0].directory().join("marker");
     let stage = format!("run: {{agent: exec, runs_on: db-ams, spec: {{command: [touch, {marker:?}]}}}}");
     let (world, _hosts) = start(&servers, &stage);

@@ -25,9 +25,9 @@ struct Pair {
     servers: [Server; 2],
 }
 
-fn start(kind: Option<Kind>, when: &str, stage: &str) -> Option<Pair> {
-    let mut servers = Server::pair(&kind?);
-    let hosts = MysqlHost::start_all(&mut servers)?;
+fn start(kind: Kind, when: &str, stage: &str) -> Pair {
+    let mut servers = Server::pair(&kind);
+    let hosts = MysqlHost::start_all(&mut servers);
     let agents = hosts.iter().zip(REGIONS).map(|(host, region)| format!("db-{region}: {}", host.entry()));
     let setup = Setup {
         options: "unreachable_writer: promote, maximum_lag_time_on_failover: 5m",
@@ -36,7 +36,7 @@ fn start(kind: Option<Kind>, when: &str, stage: &str) -> Option<Pair> {
         other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
-    Some(Pair { world: Replicated::mariadb(&servers.each_ref(), setup), hosts, servers })
+    Pair { world: Replicated::mariadb(&servers.each_ref(), setup), hosts, servers }
 }
 
 fn single_attempt(more: &str) -> String {
@@ -138,8 +138,8 @@ impl Pair {
     }
 }
 
-fn unattended_cycles(kind: Option<Kind>) {
-    let Some(pair) = start(kind, ON_RETURN, &rejoin_stage("lost_commits: save")) else { return };
+fn unattended_cycles(kind: Kind) {
+    let pair = start(kind, ON_RETURN, &rejoin_stage("lost_commits: save"));
     let Pair { world, hosts, servers } = &pair;
     let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
@@ -190,8 +190,8 @@ fn unattended_cycles(kind: Option<Kind>) {
     }
 }
 
-fn approval(kind: Option<Kind>) {
-    let Some(pair) = start(kind, "", &rejoin_stage("")) else { return };
+fn approval(kind: Kind) {
+    let pair = start(kind, "", &rejoin_stage(""));
     let Pair { world, hosts, servers: [fra, ams] } = &pair;
     assert!(!world.ready(0).contains("not copied"));
     pair.fail_with_loss();
@@ -218,8 +218,8 @@ fn approval(kind: Option<Kind>) {
     }
 }
 
-fn replicas(kind: Option<Kind>) {
-    let Some(pair) = start(kind, "", &rejoin_stage("")) else { return };
+fn replicas(kind: Kind) {
+    let pair = start(kind, "", &rejoin_stage(""));
     let Pair { world, hosts, servers: [fra, ams] } = &pair;
     assert_eq!(output(&rejoin(world, "ams", "fra"), "method"), "none");
     let retry =
@@ -252,8 +252,8 @@ fn replicas(kind: Option<Kind>) {
     assert_follows(ams, fra);
 }
 
-fn lost_writer(kind: Option<Kind>) {
-    let Some(pair) = start(kind, "", &single_attempt("lost_commits: save")) else { return };
+fn lost_writer(kind: Kind) {
+    let pair = start(kind, "", &single_attempt("lost_commits: save"));
     let Pair { world, hosts, servers: [fra, ams] } = &pair;
     // The replica is the only candidate for a promotion.
     purge_unreplicated_log(fra, ams);
@@ -277,8 +277,8 @@ fn lost_writer(kind: Option<Kind>) {
     assert_eq!(ams.sql(NOTES), "first");
 }
 
-fn killed_agent(kind: Option<Kind>) {
-    let Some(mut pair) = start(kind, "", &rejoin_stage("lost_commits: save")) else { return };
+fn killed_agent(kind: Kind) {
+    let mut pair = start(kind, "", &rejoin_stage("lost_commits: save"));
     pair.fail_with_loss();
     pair.return_fenced(0);
     let Pair { world, hosts: [host, _], servers: [fra, ams] } = &mut pair;
@@ -310,7 +310,7 @@ fn killed_agent(kind: Option<Kind>) {
 
 #[test]
 fn the_data_stays_until_every_condition_of_a_copy_holds() {
-    let Some(mut pair) = start(Kind::mariadb(), "", &single_attempt("lost_commits: save")) else { return };
+    let mut pair = start(Kind::mariadb(), "", &single_attempt("lost_commits: save"));
     pair.fail_with_loss();
     let Pair { world, hosts: [host, _], servers: [fra, ams] } = &pair;
     host.edit("my.cnf", "read-only=ON", "read-only=OFF");

@@ -29,14 +29,14 @@ fn sql(host: &str, sql: &str) -> Result<String, String> {
     query(&format!("host={host} user=postgres dbname=postgres"), sql)
 }
 
-fn first_cluster() -> Option<Region> {
-    let cluster = Region::start("fra", None)?;
+fn first_cluster() -> Region {
+    let cluster = Region::start("fra", None);
     // Automatic ANALYZE on a fenced server would count as a commit.
     cluster.patronictl("patronictl edit-config --pg autovacuum=off");
     cluster.sql(ROLES);
     cluster.sql(GRANTS);
     cluster.wait_for_standby();
-    Some(cluster)
+    cluster
 }
 
 /// A daemon with the workflows `failover` and `rejoin`.
@@ -74,13 +74,13 @@ struct Regions {
 }
 
 impl Regions {
-    fn start(when: &str, stage: (&str, u32)) -> Option<Self> {
-        let fra = first_cluster()?;
-        let ams = Region::start("ams", Some(&fra.wait_for_leader()))?;
+    fn start(when: &str, stage: (&str, u32)) -> Self {
+        let fra = first_cluster();
+        let ams = Region::start("ams", Some(&fra.wait_for_leader()));
         ams.patronictl("patronictl edit-config --pg autovacuum=off");
         let hosts = [PatroniHost::start(&fra, 1), PatroniHost::start(&ams, 0)];
         let world = daemon([&fra.addresses, &ams.addresses], &hosts, "", when, stage);
-        Some(Self { world, hosts, clusters: [fra, ams] })
+        Self { world, hosts, clusters: [fra, ams] }
     }
 
     fn run(&self, workflow: &str, from: usize, more: &[&str]) {
@@ -183,7 +183,7 @@ impl Load {
 
 #[test]
 fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
-    let Some(mut regions) = Regions::start("", ("lost_commits: save", 60)) else { return };
+    let mut regions = Regions::start("", ("lost_commits: save", 60));
     regions.move_and_diverge();
     let [fra, ams] = &mut regions.clusters;
     fra.patronictl("patronictl edit-config --set standby_cluster.restore_command='false'");
@@ -217,7 +217,7 @@ fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
 /// Every third move follows a crash. Patroni then begins a timeline in the old region that has the new writer's number.
 #[test]
 fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_or_saved() {
-    let Some(mut regions) = Regions::start(ON_RETURN, ("lost_commits: save", 60)) else { return };
+    let mut regions = Regions::start(ON_RETURN, ("lost_commits: save", 60));
     for turn in 0..times(1) as usize {
         let (old, new, crashes) = (turn % 2, 1 - turn % 2, turn % 3 == 0);
         let load = Load::start(regions.clusters.iter().flat_map(|it| it.addresses.clone()).collect(), turn);
@@ -279,7 +279,7 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
 
 #[test]
 fn patroni_rewinds_only_after_lost_commits_are_approved_and_saved() {
-    let Some(mut regions) = Regions::start("", ("", 1)) else { return };
+    let mut regions = Regions::start("", ("", 1));
     let is_untouched = |cluster: &Region| cluster.sql("SELECT pg_is_in_recovery()") == "f";
     regions.run("rejoin", 1, &[]);
     assert!(
@@ -344,7 +344,7 @@ fn patroni_rewinds_only_after_lost_commits_are_approved_and_saved() {
 #[test]
 #[ignore = "long: waits until Patroni's time to rewind is over"]
 fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
-    let Some(mut regions) = Regions::start("", ("lost_commits: save", 3)) else { return };
+    let mut regions = Regions::start("", ("lost_commits: save", 3));
     regions.move_and_diverge();
     regions.clusters[1].sql("ALTER ROLE rewind NOLOGIN");
     regions.run("rejoin", 1, &[]);
@@ -359,7 +359,7 @@ fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
 #[test]
 #[ignore = "long: waits for an election, and until Patroni's time to rewind is over"]
 fn a_member_of_a_cluster_across_regions_is_saved_and_reinitialised() {
-    let Some(mut cluster) = first_cluster() else { return };
+    let mut cluster = first_cluster();
     cluster.patronictl("patronictl edit-config --set postgresql.use_pg_rewind=false");
     let mut hosts = [0, 1].map(|member| PatroniHost::start(&cluster, member));
     let servers = cluster.addresses.clone();

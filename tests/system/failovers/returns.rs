@@ -37,7 +37,7 @@ fn until_protection(world: &Replicated, field: &str, expected: impl Into<Value>)
 
 #[test]
 fn a_returned_writer_starts_a_workflow_once_and_protects_the_database_when_it_follows() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let mut world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
     add_rejoin(&world);
     until_protection(&world, "protected", true);

@@ -25,9 +25,8 @@ impl Drop for Server {
     }
 }
 
-/// Restarts a server with its tables on a full file system that only this server sees. `None`: the machine does
-/// not allow mounts.
-fn restart_on_a_full_disk(server: &mut Postgres) -> Option<Server> {
+/// Restarts a server with its tables on a full file system that only this server sees.
+fn restart_on_a_full_disk(server: &mut Postgres) -> Server {
     let unshare = |script: &str| {
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-ec", script]).current_dir(server.data());
@@ -35,7 +34,6 @@ fn restart_on_a_full_disk(server: &mut Postgres) -> Option<Server> {
     };
     if !unshare("mount -t tmpfs tmpfs base").output().is_ok_and(|output| output.status.success()) {
         lacks("root, to mount file systems");
-        return None;
     }
     let mut command = unshare(&format!(
         "mkdir ../disk; mount -t tmpfs -o size=32m tmpfs ../disk; cp -a base/. ../disk; mount --bind ../disk base
@@ -45,14 +43,14 @@ fn restart_on_a_full_disk(server: &mut Postgres) -> Option<Server> {
     server.shut_down();
     let program = Server(Program::start(&mut command, "postgres", &server.directory().join("full.log")));
     until("the server to start", PATIENCE, || server.try_sql("SELECT 1").is_ok());
-    Some(program)
+    program
 }
 
 /// The writer answers, but cannot record a fence.
 #[test]
 fn a_full_disk_at_the_writer() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
-    let Some(server) = restart_on_a_full_disk(&mut fra) else { return };
+    let [mut fra, ams] = postgres(&[]);
+    let server = restart_on_a_full_disk(&mut fra);
     let refused = insert(&fra, 1).unwrap_err();
     assert!(refused.contains("No space left"), "{refused}");
     let world = Replicated::postgres(&[&fra, &ams], unattended());
@@ -71,7 +69,7 @@ fn a_full_disk_at_the_writer() {
 
 #[test]
 fn a_query_that_blocks_replay() {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     set(&ams, "max_standby_streaming_delay", "-1");
     let world = Replicated::postgres(&[&fra, &ams], unattended());
     let _report = ams.psql("BEGIN; SELECT count(*) FROM orders; SELECT pg_sleep(600)");

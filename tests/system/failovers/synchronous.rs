@@ -24,7 +24,7 @@ fn successes(world: &Replicated, workflow: &str) -> usize {
 #[test]
 fn with_two_regions_durability_is_lowered_only_in_an_approved_failover_and_then_restored() {
     const BOTH: &str = "fra, ams";
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     servers[0].sql(MAY_LOWER);
     wait_for_standbys(&servers, BOTH);
     // The hold-down would outlast the test.
@@ -62,7 +62,7 @@ fn with_two_regions_durability_is_lowered_only_in_an_approved_failover_and_then_
 
 #[test]
 fn the_old_writer_is_fenced_although_the_promotion_cannot_be_verified() {
-    let Some(mut servers) = postgres::<2>(&[]) else { return };
+    let mut servers = postgres::<2>(&[]);
     set(&servers[1], SETTING, "fra2");
     let world =
         Replicated::postgres(&servers.each_ref(), Setup { single_attempt: Some("20s"), ..Setup::default() });
@@ -86,7 +86,7 @@ fn the_old_writer_is_fenced_although_the_promotion_cannot_be_verified() {
 
 #[test]
 fn with_three_regions_the_first_standby_to_rejoin_lets_commits_continue() {
-    let Some(servers) = postgres::<3>(&[]) else { return };
+    let servers = postgres::<3>(&[]);
     wait_for_standbys(&servers, "ANY 1 (fra, ams, lon)");
     let when = "when: [{region: fra, returns: db, for: 1s}, {region: lon, returns: db, for: 1s}]";
     let (world, hosts) = start_when(&servers, when, &rejoin_stage(""));

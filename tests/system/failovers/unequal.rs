@@ -11,7 +11,7 @@ use crate::common::{PATIENCE, until};
 
 #[test]
 fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
-    let Some(mut servers) = postgres::<2>(&["autovacuum = off"]) else { return };
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
     servers[1].shut_down();
     servers[1].add_settings(&["max_connections = 60", "default_transaction_read_only = on"]);
     servers[1].start();
@@ -48,7 +48,7 @@ fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
 
 #[test]
 fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported() {
-    let Some([mut fra, ams, second]) = postgres::<3>(&["autovacuum = off"]) else { return };
+    let [mut fra, ams, second] = postgres::<3>(&["autovacuum = off"]);
     fra.sql(GRANTS);
     [&ams, &second].into_iter().for_each(|standby| fra.wait_for(standby));
     let hosts = [&fra, &second].map(DatabaseHost::start);

@@ -42,10 +42,7 @@ fn assert_workflow_becomes_ready(at: &Path) {
 
 #[test]
 fn postgres_must_be_one_unmanaged_writer_with_its_standby() {
-    let (Some([writer, standby]), Some(other)) = (Postgres::replicated(["a", "b"]), Postgres::stranger("c"))
-    else {
-        return;
-    };
+    let ([writer, standby], other) = (Postgres::replicated(["a", "b"]), Postgres::stranger("c"));
     let scratch = Scratch::new("detect");
     let refuses = |ports, login, named: &str| {
         let output = init(scratch.path(), ports, login);
@@ -87,20 +84,20 @@ fn mysql_is_set_up(kind: &mysql_pair::Kind, system: &str) {
 
 #[test]
 fn mariadb() {
-    let Some(kind) = mysql_pair::Kind::mariadb() else { return };
+    let kind = mysql_pair::Kind::mariadb();
     mysql_is_set_up(&kind, "mariadb");
 }
 
 #[test]
 #[ignore = "long"]
 fn mysql() {
-    let Some(kind) = mysql_pair::Kind::mysql() else { return };
+    let kind = mysql_pair::Kind::mysql();
     mysql_is_set_up(&kind, "mysql");
 }
 
 #[test]
 fn redis() {
-    let Some(program) = find("redis-server", "redis-server", &[]) else { return };
+    let program = find("redis-server", "redis-server", &[]);
     let ([primary, replica], scratch) =
         (redis_servers::Server::cluster(&program, ""), Scratch::new("detect"));
     let (ports, login) =

@@ -61,16 +61,16 @@ fn edit(file: &str, old: &str, new: &str) -> String {
     )
 }
 
-fn installed() -> Option<World> {
-    let mut world = World::new()?;
-    let sites = world.two_data_centres()?;
+fn installed() -> World {
+    let mut world = World::new();
+    let sites = world.two_data_centres();
     world.install("fra1", &sites);
-    Some(world)
+    world
 }
 
 #[test]
 fn doctor_names_each_fault_of_dns() {
-    let Some(mut world) = installed() else { return };
+    let mut world = installed();
     let records = world.succeed("fra1", "cat parent-records.txt").out;
     let without = |text: &str| Vec::from_iter(records.lines().filter(|it| !it.contains(text))).join("\n");
     let foreign_ds = format!("{records}{ZONE}. DS 1 13 2 {}", "ab".repeat(32));
@@ -130,7 +130,7 @@ fn doctor_names_each_fault_of_dns() {
 
 #[test]
 fn doctor_names_each_fault_of_the_sites() {
-    let Some(mut world) = installed() else { return };
+    let mut world = installed();
     let unreadable = Fault("files", "file_denied", "db.password");
     world.succeed("fra1", &unreadable.is_named(&world));
     unreadable.is_gone(&world);
@@ -189,10 +189,7 @@ fn doctor_names_each_fault_of_the_sites() {
     let witness = Fault("daemon", "site", "lon1 is lost");
     world.stop("lon1");
     witness.is_named(&world);
-    let Some(mut ahead) = at_time(&tested(), pointsman_io::Clock.now().wall + Duration::from_secs(300))
-    else {
-        return;
-    };
+    let mut ahead = at_time(&tested(), pointsman_io::Clock.now().wall + Duration::from_secs(300));
     ahead.current_dir(world.directory("lon1")).args(["-c", "pointsman.yaml", "--site", "lon1", "serve"]);
     world.start("lon1", ahead);
     let clock = Fault("clocks", "clock_skew", "lon1");

@@ -125,7 +125,7 @@ fn no_file_is_overwritten_and_the_password_is_private() {
 
 #[test]
 fn the_chart_accepts_the_printed_command() {
-    let Some(helm) = find_conda("helm") else { return };
+    let helm = find_conda("helm");
     for (sites, address) in
         [(ONE.to_owned(), "203.0.113.53"), (format!("--name-server 1=2001:db8::53 {TWO}"), "2001:db8::53")]
     {

@@ -13,7 +13,7 @@ fn assert_us_has_taken_over(world: &World) {
 
 #[test]
 fn one_site_moves_the_writer_and_the_clients() {
-    let Some(mut world) = World::new() else { return };
+    let mut world = World::new();
     let fail_over = world.install("lon1", "--name-server lon1=10.77.0.3");
     world.until_only("lon1", &["single_server", "needs_approval"]);
     world.until_resolved(EU);
@@ -25,8 +25,8 @@ fn one_site_moves_the_writer_and_the_clients() {
 
 #[test]
 fn two_data_centres_and_a_witness_survive_the_loss_of_one() {
-    let Some(mut world) = World::new() else { return };
-    let Some(sites) = world.two_data_centres() else { return };
+    let mut world = World::new();
+    let sites = world.two_data_centres();
     world.install("fra1", &sites);
     world.until_only("nyc1", &["not_compacted", "needs_approval"]);
     world.until_only("lon1", &["not_compacted"]);

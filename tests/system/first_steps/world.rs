@@ -44,18 +44,18 @@ pub struct World {
 }
 
 impl World {
-    pub fn new() -> Option<Self> {
+    pub fn new() -> Self {
         for (program, package) in [("nsd", "nsd"), ("unbound", "unbound"), ("dig", "bind9-dnsutils")] {
-            find(program, package, &["/usr/sbin"])?;
+            find(program, package, &["/usr/sbin"]);
         }
-        let (net, scratch) = (Net::start(HOSTS.len())?, Scratch::new("first-steps"));
-        let writer = Postgres::primary_on("eu", &net.host(0))?;
+        let (net, scratch) = (Net::start(HOSTS.len()), Scratch::new("first-steps"));
+        let writer = Postgres::primary_on("eu", &net.host(0));
         writer
             .sql("DROP OWNED BY pointsman; DROP ROLE pointsman; INSERT INTO orders (note) VALUES ('before')");
         writer.sql("ALTER SYSTEM SET wal_receiver_timeout = '10s'");
         let standby = writer.standby_on("us", &net.host(1));
         let web = |host| WebServer::start(&net.host(host), &[(80, "")], "");
-        let web = [web(0)?, web(1)?];
+        let web = [web(0), web(1)];
         let parent = scratch.path().join("parent");
         fs::create_dir(&parent).unwrap();
         fs::write(parent.join("nsd.conf"), NSD).unwrap();
@@ -80,14 +80,14 @@ impl World {
             commands: 0,
         };
         world.publish("");
-        Some(world)
+        world
     }
 
     /// Starts etcd. Returns the options for a site in each region and a witness.
-    pub fn two_data_centres(&mut self) -> Option<String> {
+    pub fn two_data_centres(&mut self) -> String {
         let urls =
-            self.etcd.insert(Etcd::start_on(&[0, 1, 2].map(|host| self.net.host(host)))?).urls().join(",");
-        Some(format!("--name-server fra1={EU}@eu --name-server nyc1={US}@us --witness lon1 --etcd {urls}"))
+            self.etcd.insert(Etcd::start_on(&[0, 1, 2].map(|host| self.net.host(host)))).urls().join(",");
+        format!("--name-server fra1={EU}@eu --name-server nyc1={US}@us --witness lon1 --etcd {urls}")
     }
 
     /// Runs `init` at a site, and follows the printed steps up to `doctor`. Returns the command of the last step.

@@ -8,7 +8,7 @@ use crate::common::find;
 
 #[test]
 fn the_health_follows_the_conditions_of_the_present_spec() {
-    let Some(lua) = find("lua5.1", "lua5.1", &[]) else { return };
+    let lua = find("lua5.1", "lua5.1", &[]);
     let patch: Value = serde_yaml::from_str(include_str!("../../../deploy/argocd-health.yaml")).unwrap();
     let script = patch["data"]["resource.customizations.health.pointsman.io_GlobalService"].as_str().unwrap();
     let status = |generation: u32, accepted: &str, ready: &str| {

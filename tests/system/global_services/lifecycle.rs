@@ -119,7 +119,7 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
 
 #[test]
 fn sites_share_dials_and_only_the_leader_writes_statuses() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     // Each site has its own mocks, so that their requests can be told apart.
     let mut sites = ["ams1", "fra1"].map(|name| {
         let [eu, us] = [EU, US].map(Mock::start);

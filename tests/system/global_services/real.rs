@@ -17,11 +17,11 @@ const CRD: &str = include_str!("../../../deploy/helm/pointsman/crds/globalservic
 const RBAC: &str = include_str!("../../../deploy/kubernetes-watch-rbac.yaml");
 
 /// The clusters of `eu` and `us`, each with a kubeconfig for Pointsman.
-fn clusters() -> Option<[(Kubernetes, PathBuf); 2]> {
-    let (helm, eu, us) = (Helm::find()?, cluster(EU)?, cluster(US)?);
+fn clusters() -> [(Kubernetes, PathBuf); 2] {
+    let (helm, eu, us) = (Helm::find(), cluster(EU), cluster(US));
     let admin = eu.admin();
     let install =
-        ["install", "pointsman", "--create-namespace", "-n", "dns", "--kubeconfig", admin.to_str()?];
+        ["install", "pointsman", "--create-namespace", "-n", "dns", "--kubeconfig", admin.to_str().unwrap()];
     let output = helm.run(&install, &json!({"rbac": {"watch": true}}));
     assert!(output.succeeded(), "{output}");
     let token =
@@ -40,12 +40,12 @@ fn clusters() -> Option<[(Kubernetes, PathBuf); 2]> {
     us.ask("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding);
     until("the resource", PATIENCE, || us.curl("GET", OBJECTS, "").contains("GlobalServiceList"));
     let of_guest = us.kubeconfig("guest");
-    Some([(eu, of_pod), (us, of_guest)])
+    [(eu, of_pod), (us, of_guest)]
 }
 
 /// A cluster with a Deployment behind a Service.
-fn cluster(address: &str) -> Option<Kubernetes> {
-    let cluster = Kubernetes::start()?;
+fn cluster(address: &str) -> Kubernetes {
+    let cluster = Kubernetes::start();
     let post = |path: &str, body: &Value| drop(cluster.ask("POST", path, body));
     post("/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
     post("/api/v1/nodes", &json!({"metadata": {"name": "n1"}}));
@@ -61,7 +61,7 @@ fn cluster(address: &str) -> Option<Kubernetes> {
         let slices = cluster.get("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices");
         slices["items"][0]["endpoints"][0]["conditions"]["ready"] == true
     });
-    Some(cluster)
+    cluster
 }
 
 #[track_caller]
@@ -90,7 +90,7 @@ fn time_new_objects(daemon: &Daemon, cluster: &Kubernetes) {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
-    let Some([(mut eu, of_eu), (mut us, of_us)]) = clusters() else { return };
+    let [(mut eu, of_eu), (mut us, of_us)] = clusters();
     let (mut daemon, _up) =
         prepare("objects-real", [&of_eu, &of_us], "", "dns: {resolvers: ['127.0.0.1:9']}\n");
     daemon.start();
@@ -162,7 +162,7 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_new_object_is_answered_among_5000() {
-    let Some([(mut eu, of_eu), (us, of_us)]) = clusters() else { return };
+    let [(mut eu, of_eu), (us, of_us)] = clusters();
     for cluster in [&eu, &us] {
         cluster.create_all(OBJECTS, (0..5000).map(|nth| object(&format!("n{nth}"))));
     }
@@ -187,7 +187,7 @@ fn a_new_object_is_answered_among_5000() {
 #[ignore = "long: part of `make test-long`"]
 fn routes_follow_the_real_gateway_api() {
     const API: &str = "/apis/gateway.networking.k8s.io/v1/namespaces/shop";
-    let Some([(eu, of_eu), (us, of_us)]) = clusters() else { return };
+    let [(eu, of_eu), (us, of_us)] = clusters();
     let (mut daemon, _up) = prepare("objects-routes", [&of_eu, &of_us], "", "");
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     daemon.write(
@@ -197,18 +197,17 @@ fn routes_follow_the_real_gateway_api() {
     daemon.start();
     let create = |kind: &str, spec: Value, status: Value| {
         let plural = format!("{}s", kind.to_lowercase());
-        eu.install_definition(&format!("gateway-api/gateway.networking.k8s.io_{plural}.yaml"))?;
+        eu.install_definition(&format!("gateway-api/gateway.networking.k8s.io_{plural}.yaml"));
         let version = "gateway.networking.k8s.io/v1";
         let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec});
         eu.ask("POST", &format!("{API}/{plural}"), &object);
         eu.expose(&format!("{API}/{plural}/web"), &status);
-        Some(())
     };
     let accepted = json!([{"type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
         "observedGeneration": 1, "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
     let listeners = json!([{"name": "it", "port": 80, "protocol": "TCP"}]);
     let spec = json!({"gatewayClassName": "any", "listeners": listeners});
-    let Some(()) = create("Gateway", spec, json!({"addresses": [{"value": "192.0.2.80"}]})) else { return };
+    create("Gateway", spec, json!({"addresses": [{"value": "192.0.2.80"}]}));
     create(
         "ListenerSet",
         json!({"parentRef": {"name": "web"}, "listeners": listeners}),

@@ -30,12 +30,11 @@ fn files_dials_and_signatures_work_with_objects() {
     other["spec"]["policy"] = json!("us");
     us.put("globalservices", other);
     until_status_says(&daemon, "differ between clusters");
-    if let Some(dig) = find("dig", "bind9-dnsutils", &[]) {
-        let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
-        let arguments = [&server, "-p", &port, "+dnssec", "+short", "a.apps.gtm.example.com"];
-        let output = Command::new(dig).args(arguments).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains("\nA 13 "), "{output:?}");
-    }
+    let dig = find("dig", "bind9-dnsutils", &[]);
+    let (server, port) = (format!("@{}", daemon.dns().ip()), daemon.dns().port().to_string());
+    let arguments = [&server, "-p", &port, "+dnssec", "+short", "a.apps.gtm.example.com"];
+    let output = Command::new(dig).args(arguments).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("\nA 13 "), "{output:?}");
     assert!(!succeeds(&["reload", "--dry-run"]).contains(".apps"));
     assert!(!succeeds(&["diff"]).contains(".apps"));
     let predicted = succeeds(&["what-if", "--live", "--lose", "eu"]);
@@ -88,7 +87,7 @@ fn objects_do_not_hide_a_followed_file_that_loses_its_services() {
 
 #[test]
 fn objects_are_counted_transferred_and_forgotten() {
-    let Some(dig) = find("dig", "bind9-dnsutils", &[]) else { return };
+    let dig = find("dig", "bind9-dnsutils", &[]);
     let [eu, us] = [EU, US].map(Mock::start);
     let zone =
         ", serial: increment, transfer: {allow: [{prefix: 127.0.0.1/32}], dynamic_names: current_answer}";

@@ -46,7 +46,8 @@ fn until_moved(site: &Deployment, region: &str) {
 
 #[test]
 fn tutorial() {
-    let Some(_) = find("dig", "bind9-dnsutils", &[]).and(find("python3", "python3", &[])) else { return };
+    find("dig", "bind9-dnsutils", &[]);
+    find("python3", "python3", &[]);
     let home = Scratch::new("tutorial");
     // With its separator, a port of the page cannot be part of a port that has already replaced another.
     let [dns, http, eu, us] = std::array::from_fn(|_| ports::free_for_both());
@@ -208,7 +209,7 @@ fn grant_privileges(writer: &Postgres, statements: &str) {
 
 #[test]
 fn fail_over_postgresql_and_fail_back() {
-    let Some([mut eu, mut us]) = Postgres::replicated(REGIONS) else { return };
+    let [mut eu, mut us] = Postgres::replicated(REGIONS);
     let mut site = start_site(&["switched_by: workflow"], DIAL);
     let replacements = [
         ("host=db1.example.com", &*eu.place()),

@@ -33,7 +33,7 @@ fn watching_etcd(etcd: &Etcd) -> Daemon {
 
 #[test]
 fn a_majority_that_dies_is_noticed_and_a_single_member_causes_no_probe() {
-    let Some(mut etcd) = Etcd::start(3) else { return };
+    let mut etcd = Etcd::start(3);
     let daemon = watching_etcd(&etcd);
     let leader = etcd.leader();
     etcd.signal(leader, rustix::process::Signal::TERM);
@@ -47,7 +47,7 @@ fn a_majority_that_dies_is_noticed_and_a_single_member_causes_no_probe() {
 
 #[test]
 fn a_frozen_majority_is_noticed_through_the_watch_of_the_survivor() {
-    let Some(etcd) = Etcd::start(3) else { return };
+    let etcd = Etcd::start(3);
     // The watch needs no permissions.
     etcd.enable_auth(&["points:points"], "read", "other");
     let daemon = watching_etcd(&etcd);
@@ -57,7 +57,7 @@ fn a_frozen_majority_is_noticed_through_the_watch_of_the_survivor() {
 
 #[test]
 fn elections_flip_nothing() {
-    let Some(mut etcd) = Etcd::start(3) else { return };
+    let mut etcd = Etcd::start(3);
     let daemon = watching("etcd", &etcd.urls(), "interval: 2s, timeout: 1s, time_to_truth: 10s");
     for _ in 0..3 {
         let leader = etcd.leader();
@@ -84,7 +84,7 @@ fn holds_a_session_only_if_asked(system: &str, member: String, keys: &str, kill:
 
 #[test]
 fn postgresql_sessions_are_held_only_if_asked() {
-    let Some(mut server) = Postgres::primary("hints") else { return };
+    let mut server = Postgres::primary("hints");
     let SecretRef::File(password) = server.password("points", "points") else { panic!("not a file") };
     let (member, keys) =
         (format!("{} user=pointsman", server.place()), format!("password: {{file: {}}}", password.display()));
@@ -93,7 +93,7 @@ fn postgresql_sessions_are_held_only_if_asked() {
 
 #[test]
 fn mariadb_sessions_are_held_only_if_asked() {
-    let Some(kind) = Kind::mariadb() else { return };
+    let kind = Kind::mariadb();
     let mut server = mysql_pair::Server::cluster(&kind, 1).remove(0);
     let keys = format!("user: pointsman, password: {{file: {}}}", server.password_file("points").display());
     holds_a_session_only_if_asked("mysql", server.address().to_string(), &keys, || server.kill());
@@ -101,7 +101,7 @@ fn mariadb_sessions_are_held_only_if_asked() {
 
 #[test]
 fn redis_sessions_are_held_only_if_asked() {
-    let Some(program) = find("redis-server", "redis-server", &[]) else { return };
+    let program = find("redis-server", "redis-server", &[]);
     let mut server = redis_servers::Server::new(&program, "");
     let keys = format!("user: pointsman, password: {{file: {}}}", server.file("password").display());
     holds_a_session_only_if_asked("redis", format!("127.0.0.1:{}", server.port), &keys, || server.kill());
@@ -109,7 +109,7 @@ fn redis_sessions_are_held_only_if_asked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn close_rounds_do_not_wait_for_frozen_members_and_still_see_them_return() {
-    let Some(etcd) = Etcd::start(3) else { return };
+    let etcd = Etcd::start(3);
     let config = crate::common::config(&complete(&format!(
         "clusters: {{store: {{etcd: {{inside: {{eu: {:?}}}, interval: 1s}}}}}}\n\
          regions:\n  eu: {{layers: {{quorum: [store]}}}}\n",

@@ -7,7 +7,7 @@ use crate::common::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_sites_probe_at_once_and_decide_by_their_own_results() {
-    let Some(etcd) = Etcd::start(1) else { return };
+    let etcd = Etcd::start(1);
     let (dies, stays) = (Server::saying(b"").await, Server::saying(b"").await);
     let site = |name: &str, server: &Server, interval: &str| {
         daemon(&format!(

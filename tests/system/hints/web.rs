@@ -9,9 +9,9 @@ use crate::common::servers::certificates;
 use crate::common::web_server::WebServer;
 use crate::common::{Scratch, ports, until};
 
-fn plain() -> Option<(WebServer, u16)> {
+fn plain() -> (WebServer, u16) {
     let port = ports::free();
-    Some((WebServer::start(&Host::here(), &[(port, "")], "")?, port))
+    (WebServer::start(&Host::here(), &[(port, "")], ""), port)
 }
 
 fn region(name: &str, check: &str) -> String {
@@ -39,7 +39,7 @@ fn a_killed_server_is_noticed_over_every_protocol() {
         files.server.0.display(),
         files.server.1.display()
     );
-    let Some(mut server) = WebServer::start(&Host::here(), &listeners, &tls) else { return };
+    let mut server = WebServer::start(&Host::here(), &listeners, &tls);
     let mut text = format!("{HOURLY}regions:\n");
     for ((_, scheme, path, keys), (port, _)) in cases.iter().zip(listeners) {
         let keys = keys.replace("CA", &files.ca.display().to_string());
@@ -64,7 +64,7 @@ fn a_killed_server_is_noticed_over_every_protocol() {
 
 #[test]
 fn one_connection_serves_all_checks_of_a_server() {
-    let Some((mut server, port)) = plain() else { return };
+    let (mut server, port) = plain();
     let mut text = format!("{HOURLY}regions:\n");
     (0..30).for_each(|n| text += &region(&format!("r{n}"), &format!("url: \"http://127.0.0.1:{port}/{n}\"")));
     // These checks have chosen to wait for their turn.
@@ -80,7 +80,7 @@ fn one_connection_serves_all_checks_of_a_server() {
 
 #[test]
 fn graceful_reloads_flip_nothing_and_cause_a_bounded_number_of_probes() {
-    let Some((server, port)) = plain() else { return };
+    let (server, port) = plain();
     let daemon =
         daemon(&format!("{HOURLY}regions:\n{}", region("eu", &format!("url: \"http://127.0.0.1:{port}/\""))));
     until("the first probe and the test", PATIENCE, || server.requests("pointsman") == 2);
@@ -97,7 +97,7 @@ fn graceful_reloads_flip_nothing_and_cause_a_bounded_number_of_probes() {
 
 #[test]
 fn a_rolling_restart_flips_nothing() {
-    let (Some(one), Some(other)) = (plain(), plain()) else { return };
+    let (one, other) = (plain(), plain());
     let mut servers = [one, other];
     let mut checks = String::new();
     for (_, port) in &servers {
@@ -121,7 +121,7 @@ fn a_rolling_restart_flips_nothing() {
 
 #[test]
 fn a_reload_turns_holding_off_and_on_and_the_server_sees_no_reset() {
-    let Some((mut server, port)) = plain() else { return };
+    let (mut server, port) = plain();
     let check = format!("url: \"http://127.0.0.1:{port}/\", interval: 1s");
     let daemon = daemon(&format!("regions:\n{}", region("eu", &check)));
     until_held(&daemon, 1);

@@ -5,7 +5,7 @@ use super::world::{TWO, service, start};
 
 #[test]
 fn measured_shares_stand_next_to_the_intended_ones() {
-    let Some(mut browser) = Browser::start("page-answers") else { return };
+    let mut browser = Browser::start("page-answers");
     let rest = format!(
         "dns: {{count_answers: {{services: [www, shop]}}}}\nservices:\n{}{}  \
          www: {{names: [www.gtm.example.com], policy: {{weighted: {{eu-west: 3, us-east: 1}}}}, \

@@ -59,8 +59,8 @@ http {{
 
 #[test]
 fn a_browser_s_measurements_move_its_network() {
-    let Some(nginx) = find("nginx", "nginx", &["/usr/sbin"]) else { return };
-    let Some(mut browser) = Browser::start("beacon") else { return };
+    let nginx = find("nginx", "nginx", &["/usr/sbin"]);
+    let mut browser = Browser::start("beacon");
     let mut daemon = prepare("beacon", "");
     daemon.start();
     assert_eq!(daemon.addresses(NAME), [EU]);

@@ -27,9 +27,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None`: Chromium is not installed.
-    pub fn start(name: &str) -> Option<Self> {
-        let program = find("chromium", "chromium", &[])?;
+    pub fn start(name: &str) -> Self {
+        let program = find("chromium", "chromium", &[]);
         let profile = Scratch::new(&format!("{name}-browser"));
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -58,7 +57,7 @@ impl Browser {
         let mut browser =
             Self { program, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
         browser.new_tab();
-        Some(browser)
+        browser
     }
 
     /// Continues in a new tab.

@@ -31,7 +31,7 @@ pub fn poison(browser: &mut Browser) {
 
 #[test]
 fn hostile_text_in_every_field_stays_text() {
-    let Some(mut browser) = Browser::start("page-hostile") else { return };
+    let mut browser = Browser::start("page-hostile");
     let rest = format!(
         "mode: act\nclusters: {{locks: {{etcd: {{inside: {{eu-west: [\"http://127.0.0.1:{}\"]}}}}}}}}\n\
          workflows: [{{file: ask.yaml}}]\nservices:\n{}",

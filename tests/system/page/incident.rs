@@ -11,7 +11,7 @@ const FAILOVER: &str = "version: 1\nstages:\n  \
 
 #[test]
 fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
-    let Some(mut browser) = Browser::start("page-dead") else { return };
+    let mut browser = Browser::start("page-dead");
     let services =
         service("www", REGIONS, ", failback: manual") + &service("cart", REGIONS, ", switched_by: workflow");
     let daemon = start("page-dead", &TWO, &format!("services:\n{services}"), &[]);
@@ -43,7 +43,7 @@ fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
 
 #[test]
 fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
-    let Some(mut browser) = Browser::start("page-question") else { return };
+    let mut browser = Browser::start("page-question");
     let rest = format!(
         "mode: act\nservices:\n{}workflows: [{{file: failover.yaml, when: {{region: eu-west, turns: [unreachable], for: 1s}}}}]\n",
         service("cart", REGIONS, ", switched_by: workflow")
@@ -81,8 +81,8 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
 
 #[test]
 fn a_lost_site_and_a_lost_store_are_problems() {
-    let Some(mut browser) = Browser::start("page-sites") else { return };
-    let Some(mut etcd) = Etcd::start(1) else { return };
+    let mut browser = Browser::start("page-sites");
+    let mut etcd = Etcd::start(1);
     let [here, mut other] = ["fra1", "nyc1"].map(|site| {
         let store =
             format!("{{embedded: {{path: state}}, etcd: {{endpoints: [\"{}\"], lease: 2s}}}}", etcd.url(0));
@@ -99,7 +99,7 @@ fn a_lost_site_and_a_lost_store_are_problems() {
 
 #[test]
 fn the_page_is_stale_while_the_daemon_does_not_answer() {
-    let Some(mut browser) = Browser::start("page-stale") else { return };
+    let mut browser = Browser::start("page-stale");
     let mut daemon = start("page-stale", &TWO, "", &[]);
     browser.open(&daemon, "");
     assert!(browser.texts("#stale").is_empty());

@@ -23,7 +23,7 @@ struct Keycloak {
 }
 
 impl Keycloak {
-    fn start(site: &Site) -> Option<Self> {
+    fn start(site: &Site) -> Self {
         let home = cache().join(format!("keycloak-{RELEASE}"));
         let script = || {
             let mut command = Command::new(home.join("bin/kc.sh"));
@@ -31,7 +31,7 @@ impl Keycloak {
             command
         };
         shared::fill_once(&home, || {
-            maven::fetch("keycloak/pom.xml", &home)?;
+            maven::fetch("keycloak/pom.xml", &home);
             let archive = format!("keycloak-quarkus-dist-{RELEASE}.tar.gz");
             assert!(
                 Command::new("tar")
@@ -42,8 +42,7 @@ impl Keycloak {
                     .success()
             );
             assert!(script().args(["build", "--db=dev-mem"]).status().unwrap().success());
-            Some(())
-        })?;
+        });
         let [plain, secure] = [(); 2].map(|()| ports::free());
         let mut command = script();
         command
@@ -66,7 +65,7 @@ impl Keycloak {
         until("Keycloak to start", Duration::from_secs(400), || {
             http::request(&admin, "GET", "/realms/master", "", "").is_some_and(|(status, _)| status == 200)
         });
-        Some(Self { program, admin, issuer: format!("https://127.0.0.1:{secure}/realms/staff") })
+        Self { program, admin, issuer: format!("https://127.0.0.1:{secure}/realms/staff") }
     }
 
     async fn change(&self, method: Method, path: &str, body: Value) {
@@ -128,8 +127,8 @@ async fn a_phone_signs_in_with_keycloak() {
     const MAPPERS: &str = "/staff/clients/client/protocol-mappers/models";
     const MEMBERSHIP: &str = "/staff/users/subject/groups/group";
     let site = Site::start("page-keycloak", &[("alice", OPERATOR), ("bob", OPERATOR)], "");
-    let Some(keycloak) = Keycloak::start(&site) else { return };
-    let Some(mut browser) = Browser::start("page-keycloak") else { return };
+    let keycloak = Keycloak::start(&site);
+    let mut browser = Browser::start("page-keycloak");
     keycloak.change(Method::POST, "", realm(&site)).await;
     configure(&site, &keycloak.issuer, "subject");
     let (id, question) = ask(&site);

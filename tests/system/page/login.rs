@@ -12,7 +12,7 @@ use crate::api::site::{Client, Site, issue};
 
 #[test]
 fn a_link_survives_the_sign_in_and_never_acts() {
-    let Some(mut browser) = Browser::start("page-login") else { return };
+    let mut browser = Browser::start("page-login");
     let site = Site::start("page-login", &[("alice", OPERATOR), ("blind", "{allow: [dial]}")], "");
     let (id, question) = ask(&site);
     let link = format!("#/executions/{id}?question={question}");
@@ -63,7 +63,7 @@ fn a_link_survives_the_sign_in_and_never_acts() {
 
 #[test]
 fn only_what_the_roles_allow_is_offered() {
-    let Some(mut browser) = Browser::start("page-roles") else { return };
+    let mut browser = Browser::start("page-roles");
     let roles = [
         ("alice", OPERATOR),
         ("reader", "{allow: [read]}"),
@@ -99,7 +99,7 @@ fn only_what_the_roles_allow_is_offered() {
 
 #[test]
 fn the_http_listener_stays_read_only_and_gets_no_token_in_the_clear() {
-    let Some(mut browser) = Browser::start("page-plain") else { return };
+    let mut browser = Browser::start("page-plain");
     let mut site = Site::prepare("page-plain", &[("alice", OPERATOR)], "http: {require_login: true}");
     site.daemon.start();
     browser.open_url(&format!("http://{}/#/regions/eu", site.http));
@@ -117,7 +117,7 @@ fn the_http_listener_stays_read_only_and_gets_no_token_in_the_clear() {
 /// A headless browser cannot choose a certificate, so a relay presents it.
 #[test]
 fn a_client_certificate_signs_in_without_a_form() {
-    let Some(mut browser) = Browser::start("page-certificate") else { return };
+    let mut browser = Browser::start("page-certificate");
     let site = Site::start("page-certificate", &[("alice", OPERATOR)], "");
     site.add_credential("card: {person: carol, certificate_name: carol.test, roles: [alice]}");
     site.daemon.run(&["reload"]);

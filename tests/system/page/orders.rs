@@ -34,7 +34,7 @@ fn wait_for_shop(site: &Site, address: &str) {
 
 #[test]
 fn two_persons_approve_and_two_credentials_of_one_count_once() {
-    let Some(mut browser) = Browser::start("page-two") else { return };
+    let mut browser = Browser::start("page-two");
     let site = Site::start("page-two", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
     site.daemon.edit("person: phone", "person: alice");
     site.daemon.run(&["reload"]);
@@ -72,7 +72,7 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
 
 #[test]
 fn a_stale_approval_shows_the_new_question() {
-    let Some(mut browser) = Browser::start("page-outdated") else { return };
+    let mut browser = Browser::start("page-outdated");
     let site = Site::start("page-outdated", &[("alice", OPERATOR)], "");
     let (id, question) = ask(&site);
     browser.open_api(&site, &format!("#/executions/{id}?question={question}"));
@@ -121,7 +121,7 @@ fn a_stale_approval_shows_the_new_question() {
 
 #[test]
 fn a_phone_drains_releases_and_dials_after_a_preview() {
-    let Some(mut browser) = Browser::start("page-phone") else { return };
+    let mut browser = Browser::start("page-phone");
     let site = Site::start("page-phone", &[("alice", OPERATOR)], "");
     browser.resize(PHONE);
     browser.open_api(&site, "#/regions/eu");
@@ -193,7 +193,7 @@ fn a_phone_drains_releases_and_dials_after_a_preview() {
 
 #[test]
 fn overriding_a_guard_is_a_step_and_a_permission_of_its_own() {
-    let Some(mut browser) = Browser::start("page-guard") else { return };
+    let mut browser = Browser::start("page-guard");
     let site = Site::start("page-guard", &[("alice", OPERATOR), ("chief", CHIEF)], "");
     run(&site, "region drain us --expires 1h");
     browser.open_api(&site, "#/regions/eu");
@@ -217,7 +217,7 @@ fn overriding_a_guard_is_a_step_and_a_permission_of_its_own() {
 
 #[test]
 fn hostile_text_in_dialogs_stays_text() {
-    let Some(mut browser) = Browser::start("page-hostile-orders") else { return };
+    let mut browser = Browser::start("page-hostile-orders");
     let site = Site::start("page-hostile-orders", &[("alice", CHIEF)], "");
     let (id, _) = ask(&site);
     run(&site, "region drain us --expires 1h");

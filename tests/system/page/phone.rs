@@ -52,12 +52,12 @@ fn start(name: &str, hold: &str, channels: Value) -> Site {
     site
 }
 
-fn phone(site: &Site, person: &str, link: &str) -> Option<Browser> {
-    let mut browser = Browser::start(&format!("phone-{person}"))?;
+fn phone(site: &Site, person: &str, link: &str) -> Browser {
+    let mut browser = Browser::start(&format!("phone-{person}"));
     browser.resize(PHONE);
     browser.open_api(site, link);
     browser.sign_in(site, person);
-    Some(browser)
+    browser
 }
 
 /// Gives the order of the first button with this text, once its preview has a note.
@@ -91,7 +91,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     until("the notification", PATIENCE, || link().is_some());
     let link = link().unwrap();
 
-    let Some(mut alice) = phone(&site, "alice", &link) else { return };
+    let mut alice = phone(&site, "alice", &link);
     give(&mut alice, "Approve", "1 more must approve");
     alice.new_tab();
     alice.resize(PHONE);
@@ -101,7 +101,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     alice.shoot_all("incident-overview");
     assert!(site.daemon.cli(&["status"]).out.lines().nth(1).unwrap().contains("workflow show"));
 
-    let Some(mut bob) = phone(&site, "bob", &link) else { return };
+    let mut bob = phone(&site, "bob", &link);
     give(&mut bob, "Approve", "these stages run");
     alice.open_api(&site, link.split('?').next().unwrap());
     alice.wait_until("document.querySelectorAll('.graph .state.critical').length === 2");
@@ -163,7 +163,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
 #[test]
 fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
     let site = start("phone-outlook", "1h", json!({}));
-    let Some(mut browser) = phone(&site, "alice", "#/services/shop") else { return };
+    let mut browser = phone(&site, "alice", "#/services/shop");
     report(&site.daemon, "eu", "fail", "status 500");
     browser.wait_for("main > .callout", "the workflow starts in 59m");
     browser.shoot_all("outlook-coming");
@@ -207,7 +207,7 @@ fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
 #[test]
 fn equal_problems_are_one_item_everywhere() {
     let site = start("phone-merged", "1h", json!({}));
-    let Some(mut browser) = phone(&site, "alice", "") else { return };
+    let mut browser = phone(&site, "alice", "");
     for region in ["eu", "us", "ap"] {
         site.daemon.order(&["region", "force", region, "--expires", "1h"]);
     }

@@ -51,7 +51,7 @@ fn start_with_services(name: &str, regions: &[Region], count: usize) -> Daemon {
 
 #[test]
 fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
-    let Some(mut browser) = Browser::start("page-twenty") else { return };
+    let mut browser = Browser::start("page-twenty");
     let daemon = start_with_services("page-twenty", &TWENTY, 300);
     report(&daemon, "eu-central-1", "fail", "status 500");
     let output =
@@ -100,7 +100,7 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
 
 #[test]
 fn labels_of_regions_in_one_place_do_not_overlap() {
-    let Some(mut browser) = Browser::start("page-crowd") else { return };
+    let mut browser = Browser::start("page-crowd");
     let daemon = start("page-crowd", &TWENTY.map(|(name, ..)| (name, 50.1, 8.7)), "", &[]);
     browser.open(&daemon, "#/regions");
     assert_eq!(browser.texts(".map text").len(), 20);
@@ -109,7 +109,7 @@ fn labels_of_regions_in_one_place_do_not_overlap() {
 
 #[test]
 fn ten_thousand_services_transfer_only_what_is_shown() {
-    let Some(mut browser) = Browser::start("page-large") else { return };
+    let mut browser = Browser::start("page-large");
     let daemon = start_with_services("page-large", &TWENTY, 10_000);
     report(&daemon, "eu-central-1", "fail", "status 500");
     browser.open(&daemon, "");

@@ -31,9 +31,9 @@ fn succeeds(site: &Replicated) {
 
 #[test]
 fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
-    let Some(Followed { site, fra, ams, .. }) = &mut Followed::start(Setup::default()) else { return };
+    let Followed { site, fra, ams, .. } = &mut Followed::start(Setup::default());
     let dns = site.daemon.dns();
-    let Some(proxy) = Proxy::with_resolvers(dns, fra.port, |it| it) else { return };
+    let proxy = Proxy::with_resolvers(dns, fra.port, |it| it);
     let run = |proxy: &Proxy, sql| {
         query(&format!("host=127.0.0.1 port={} user=web dbname=postgres", proxy.address.port()), sql)
     };
@@ -47,7 +47,7 @@ fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
     until("a commit on the new writer", PATIENCE, || run(&proxy, INSERT).is_ok());
     site.daemon.kill();
     fra.sql("ALTER ROLE web LOGIN");
-    let restarted = Proxy::with_resolvers(dns, fra.port, |it| it).unwrap();
+    let restarted = Proxy::with_resolvers(dns, fra.port, |it| it);
     for _ in 0..10 {
         assert!(run(&proxy, INSERT).is_ok() && run(&restarted, INSERT).is_err());
     }

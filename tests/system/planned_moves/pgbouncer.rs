@@ -8,9 +8,9 @@ use crate::common::attempts::{during, failures};
 use crate::common::pooled::{Bouncer, POOLED};
 use crate::common::replicated::{DEMOTE, DIAL, PROMOTE};
 
-fn start(setup: Setup, pause_max: &str) -> Option<(Bouncer, Followed)> {
-    let followed = Followed::start(setup)?;
-    Some((Bouncer::start(&followed, pause_max)?, followed))
+fn start(setup: Setup, pause_max: &str) -> (Bouncer, Followed) {
+    let followed = Followed::start(setup);
+    (Bouncer::start(&followed, pause_max), followed)
 }
 
 fn transaction() -> Result<String, String> {
@@ -22,10 +22,7 @@ fn order(bouncer: &Bouncer, verb: &str, index: u64) -> Value {
 }
 
 fn moves_without_an_error(stages: &[&str]) {
-    let Some((bouncer, Followed { site, fra, ams, .. })) = &start(Setup { stages, ..Setup::default() }, "1m")
-    else {
-        return;
-    };
+    let (bouncer, Followed { site, fra, ams, .. }) = &start(Setup { stages, ..Setup::default() }, "1m");
     assert!(!site.ready(0).contains("`bouncer`"));
     let attempts = during(3, transaction, || {
         site.start_move();
@@ -48,7 +45,7 @@ fn a_pause_lasts_from_the_first_fence_to_the_dial() {
 
 #[test]
 fn a_long_transaction_fails_alone() {
-    let Some((bouncer, Followed { site, .. })) = &start(Setup::default(), "1m") else { return };
+    let (bouncer, Followed { site, .. }) = &start(Setup::default(), "1m");
     std::thread::scope(|scope| {
         let long = scope.spawn(|| query(POOLED, "SELECT pg_sleep(60)"));
         let attempts = during(2, transaction, || {
@@ -64,7 +61,7 @@ fn a_long_transaction_fails_alone() {
 #[test]
 fn a_failed_move_resumes_at_the_old_writer() {
     let setup = Setup { single_attempt: Some("20s"), ..Setup::default() };
-    let Some((bouncer, Followed { site, fra, .. })) = &start(setup, "1m") else { return };
+    let (bouncer, Followed { site, fra, .. }) = &start(setup, "1m");
     // The fence cannot create its tables, which no earlier inspection shows.
     fra.sql(
         "CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
@@ -82,7 +79,7 @@ fn a_failed_move_resumes_at_the_old_writer() {
 fn the_deadline_ends_the_pause_of_a_killed_daemon() {
     let setup =
         Setup { stages: &[PROMOTE, "settle: {agent: wait, spec: {for: 6s}}", DIAL], ..Setup::default() };
-    let Some((bouncer, Followed { site, ams, .. })) = &mut start(setup, "4s") else { return };
+    let (bouncer, Followed { site, ams, .. }) = &mut start(setup, "4s");
     site.start_move();
     until("the promotion", PATIENCE, || stage(site, "promote")["state"] == "applied");
     site.daemon.kill();
@@ -94,7 +91,7 @@ fn the_deadline_ends_the_pause_of_a_killed_daemon() {
 
 #[test]
 fn the_agent_ends_its_own_pauses_and_no_others() {
-    let Some((bouncer, _)) = &mut start(Setup::default(), "1m") else { return };
+    let (bouncer, _) = &mut start(Setup::default(), "1m");
     assert_eq!(order(bouncer, "pause", 5), "done");
     order(bouncer, "resume", 4);
     bouncer.end_agent(Signal::KILL);
@@ -129,7 +126,7 @@ fn the_agent_ends_its_own_pauses_and_no_others() {
 
 #[test]
 fn a_move_continues_without_a_pause_that_would_not_help() {
-    let Some((bouncer, Followed { site, .. })) = &start(Setup::default(), "1m") else { return };
+    let (bouncer, Followed { site, .. }) = &start(Setup::default(), "1m");
     bouncer.console("SET dns_max_ttl = 15");
     assert!(site.ready(0).contains("dns_max_ttl"));
     bouncer.console("SET dns_max_ttl = 0");
@@ -143,11 +140,8 @@ fn a_move_continues_without_a_pause_that_would_not_help() {
 
 #[test]
 fn a_triggered_move_neither_waits_nor_pauses_and_pgbouncer_follows() {
-    let Some((bouncer, Followed { site, ams, .. })) =
-        &start(Setup { triggers: &["fra"], ..Setup::default() }, "1m")
-    else {
-        return;
-    };
+    let (bouncer, Followed { site, ams, .. }) =
+        &start(Setup { triggers: &["fra"], ..Setup::default() }, "1m");
     site.fail("fra");
     succeeds(site);
     assert!(stage(site, "promote.ttl").is_null() && bouncer.events("pooler.paused").is_empty());

@@ -34,8 +34,8 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
     // The wait is longer than the stage may take.
     let stages = &["promote: {agent: database, timeout: 12s, spec: {cluster: db, role: writer}}", DIAL];
     let setup = Setup { more: SLOW, stages, single_attempt: Some("12s"), ..Setup::default() };
-    let Some(Followed { site, fra, .. }) = &Followed::start(setup) else { return };
-    let Some(unbound) = Unbound::start("gtm.example.com", site.daemon.dns()) else { return };
+    let Followed { site, fra, .. } = &Followed::start(setup);
+    let unbound = Unbound::start("gtm.example.com", site.daemon.dns());
     assert!(ttl(unbound.address) > 12);
     site.start_move();
     until_waiting(site, "promote.ttl");
@@ -52,7 +52,7 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
 #[test]
 fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart() {
     let setup = Setup { stages: &[APPROVE, DEMOTE, PROMOTE, DIAL], ..Setup::default() };
-    let Some(Followed { site, fra, .. }) = &mut Followed::with_ttl_max(setup, "12s") else { return };
+    let Followed { site, fra, .. } = &mut Followed::with_ttl_max(setup, "12s");
     site.start_move();
     site.asks();
     assert_eq!(ttl(site.daemon.dns()), 5);
@@ -69,9 +69,7 @@ fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart(
 
 #[test]
 fn the_wait_can_be_cancelled_and_skipped() {
-    let Some(Followed { site, fra, .. }) = &Followed::start(Setup { more: SLOW, ..Setup::default() }) else {
-        return;
-    };
+    let Followed { site, fra, .. } = &Followed::start(Setup { more: SLOW, ..Setup::default() });
     site.start_move();
     site.order(&["workflow", "cancel"]);
     assert_eq!(site.settled()["state"], "cancelled");
@@ -86,7 +84,7 @@ fn the_wait_can_be_cancelled_and_skipped() {
 #[test]
 fn nothing_waits_for_caches_once_the_source_has_failed() {
     let setup = Setup { more: SLOW, stages: &[PROMOTE, APPROVE, DIAL], ..Setup::default() };
-    let Some(Followed { site, .. }) = &Followed::start(setup) else { return };
+    let Followed { site, .. } = &Followed::start(setup);
     site.start_move();
     until_waiting(site, "promote.ttl");
     site.fail("fra");
@@ -131,7 +129,7 @@ fn the_added_stage_leaves_needs_conditions_and_names_intact() {
         "broken: {agent: exec, needs: [promote], on_failure: continue, spec: {command: [/bin/false]}}",
         "dial: {agent: dial, needs: [broken], when: {failed: [broken]}, spec: {service: shop}}",
     ];
-    let Some(Followed { site, .. }) = &Followed::start(Setup { stages, ..Setup::default() }) else { return };
+    let Followed { site, .. } = &Followed::start(Setup { stages, ..Setup::default() });
     site.start_move();
     site.asks();
     site.order(&["workflow", "skip", "failover", "promote.ttl.ttl"]);

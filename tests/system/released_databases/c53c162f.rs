@@ -40,15 +40,15 @@ struct Site {
 }
 
 impl Site {
-    /// Starts the database servers and writes the daemon's files. `None`: a program is missing.
-    fn prepare(store: Store) -> Option<Self> {
+    /// Starts the database servers and writes the daemon's files.
+    fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         write_key(&sample.daemon);
-        let [fra, ams] = pair(&sample.address, 11_001)?;
+        let [fra, ams] = pair(&sample.address, 11_001);
         fra.sql(GRANTS);
         fra.wait_for(&ams);
         let agent = DatabaseHost::start_at(&fra, format!("{}:{AGENT_PORT}", sample.address).parse().unwrap());
-        Some(Self { agent, fra, ams, sample })
+        Self { agent, fra, ams, sample }
     }
 
     fn start_kubernetes(&self) -> [Mock; 2] {
@@ -96,8 +96,8 @@ impl Site {
 
     /// Makes the sample of a store with the binary under test.
     fn record(store: Store) {
-        let mut site = Self::prepare(store).unwrap();
-        site.sample.start_etcd(None).unwrap();
+        let mut site = Self::prepare(store);
+        site.sample.start_etcd(None);
         let _clusters = site.start_kubernetes();
         site.sample.daemon.start();
         until("all regions to be healthy, and the objects to be served", PATIENCE, || {
@@ -109,7 +109,7 @@ impl Site {
             "update delete replaced.gtm.test A\nupdate add replaced.gtm.test 60 A 192.0.2.102",
             "update delete deleted.gtm.test",
         ] {
-            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update).unwrap(), "");
+            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update), "");
         }
         site.lose_fra_with_a_commit();
         until("a question", PATIENCE, || question(&execution(&site.sample.daemon, "failover")).is_some());
@@ -135,16 +135,16 @@ impl Site {
     }
 
     /// Puts files, servers and store into the sample's state.
-    fn restore(store: Store) -> Option<Self> {
-        let mut site = Self::prepare(store)?;
-        site.sample.unpack()?;
+    fn restore(store: Store) -> Self {
+        let mut site = Self::prepare(store);
+        site.sample.unpack();
         site.edit_for_the_trial();
         site.write_unreachable_kubeconfigs();
         advance_log(&site.fra, &site.ams);
         site.lose_fra_with_a_commit();
         assert_eq!(site.ams.sql("SELECT pg_promote()"), "t");
         site.ams.sql(&site.sample.read("ams.sql"));
-        Some(site)
+        site
     }
 
     /// Replaces the agent with a listener that never answers. The rejoin then keeps running, and the old writer stays
@@ -194,7 +194,7 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
-    let Some(mut site) = Site::restore(store) else { return };
+    let mut site = Site::restore(store);
     let silent_agent = site.silence_agent();
     site.start(5);
     site.is_whole();
@@ -231,7 +231,7 @@ fn the_etcd_store_loads_completely() {
 
 #[test]
 fn transcript() {
-    let Some(mut site) = Site::restore(Store::Etcd) else { return };
+    let mut site = Site::restore(Store::Etcd);
     let _clusters = site.start_kubernetes();
     let _silent_agent = site.silence_agent();
     site.start(5);

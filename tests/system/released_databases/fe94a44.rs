@@ -43,11 +43,11 @@ struct Site {
 }
 
 impl Site {
-    /// Starts the database servers. `None`: a program is missing.
-    fn prepare(store: Store) -> Option<Self> {
+    /// Starts the database servers.
+    fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         write_key(&sample.daemon);
-        Some(Self { shop: pair(&sample.address, 11_001)?, ledger: pair(&sample.address, 11_003)?, sample })
+        Self { shop: pair(&sample.address, 11_001), ledger: pair(&sample.address, 11_003), sample }
     }
 
     fn execution(&self, workflow: &str) -> Value {
@@ -56,8 +56,8 @@ impl Site {
 
     /// Makes the sample of a store with the binary under test.
     fn record(store: Store) {
-        let mut site = Self::prepare(store).unwrap();
-        site.sample.start_etcd(None).unwrap();
+        let mut site = Self::prepare(store);
+        site.sample.start_etcd(None);
         site.sample.daemon.start();
         until("all regions to be healthy", PATIENCE, || {
             ["fra", "ams", "lon", "dub"].iter().all(|region| site.sample.daemon.health(region) == "healthy")
@@ -67,7 +67,7 @@ impl Site {
             "update delete replaced.gtm.test A\nupdate add replaced.gtm.test 60 A 192.0.2.102",
             "update delete deleted.gtm.test",
         ] {
-            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update).unwrap(), "");
+            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update), "");
         }
         site.ledger[0].kill();
         until("a question", PATIENCE, || question(&site.execution("ledger")).is_some());
@@ -82,16 +82,16 @@ impl Site {
     }
 
     /// Puts servers and store into the sample's state.
-    fn restore(store: Store) -> Option<Self> {
-        let mut site = Self::prepare(store)?;
-        site.sample.unpack()?;
+    fn restore(store: Store) -> Self {
+        let mut site = Self::prepare(store);
+        site.sample.unpack();
         for [primary, standby] in [&mut site.shop, &mut site.ledger] {
             advance_log(primary, standby);
             primary.kill();
         }
         assert_eq!(site.ledger[1].sql("SELECT pg_promote()"), "t");
         site.ledger[1].sql(&site.sample.read("dub.sql"));
-        Some(site)
+        site
     }
 
     /// Starts the daemon with its clock at this many seconds after the sample's time.
@@ -126,7 +126,7 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
-    let Some(mut site) = Site::restore(store) else { return };
+    let mut site = Site::restore(store);
     site.start(5);
     site.is_whole();
     // The next update moves the zone's sets to keys of their own.
@@ -163,7 +163,7 @@ fn the_etcd_store_loads_completely() {
 /// A site that was installed again has only what etcd holds.
 #[test]
 fn the_etcd_store_loads_completely_without_the_directory_of_the_site() {
-    let Some(mut site) = Site::restore(Store::Etcd) else { return };
+    let mut site = Site::restore(Store::Etcd);
     std::fs::remove_dir_all(site.sample.file("state")).unwrap();
     site.start(5);
     site.is_whole();
@@ -171,7 +171,7 @@ fn the_etcd_store_loads_completely_without_the_directory_of_the_site() {
 
 #[test]
 fn transcript() {
-    let Some(mut site) = Site::restore(Store::Etcd) else { return };
+    let mut site = Site::restore(Store::Etcd);
     site.start(5);
     // Some metrics and events exist only after a call, and `next` only between two calls.
     until("an attempt at the obligation to end", PATIENCE, || {

@@ -16,8 +16,8 @@ use crate::failovers::returns::add_rejoin;
 use crate::history::{explain, history, moment, owners};
 use crate::released::release;
 
-/// The binary of fe94a44. `None`: it is not available; the reason was printed.
-fn released() -> Option<PathBuf> {
+/// The binary of fe94a44.
+fn released() -> PathBuf {
     release("fe94a44")
 }
 
@@ -52,7 +52,7 @@ fn approve_and_fence(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
 }
 
 fn promote_through_an_agent(daemon: &Path, agent: &Path) {
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let [mut fra, ams] = postgres(&[]);
     let (scratch, address) = (Scratch::new("agent"), format!("127.0.0.1:{}", ports::free()));
     let token = scratch.path().join("token");
     std::fs::write(&token, "hunter2\n").unwrap();
@@ -77,22 +77,22 @@ fn promote_through_an_agent(daemon: &Path, agent: &Path) {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn this_daemon_promotes_through_a_released_agent() {
-    let Some(released) = released() else { return };
+    let released = released();
     promote_through_an_agent(&tested(), &released);
 }
 
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn a_released_daemon_promotes_through_this_agent() {
-    let Some(released) = released() else { return };
+    let released = released();
     promote_through_an_agent(&released, &tested());
 }
 
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn a_pending_approval_survives_a_downgrade() {
-    let Some(released) = released() else { return };
-    let Some([mut fra, ams]) = postgres(&[]) else { return };
+    let released = released();
+    let [mut fra, ams] = postgres(&[]);
     let mut world = Replicated::postgres(&[&fra, &ams], unattended());
     let question = fail_with_a_loss(&world, &mut fra, &ams);
     world.restart_as(released);
@@ -109,8 +109,8 @@ fn a_pending_approval_survives_a_downgrade() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn two_obligations_survive_a_downgrade() {
-    let Some(released) = released() else { return };
-    let Some([mut fra, mut ams, lon]) = postgres(&[]) else { return };
+    let released = released();
+    let [mut fra, mut ams, lon] = postgres(&[]);
     let mut world =
         Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
     let planned = world.move_to_ams();
@@ -135,8 +135,8 @@ fn two_obligations_survive_a_downgrade() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_execution_of_a_return_survives_a_downgrade() {
-    let Some(released) = released() else { return };
-    let Some([fra, ams]) = postgres(&[]) else { return };
+    let released = released();
+    let [fra, ams] = postgres(&[]);
     let mut world = Replicated::postgres(&[&fra, &ams], Setup::default());
     let planned = world.move_to_ams();
     let without_trigger = std::fs::read_to_string(world.daemon.config()).unwrap();
@@ -153,7 +153,7 @@ fn the_execution_of_a_return_survives_a_downgrade() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn the_history_survives_a_downgrade() {
-    let Some(released) = released() else { return };
+    let released = released();
     let mut daemon = Daemon::prepare("history-downgrade");
     let config = "regions: {eu: {}}\n\
                   services: {www: {names: [www.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.1]}}}}\n";

@@ -36,9 +36,9 @@ struct World {
 
 impl World {
     /// The first site runs the program `leader` and leads. Both others run `followers`, so every majority needs a vote
-    /// of that program. `option`: a further key of the cluster. `None`: a program is missing.
-    fn start(leader: &Path, followers: &Path, option: &str) -> Option<Self> {
-        let ([fra, ams], etcd) = (postgres(&[])?, Etcd::start(1)?);
+    /// of that program. `option`: a further key of the cluster.
+    fn start(leader: &Path, followers: &Path, option: &str) -> Self {
+        let ([fra, ams], etcd) = (postgres(&[]), Etcd::start(1));
         let _runtime = runtime().enter();
         let web = Shop::start_on(&Host::here());
         let (endpoints, check) = (etcd.urls(), web.url("/healthz"));
@@ -88,7 +88,7 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
         until("the workflow to be ready", PATIENCE, || {
             world.sites[0].cli(&["workflow", "ready"]).succeeded()
         });
-        Some(world)
+        world
     }
 
     #[track_caller]
@@ -142,7 +142,7 @@ fn flags(site: &Daemon, flag: &str) -> Vec<bool> {
 }
 
 fn fail_over(leader: &Path, followers: &Path) {
-    let Some(mut world) = World::start(leader, followers, "") else { return };
+    let mut world = World::start(leader, followers, "");
     world.fra.kill();
     world.until_the_first_site_asks();
     world.completes_the_failover(Postgres::start);
@@ -151,22 +151,22 @@ fn fail_over(leader: &Path, followers: &Path) {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn a_released_leader_fails_over_with_the_votes_of_this_version() {
-    let Some(released) = release(COMMIT) else { return };
+    let released = release(COMMIT);
     fail_over(&released, &tested());
 }
 
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn this_leader_fails_over_with_the_votes_of_released_sites() {
-    let Some(released) = release(COMMIT) else { return };
+    let released = release(COMMIT);
     fail_over(&tested(), &released);
 }
 
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn a_pending_approval_survives_a_rolling_upgrade() {
-    let Some(released) = release(COMMIT) else { return };
-    let Some(mut world) = World::start(&released, &released, "") else { return };
+    let released = release(COMMIT);
+    let mut world = World::start(&released, &released, "");
     world.fra.kill();
     world.until_the_first_site_asks();
     for site in [2, 1, 0] {
@@ -182,8 +182,8 @@ fn a_pending_approval_survives_a_rolling_upgrade() {
 #[test]
 #[ignore = "long: make test-long builds the released version"]
 fn a_frozen_writer_fails_over_once_most_sites_are_upgraded() {
-    let Some(released) = release(COMMIT) else { return };
-    let Some(mut world) = World::start(&tested(), &released, "silent_means: no_quorum") else { return };
+    let released = release(COMMIT);
+    let mut world = World::start(&tested(), &released, "silent_means: no_quorum");
     set(&world.ams, "wal_receiver_timeout", "3s");
     world.fra.pause();
     until("the standby to stop streaming", PATIENCE, || {

@@ -52,13 +52,13 @@ fn run(command: &mut Command) {
 }
 
 /// A primary on this port and a standby on the next one. Stored positions name the system identifier.
-fn pair(address: &str, port: u16) -> Option<[Postgres; 2]> {
+fn pair(address: &str, port: u16) -> [Postgres; 2] {
     let relocate = |server: &mut Postgres, port| {
         server.add_settings(&[&format!("listen_addresses = '{address}'"), &format!("port = {port}")]);
         (server.host.address, server.port) = (address.to_owned(), port);
         server.start();
     };
-    let mut primary = Postgres::primary("primary")?;
+    let mut primary = Postgres::primary("primary");
     primary.shut_down();
     primary.set_system_identifier(port.into());
     // A stored plan would contain the absolute path of a password file.
@@ -69,5 +69,5 @@ fn pair(address: &str, port: u16) -> Option<[Postgres; 2]> {
     standby.shut_down();
     relocate(&mut standby, port + 1);
     primary.wait_for(&standby);
-    Some([primary, standby])
+    [primary, standby]
 }

@@ -57,15 +57,15 @@ fn pool_address(sample: &Sample, digit: u8) -> String {
 }
 
 impl Site {
-    /// Starts the servers and writes the daemon's files. `None`: a program is missing.
-    fn prepare(store: Store) -> Option<Self> {
+    /// Starts the servers and writes the daemon's files.
+    fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         if store == Store::Etcd {
             sample.daemon.edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
         }
-        let [fra, ams] = pair(&sample.address, 11_001)?;
+        let [fra, ams] = pair(&sample.address, 11_001);
         let pool = [1, 2].map(|digit| TcpListener::bind((pool_address(&sample, digit), POOL_PORT)).unwrap());
-        Some(Self { fra, ams, _pool: pool, sample })
+        Self { fra, ams, _pool: pool, sample }
     }
 
     fn failover(&self) -> Value {
@@ -122,8 +122,8 @@ impl Site {
 
     /// Makes the sample of a store with the binary under test.
     fn record(store: Store) {
-        let mut site = Self::prepare(store).unwrap();
-        site.sample.start_etcd(None).unwrap();
+        let mut site = Self::prepare(store);
+        site.sample.start_etcd(None);
         site.sample.daemon.start();
         // After an earlier outage, the stored counters of the region differ from those of a new site.
         site.lose_the_writer();
@@ -156,13 +156,13 @@ impl Site {
     }
 
     /// Puts files, servers and store into the sample's state.
-    fn restore(store: Store) -> Option<Self> {
-        let mut site = Self::prepare(store)?;
-        site.sample.unpack()?;
+    fn restore(store: Store) -> Self {
+        let mut site = Self::prepare(store);
+        site.sample.unpack();
         // The recorded writer was restarted, so its log is longer than in the earlier samples.
         (0..4).for_each(|_| advance_log(&site.fra, &site.ams));
         site.fra.kill();
-        Some(site)
+        site
     }
 
     /// Starts the daemon with its clock at this many seconds after the sample's time.
@@ -223,7 +223,7 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
-    let Some(mut site) = Site::restore(store) else { return };
+    let mut site = Site::restore(store);
     site.start(5);
     site.is_whole();
     // The same from the store that this version has written.
@@ -245,7 +245,7 @@ fn the_etcd_store_loads_completely() {
 
 #[test]
 fn a_site_without_its_directory_loads_everything_from_etcd() {
-    let Some(mut site) = Site::restore(Store::Etcd) else { return };
+    let mut site = Site::restore(Store::Etcd);
     std::fs::remove_dir_all(site.sample.file("state")).unwrap();
     site.start(5);
     site.is_whole();
@@ -254,7 +254,7 @@ fn a_site_without_its_directory_loads_everything_from_etcd() {
 
 #[test]
 fn a_site_without_its_directory_loads_everything_from_the_backup() {
-    let Some(mut site) = Site::restore(Store::Embedded) else { return };
+    let mut site = Site::restore(Store::Embedded);
     std::fs::remove_dir_all(site.sample.file("state")).unwrap();
     site.sample.daemon.run(&["restore", &backup()]);
     site.start(5);
@@ -264,7 +264,7 @@ fn a_site_without_its_directory_loads_everything_from_the_backup() {
 
 #[test]
 fn transcript() {
-    let Some(mut site) = Site::restore(Store::Etcd) else { return };
+    let mut site = Site::restore(Store::Etcd);
     site.start(5);
     // Some fields, metrics and events exist only after these.
     until("the site to settle", PATIENCE, || {

@@ -118,11 +118,10 @@ impl Sample {
     }
 
     /// Starts etcd if the store needs it. `None`: etcd is not installed.
-    pub fn start_etcd(&mut self, snapshot: Option<&Path>) -> Option<()> {
+    pub fn start_etcd(&mut self, snapshot: Option<&Path>) {
         if self.store == Store::Etcd {
-            self.etcd = Some(Etcd::start_at(&self.address, ETCD_PORT, snapshot)?);
+            self.etcd = Some(Etcd::start_at(&self.address, ETCD_PORT, snapshot));
         }
-        Some(())
     }
 
     #[track_caller]
@@ -147,11 +146,10 @@ impl Sample {
         self.tar("czf", &files);
     }
 
-    /// Restores the files and the store from the archive. `None`: etcd or libfaketime is missing.
-    pub fn unpack(&mut self) -> Option<()> {
+    /// Restores the files and the store from the archive.
+    pub fn unpack(&mut self) {
         self.tar("xzf", &[]);
-        at_time(&tested(), self.time())?;
-        self.start_etcd(Some(&self.file("etcd.db")))
+        self.start_etcd(Some(&self.file("etcd.db")));
     }
 
     /// The time at which the release's daemon ended.
@@ -161,7 +159,7 @@ impl Sample {
 
     /// Starts the daemon with its clock at this many seconds after the sample's time.
     pub fn start(&mut self, seconds: u64) {
-        self.daemon.start_by(at_time(&tested(), self.time() + Duration::from_secs(seconds)).unwrap());
+        self.daemon.start_by(at_time(&tested(), self.time() + Duration::from_secs(seconds)));
     }
 
     /// Repeats the release's transcript, and stops the daemon.

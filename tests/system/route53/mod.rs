@@ -83,7 +83,7 @@ async fn ready(op: &Op) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_calls_and_refusals() {
-    let Some(moto) = Moto::start() else { return };
+    let moto = Moto::start();
     let scratch = Scratch::new("route53");
     let mine = |region: &str| op(&moto.endpoint, &moto.zone, credentials(&scratch, &moto.changes), region);
     let done = perform(&mine("us"), Act::Apply, 12, "dns").await;
@@ -200,7 +200,7 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
 /// The daemon is killed while the request is on its way, and while the answer is: the change is made once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workflow_changes_the_zone_once() {
-    let Some(moto) = Moto::start() else { return };
+    let moto = Moto::start();
     let (server, gate, held, passed) = gated(&moto).await;
     let (eu, us) = (Shop::start().await, Shop::start().await);
     let mut daemon = Daemon::prepare("route53");

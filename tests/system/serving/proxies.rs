@@ -11,7 +11,7 @@ use crate::common::web_server::WebServer;
 use crate::common::{ports, until};
 
 /// A site whose regions have web servers on one port. They return `eu` and `us`, and are not what the site checks.
-fn with_servers() -> Option<(Deployment, [WebServer; 2], [SocketAddr; 2])> {
+fn with_servers() -> (Deployment, [WebServer; 2], [SocketAddr; 2]) {
     let port = ports::free();
     let server = |last, name: &str| {
         WebServer::start(
@@ -20,12 +20,12 @@ fn with_servers() -> Option<(Deployment, [WebServer; 2], [SocketAddr; 2])> {
             &format!("location /who {{ return 200 {name}; }}"),
         )
     };
-    let servers = [server(1, "eu")?, server(2, "us")?];
+    let servers = [server(1, "eu"), server(2, "us")];
     let mut site = prepare("");
     site.daemon.edit("192.0.2.", "127.0.0.");
     site.daemon.edit("publish: both", "publish: both\n    ttl: 1h");
     site.start();
-    Some((site, servers, [1, 2].map(|last| ([127, 0, 0, last], port).into())))
+    (site, servers, [1, 2].map(|last| ([127, 0, 0, last], port).into()))
 }
 
 #[track_caller]
@@ -51,8 +51,8 @@ fn reaches_eu(connection: &mut TcpStream) -> bool {
 
 #[test]
 fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
-    let Some((mut site, mut servers, addresses)) = with_servers() else { return };
-    let Some(proxy) = Proxy::with_agent_check(site.address("agent"), addresses, |it| it) else { return };
+    let (mut site, mut servers, addresses) = with_servers();
+    let proxy = Proxy::with_agent_check(site.address("agent"), addresses, |it| it);
     until_weights(&proxy, ["100", "0"]);
     let requests = during(
         4,
@@ -89,9 +89,9 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
 
 #[test]
 fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
-    let Some((site, mut servers, addresses)) = with_servers() else { return };
+    let (site, mut servers, addresses) = with_servers();
     let tcp = |text: String| text.replace("mode http", "mode tcp");
-    let Some(proxy) = Proxy::with_agent_check(site.address("agent"), addresses, tcp) else { return };
+    let proxy = Proxy::with_agent_check(site.address("agent"), addresses, tcp);
     until_weights(&proxy, ["100", "0"]);
     let mut connection = TcpStream::connect(proxy.address).unwrap();
     assert!(reaches_eu(&mut connection));
@@ -111,10 +111,10 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
 }
 
 fn resolving_proxies_follow(outage: Duration) {
-    let Some((mut site, _servers, [address, _])) = with_servers() else { return };
+    let (mut site, _servers, [address, _]) = with_servers();
     let (dns, port) = (site.address("dns"), address.port());
     let proxies = [Proxy::with_resolvers(dns, port, |it| it), Proxy::nginx(dns, port)];
-    let [Some(haproxy), Some(nginx)] = &proxies else { return };
+    let [haproxy, nginx] = &proxies;
     let until_both = |region| [haproxy, nginx].into_iter().for_each(|proxy| until_only(proxy, region));
     until_both("eu");
     let mut connections = [haproxy, nginx].map(|proxy| TcpStream::connect(proxy.address).unwrap());

@@ -72,7 +72,7 @@ fn only_published_services_are_revealed() {
 fn each_address_of_a_pool_has_a_state() {
     let port = ports::free();
     let servers = (1..=4).map(|last| WebServer::start(&Host::loopback(last), &[(port, "")], ""));
-    let Some(mut servers) = servers.collect::<Option<Vec<_>>>() else { return };
+    let mut servers = servers.collect::<Vec<_>>();
     let site = running(&format!(
         "  web: {{names: [web.example.org], publish: serving, {FAILOVER}, answers: {{eu-west: {{pool: web}}, us-east: 127.0.0.9}}}}
 pools: {{web: {{addresses: [127.0.0.1, 127.0.0.2, 127.0.0.3, 127.0.0.4], at_least: 1, check: {{tcp: '${{address}}:{port}'}}}}}}"

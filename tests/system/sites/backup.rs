@@ -26,7 +26,7 @@ fn restore(site: &mut Daemon, file: &str) {
 /// Follows "After a total loss" in `docs/operations/backup.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_backup_restores_all_sites_and_etcd() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     sign(&trio);
     trio.start_all();
     trio.order(0, "workflow run move --from eu --to us");
@@ -51,7 +51,7 @@ async fn one_backup_restores_all_sites_and_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit(0, &format!("{SITE_LIST}{}", trio.store_line(0)), "store: {embedded: {path: state}}\n");
     trio.edit(
         0,

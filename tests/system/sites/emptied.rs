@@ -37,7 +37,7 @@ fn condition(site: &Daemon) -> &'static str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_site_denies_no_update_and_recovers_with_its_link() {
-    let Some(mut trio) = Trio::with_three_members() else { return };
+    let mut trio = Trio::with_three_members();
     trio.start_all();
     trio.add(0, "host");
     trio.order(0, "dial shop us=1");
@@ -63,7 +63,7 @@ async fn an_emptied_site_denies_no_update_and_recovers_with_its_link() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_site_follows_health_and_guesses_a_dial_only_by_order() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all(", updates: {allow: [{key: transfer-key}]}", "");
     trio.start_all();
     trio.order(0, "dial shop us=1");
@@ -84,7 +84,7 @@ async fn an_emptied_site_follows_health_and_guesses_a_dial_only_by_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_copy_never_lowers_the_serial() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let counted =
         "serial: increment, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}";
     trio.edit_all("updates: {allow: [{key: transfer-key}]}", counted);
@@ -103,7 +103,7 @@ async fn an_older_copy_never_lowers_the_serial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_site_tells_pollers_nothing_about_a_switched_service() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let [http, agent] = [(); 2].map(|()| std::net::SocketAddr::from(([127, 0, 0, 1], ports::free())));
     (0..3).for_each(|site| trio.edit(site, "policy:", "publish: both, policy:"));
     trio.edit(2, "listen: {", &format!("listen: {{serving: '{http}', agent_check: '{agent}', "));

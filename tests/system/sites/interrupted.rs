@@ -28,7 +28,7 @@ pub fn overtake_unanswered_order(trio: &mut Trio) -> CommandOutput {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_order_returns_its_stored_result_after_its_leader_has_ended() {
-    let Some(mut trio) = Trio::with_three_members() else { return };
+    let mut trio = Trio::with_three_members();
     trio.start_all();
     let kind = |output: CommandOutput| {
         serde_json::from_str::<serde_json::Value>(&output.out).unwrap()["kind"].clone()
@@ -42,7 +42,7 @@ async fn an_order_returns_its_stored_result_after_its_leader_has_ended() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_that_ends_while_etcd_is_away_needs_no_operator() {
-    let Some(mut trio) = Trio::with_three_members() else { return };
+    let mut trio = Trio::with_three_members();
     let gate = trio.sites[0].directory().join("gate");
     let workflow = std::fs::read_to_string(trio.sites[0].directory().join("move.yaml")).unwrap();
     let waiting =

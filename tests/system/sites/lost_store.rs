@@ -7,7 +7,7 @@ use crate::common::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_snapshot_undoes_no_failover_drain_or_update() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     let snapshot = trio.etcd.snapshot();
     trio.add(1, "new");
     trio.eu.set_healthy(false);
@@ -31,7 +31,7 @@ async fn a_restored_snapshot_undoes_no_failover_drain_or_update() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_restored_within_one_lease_is_detected() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all("lease: 2s", "lease: 15s");
     trio.start_all();
     let snapshot = trio.etcd.snapshot();
@@ -52,7 +52,7 @@ async fn a_snapshot_restored_within_one_lease_is_detected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_site_does_not_seed_a_wiped_store() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     trio.add(1, "old");
     trio.sites[2].stop();
     trio.add(1, "new");
@@ -71,7 +71,7 @@ async fn a_stale_site_does_not_seed_a_wiped_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_prefix_is_written_back() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     trio.add(1, "new");
     trio.order(1, "workflow run move --from eu --to us");
     trio.until_succeeded(1);
@@ -90,7 +90,7 @@ async fn a_deleted_prefix_is_written_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_chooses_the_copy_if_a_site_is_missing() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     trio.sites[2].stop();
     trio.add(1, "new");
     trio.order(1, "dial www us=100 --expires 1h");
@@ -117,7 +117,7 @@ async fn an_operator_chooses_the_copy_if_a_site_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_copies_wait_for_an_operator() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     trio.add(1, "old");
     trio.sites[2].stop();
     let snapshot = trio.etcd.snapshot();
@@ -152,7 +152,7 @@ async fn diverged_copies_wait_for_an_operator() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_that_cannot_be_read_does_not_count_as_missing() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     trio.order(0, "dial shop us=100");
     let key = "/pointsman/state/dial/shop";
     let value = trio.etcdctl(&["get", "--print-value-only", key]);

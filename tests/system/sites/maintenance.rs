@@ -9,7 +9,7 @@ use crate::updates::nsupdate;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_is_out_of_quota_counts_as_lost() {
-    let Some(mut trio) = Trio::prepare_with(Etcd::start_small) else { return };
+    let mut trio = Trio::prepare_with(Etcd::start_small);
     trio.start_all();
     let filler = "x".repeat(120_000);
     until("etcd to run out of space", PATIENCE, || {
@@ -26,7 +26,7 @@ async fn a_store_that_is_out_of_quota_counts_as_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_is_cut_twice_skips_no_event() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     // A site whose lease has ended reads everything again, which would hide a skipped event.
     trio.edit_all("lease: 2s", "lease: 15s");
     trio.start_all();
@@ -44,7 +44,7 @@ async fn a_watch_that_is_cut_twice_skips_no_event() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_larger_than_one_request_is_seeded() {
     const OTHER: &str = "other.example.com";
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let zone =
         format!("zones:\n  - {{name: {OTHER}, file: other, updates: {{allow: [{{key: transfer-key}}]}}}}\n");
     trio.edit_all("zones:\n", &zone);
@@ -59,7 +59,7 @@ async fn a_state_larger_than_one_request_is_seeded() {
         for message in 0..16 {
             let records = (0..50).map(|nth| format!("update add t{message}-{nth}.{zone} 60 TXT{text}\n"));
             let lines = records.collect::<String>() + &format!("update add a{message}.{zone} 60 A {ADDED}");
-            assert_eq!(nsupdate(trio.sites[0].dns(), zone, true, &lines).unwrap(), "");
+            assert_eq!(nsupdate(trio.sites[0].dns(), zone, true, &lines), "");
         }
     }
     trio.sites[0].stop();
@@ -76,7 +76,7 @@ async fn a_state_larger_than_one_request_is_seeded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_accepted_before_authentication_is_enabled() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.sites.iter().for_each(|site| site.write("password", "points"));
     trio.edit_all("lease: 2s", "lease: 2s, username: gtm, password: {file: password}");
     trio.start_all();
@@ -86,7 +86,7 @@ async fn credentials_are_accepted_before_authentication_is_enabled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_compacted_only_if_the_configuration_allows_it() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     let revision = trio.etcd.revision(0).to_string();
     let is_compacted = |trio: &Trio| {
         let (found, output) = trio.etcd.ctl(0, &["get", "/other", "--rev", &revision]);

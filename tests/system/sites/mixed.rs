@@ -17,7 +17,8 @@ async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn an_order_that_an_earlier_leader_has_not_answered_is_not_repeated() {
-    let Some((old, mut trio)) = release("c53c162f").zip(Trio::with_three_members()) else { return };
+    let old = release("c53c162f");
+    let mut trio = Trio::with_three_members();
     trio.start_all_by(|| command_of(&old));
     for site in &mut trio.sites[1..] {
         site.stop();
@@ -31,7 +32,8 @@ async fn an_order_that_an_earlier_leader_has_not_answered_is_not_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_site_of_an_earlier_release_blocks_a_rollover_only_while_it_is_cut_off() {
-    let Some((old, mut trio)) = release("c53c162f").zip(Trio::with_three_members()) else { return };
+    let old = release("c53c162f");
+    let mut trio = Trio::with_three_members();
     sign(&trio);
     trio.start_all();
     until_keys_are_in_force(&trio);
@@ -47,10 +49,10 @@ async fn a_site_of_an_earlier_release_blocks_a_rollover_only_while_it_is_cut_off
 }
 
 fn upgrade_from(commit: &str) {
-    let Some(old) = release(commit) else { return };
+    let old = release(commit);
     // Upgrading the leader first keeps an old site as the leader until the last step.
     for leader_first in [true, false] {
-        let Some(mut trio) = Trio::prepare() else { return };
+        let mut trio = Trio::prepare();
         trio.start_all_by(|| command_of(&old));
         exercise(&trio, 0);
         let mut waiting = vec![0, 1, 2];
@@ -99,7 +101,8 @@ fn exercise(trio: &Trio, step: usize) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_drain_that_an_earlier_release_would_ignore_is_refused() {
-    let Some((old, mut trio)) = release("c53c162f").zip(Trio::running()) else { return };
+    let old = release("c53c162f");
+    let mut trio = Trio::running();
     trio.sites[2].stop();
     trio.sites[2].start_by(command_of(&old));
     trio.until_connected();

@@ -34,7 +34,7 @@ use crate::common::{now, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_order_reaches_all_sites_and_those_that_return() {
-    let Some(mut world) = World::new("sites-orders", MOVE) else { return };
+    let mut world = World::new("sites-orders", MOVE);
     let leader = world.leader().unwrap();
     let follower = (leader + 1) % 3;
     let output =
@@ -58,7 +58,7 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_flip_starts_one_execution_and_another_site_ends_it() {
-    let Some(mut world) = World::new("sites-flip", MOVE) else { return };
+    let mut world = World::new("sites-flip", MOVE);
     let owner = world.leader().unwrap();
     world.eu.set_healthy(false);
     let running = |site: &Daemon| site.executions().iter().any(|view| view.state == State::Running);
@@ -83,7 +83,7 @@ async fn one_flip_starts_one_execution_and_another_site_ends_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_store_each_site_answers_and_none_starts_anything() {
-    let Some(mut world) = World::new("sites-alone", MOVE) else { return };
+    let mut world = World::new("sites-alone", MOVE);
     (0..3).for_each(|member| world.etcd.kill(member));
     until("the sites to know that they are alone", PATIENCE, || {
         world.sites.iter().all(|site| site.status().sites.iter().all(|site| !site.leads))

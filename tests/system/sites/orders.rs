@@ -20,7 +20,7 @@ fn sites_named(reply: &CommandOutput) -> (Vec<&'static str>, Vec<&'static str>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_later_of_two_isolated_orders_wins() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     trio.links.iter().for_each(|link| link.set(LinkState::Cut));
     trio.until_alone();
     trio.order(0, "dial shop eu=100");
@@ -38,7 +38,7 @@ async fn the_later_of_two_isolated_orders_wins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_order_is_in_force_at_all_sites() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     for _ in 0..3 {
         let reply = trio.order(0, "dial shop us=100");
         assert_eq!(sites_named(&reply), (NAMES.to_vec(), vec![]), "{reply}");
@@ -47,9 +47,9 @@ async fn a_repeated_order_is_in_force_at_all_sites() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_fast_clock_does_not_end_a_drain() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let in_two_hours = pointsman_io::Clock.now().wall + Duration::from_secs(7200);
-    let Some(fast) = at_time(&tested(), in_two_hours) else { return };
+    let fast = at_time(&tested(), in_two_hours);
     trio.sites[0].start();
     trio.until_connected();
     trio.sites[1].start_by(fast);
@@ -71,7 +71,7 @@ async fn a_leader_with_a_fast_clock_does_not_end_a_drain() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_that_lacks_the_region_keeps_its_last_dial() {
     const AP: &str = "192.0.2.3";
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let region =
         format!("  ap: {{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}\n", trio.us.url("/healthz"));
     for site in 0..2 {
@@ -93,7 +93,7 @@ async fn a_site_that_lacks_the_region_keeps_its_last_dial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renamed_service_keeps_its_dial() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all(TRIGGER, "");
     trio.start_all();
     trio.order(0, "dial shop us=100");
@@ -122,7 +122,7 @@ async fn a_renamed_service_keeps_its_dial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_order_does_not_override_a_workflows_dial() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     trio.links[2].set(LinkState::Cut);
     until("the third site to be alone", PATIENCE, || leader_at(&trio.sites[2]).is_none());
     trio.order(0, "workflow run move --from eu --to us");
@@ -140,7 +140,7 @@ async fn an_isolated_order_does_not_override_a_workflows_dial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_site_has_the_history_of_orders_and_executions() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.sites.iter().for_each(|site| site.write("move.yaml", ASKING_WORKFLOW));
     trio.start_all();
     for (site, command) in [
@@ -168,7 +168,7 @@ async fn every_site_has_the_history_of_orders_and_executions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_leader_lets_a_changed_policy_move_a_service() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     trio.until_in_step();
     let leader = trio.leader().unwrap();
     let [reloaded, restarted] = [1, 2].map(|nth| (leader + nth) % 3);
@@ -184,7 +184,7 @@ async fn only_the_leader_lets_a_changed_policy_move_a_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_drain_of_one_service_reaches_all_sites_from_an_isolated_one() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     let switched = trio.sites[0].cli(&[
         "region",
         "drain",

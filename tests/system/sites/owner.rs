@@ -44,7 +44,7 @@ async fn one_promotion_if_the_owner_is_lost() {
     ];
     let picked = pointsman_test_support::every(3, "owner");
     for (_, (loss, moment)) in cases.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
-        assert_ne!(moves_once(loss, moment), Some(false), "{loss:?} at {moment:?}");
+        assert!(moves_once(loss, moment), "{loss:?} at {moment:?}");
     }
 }
 
@@ -68,18 +68,16 @@ async fn one_promotion_whenever_the_owner_is_cut_off() {
 
 /// Tries each record of an execution, until there are no more.
 fn whenever(loss: Loss) {
-    let Some(promotes) = moves_once(loss, Moment::Promotion) else { return };
-    assert!(promotes);
-    let has = |record: &usize| moves_once(loss, Moment::Record(*record)) == Some(true);
+    assert!(moves_once(loss, Moment::Promotion));
+    let has = |record: &usize| moves_once(loss, Moment::Record(*record));
     let records = (1..RECORDS_MAX).take_while(has).count();
     eprintln!("{loss:?}: an execution has {records} records");
     assert!((5..RECORDS_MAX - 1).contains(&records));
 }
 
-/// Loses the owner of an execution at this moment. Returns whether the execution reached that moment before it ended;
-/// `None`: this machine cannot run the test.
-fn moves_once(loss: Loss, moment: Moment) -> Option<bool> {
-    let mut world = World::apart("sites-owner", PROMOTE)?;
+/// Loses the owner of an execution at this moment. Returns whether the execution reached that moment before it ended.
+fn moves_once(loss: Loss, moment: Moment) -> bool {
+    let mut world = World::apart("sites-owner", PROMOTE);
     let owner = world.leader().unwrap();
     let scratch = Scratch::new("sites-owner-journal");
     let journal = scratch.path().join("journal");
@@ -126,7 +124,7 @@ fn moves_once(loss: Loss, moment: Moment) -> Option<bool> {
     assert_eq!((eu.sql(app_may).as_str(), us.sql(app_may).as_str()), ("f", "t"), "one of them takes writes");
     assert_eq!(world.answers("store-front"), ["us"; SITES.len()]);
     assert_eq!(world.sites[owner].executions().len(), 1);
-    Some(!ended)
+    !ended
 }
 
 /// The number of records of executions that a watch has seen. One that belongs to two threads has two keys.

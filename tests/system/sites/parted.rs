@@ -53,7 +53,7 @@ fn cases() -> Vec<Vec<Cut>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sites_survive_a_sample_of_link_cuts() {
-    let Some(world) = World::apart("sites-some-cuts", PROMOTE) else { return };
+    let world = World::apart("sites-some-cuts", PROMOTE);
     // A site that can reach only its own etcd member.
     survives(&world, &[Cut::Both(0, 1), Cut::Both(0, 2)], FEW).unwrap();
     let cases = cases();
@@ -71,7 +71,7 @@ async fn sites_survive_every_link_cut() {
     let runtime = Handle::current();
     let work = || {
         let _runtime = runtime.enter();
-        let Some(world) = World::apart("sites-cuts", PROMOTE) else { return };
+        let world = World::apart("sites-cuts", PROMOTE);
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             let Some(case) = cases.get(number) else { return };
@@ -155,7 +155,7 @@ fn agree_on(world: &World, orders: &[String]) -> Option<Duration> {
 /// once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_is_lost_once_three_of_five_sites_lose_it() {
-    let Some(world) = World::apart("sites-evidence", PROMOTE) else { return };
+    let world = World::apart("sites-evidence", PROMOTE);
     let leader = world.leader().unwrap();
     let others: Vec<usize> = (0..SITES.len()).filter(|site| *site != leader).collect();
     others[..2].iter().for_each(|site| world.net().cut(*site, EU));

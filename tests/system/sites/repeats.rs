@@ -30,7 +30,7 @@ fn next_question(site: &Daemon, old: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     let run = format!("{RUN} --idempotency-key change-17");
     let output: Vec<CommandOutput> = std::thread::scope(|scope| {
         let run = &run;
@@ -59,7 +59,7 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.sites.iter().for_each(|site| site.write("move.yaml", ASKS));
     trio.start_all();
     let shown = trio.order(1, "region drain eu --expires 1h --dry-run").out;
@@ -94,8 +94,8 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_released_daemon_never_ignores_a_key_or_a_question() {
-    let Some(old) = first_release() else { return };
-    let Some(mut trio) = Trio::prepare() else { return };
+    let old = first_release();
+    let mut trio = Trio::prepare();
     trio.sites.iter().for_each(|site| site.write("move.yaml", ASKS));
     trio.start_all_by(|| command_of(&old));
     trio.sites[1].stop();

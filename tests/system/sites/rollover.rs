@@ -56,7 +56,7 @@ pub fn is_blocked_by(site: &Daemon, other: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollover_waits_for_a_cut_off_site_until_an_operator_overrides_that() {
-    let Some(mut trio) = Trio::with_three_members() else { return };
+    let mut trio = Trio::with_three_members();
     sign(&trio);
     trio.start_all();
     until_keys_are_in_force(&trio);
@@ -80,7 +80,7 @@ async fn a_rollover_waits_for_a_cut_off_site_until_an_operator_overrides_that() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_site_waits_for_its_keys_even_if_it_is_the_only_one() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all(SITE_LIST, "");
     sign(&trio);
     trio.edit_all(", updates: {allow: [{key: transfer-key}]}", "");

@@ -23,7 +23,7 @@ fn dissolve(trio: &mut Trio) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn going_back_keeps_updates_orders_and_history() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     // Earlier flips give the shared store other numbers than this site has counted itself.
     trio.sites[LAST].stop();
     trio.eu.set_healthy(false);
@@ -77,7 +77,7 @@ async fn going_back_keeps_updates_orders_and_history() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     for site in &trio.sites {
         let workflow = std::fs::read_to_string(site.directory().join("move.yaml")).unwrap();
         let gate = format!(
@@ -105,7 +105,7 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
 
 #[test]
 fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
-    let (Some(etcd), Some([mut fra, ams])) = (Etcd::start(1), postgres(&[])) else { return };
+    let (etcd, [mut fra, ams]) = (Etcd::start(1), postgres(&[]));
     let store = format!("store: {{embedded: {{path: state}}, etcd: {{endpoints: [{:?}]}}}}\n", etcd.url(0));
     let setup = Setup {
         options: "unreachable_writer: promote",
@@ -150,7 +150,7 @@ fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn the_first_release_reads_a_store_that_was_converted_from_its_copy() {
-    let Some((old, mut trio)) = shared_by_the_first_release() else { return };
+    let (old, mut trio) = shared_by_the_first_release();
     trio.sites[LAST].start();
     trio.sites[LAST].stop();
     trio.sites[LAST].start_by(command_of(&old));
@@ -164,7 +164,7 @@ async fn the_first_release_reads_a_store_that_was_converted_from_its_copy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn a_stale_copy_does_not_replace_what_the_first_release_did_alone() {
-    let Some((old, mut trio)) = shared_by_the_first_release() else { return };
+    let (old, mut trio) = shared_by_the_first_release();
     trio.sites[LAST].start_by(command_of(&old));
     trio.add(LAST, "alone");
     trio.sites[LAST].stop();
@@ -174,12 +174,12 @@ async fn a_stale_copy_does_not_replace_what_the_first_release_did_alone() {
 
 /// Sites of the first release that have accepted an update, run a workflow and been dissolved; and that release's
 /// binary.
-fn shared_by_the_first_release() -> Option<(std::path::PathBuf, Trio)> {
-    let (old, mut trio) = (first_release()?, Trio::prepare()?);
+fn shared_by_the_first_release() -> (std::path::PathBuf, Trio) {
+    let (old, mut trio) = (first_release(), Trio::prepare());
     trio.start_all_by(|| command_of(&old));
     trio.add(0, "shared");
     trio.order(0, "workflow run move --from eu --to us");
     trio.until_succeeded(1);
     dissolve(&mut trio);
-    Some((old, trio))
+    (old, trio)
 }

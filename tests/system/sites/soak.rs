@@ -35,8 +35,7 @@ fn play(trio: &Trio, dns: [SocketAddr; 3], round: usize) -> bool {
     let is_dialled =
         site.cli(&["dial", "www", "eu=50", &shares, "--reason", &"r".repeat(REASON_BYTES)]).succeeded();
     let update = format!("update add n{}.{ZONE} 60 A 192.0.2.9\nupdate delete n{round}.{ZONE}", round + 10);
-    let is_updated =
-        nsupdate(dns[round % 3], ZONE, true, &update).is_some_and(|output| output.trim().is_empty());
+    let is_updated = nsupdate(dns[round % 3], ZONE, true, &update).trim().is_empty();
     trio.edit(round % 3, &format!("spare-{}.", round / 3), &format!("spare-{}.", round / 3 + 1));
     if round.is_multiple_of(50) {
         trio.etcd.ctl(0, &["compact", &trio.etcd.revision(0).to_string()]);
@@ -47,7 +46,7 @@ fn play(trio: &Trio, dns: [SocketAddr; 3], round: usize) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes an hour: `make soak`"]
 async fn memory_descriptors_and_stores_level_off() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all("lease: 2s", "lease: 10s");
     trio.edit_all("names: [www.", &format!("names: [spare-0.{ZONE}, www."));
     trio.start_all();

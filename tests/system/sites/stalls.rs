@@ -9,7 +9,7 @@ use crate::common::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cloned_site_does_not_become_a_second_leader() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     let mut clone = Daemon::prepare("trio-clone");
     trio.write_files(0, &clone);
     let store = |site: &Daemon| site.directory().join("state/pointsman.redb");
@@ -30,7 +30,7 @@ async fn a_cloned_site_does_not_become_a_second_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_the_workflow_yields_to_a_site_that_has_it() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit(0, TRIGGER, "");
     trio.start_all();
 
@@ -45,7 +45,7 @@ async fn a_leader_without_the_workflow_yields_to_a_site_that_has_it() {
 async fn a_trigger_with_too_few_sites_is_blocked_and_reported() {
     const STALLED: &str = "pointsman_failover_stalled{workflow=\"move\",region=\"eu\"}";
     const BLOCKED: &str = "pointsman_trigger{workflow=\"move\",state=\"blocked\"}";
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     let channel = format!("channels: {{chat: {{webhook: {{url: \"{}\"}}}}}}\n", trio.us.url("/told"));
     trio.edit_all(
         SITE_LIST,

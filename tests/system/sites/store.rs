@@ -12,7 +12,7 @@ use crate::common::{find, find_foreign, now, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_certificates_and_users() {
-    let Some(binary) = find("etcd", "etcd-server", &[]) else { return };
+    let binary = find("etcd", "etcd-server", &[]);
     endures(binary);
 }
 
@@ -20,7 +20,7 @@ async fn with_certificates_and_users() {
 #[ignore = "long: part of `make test-long`"]
 async fn with_later_versions_of_etcd() {
     for version in ["etcd-3.5", "etcd-3.6", "etcd-3.7"] {
-        let Some(binary) = find_foreign(version, version) else { continue };
+        let binary = find_foreign(version, version);
         eprintln!("{version}");
         endures(binary);
     }
@@ -28,7 +28,7 @@ async fn with_later_versions_of_etcd() {
 
 /// Sites with an etcd that requires certificates and passwords keep working whatever happens to its members.
 fn endures(binary: PathBuf) {
-    let Some(etcd) = Etcd::start_tls_of(3, binary) else { return };
+    let etcd = Etcd::start_tls_of(3, binary);
     etcd.enable_auth(&["gtm:points"], "readwrite", "/none");
     root(&etcd, 0, &["role", "grant-permission", "pointsman", "readwrite", "/gtm/", "--prefix=true"]);
     let tls = etcd.tls().unwrap().clone();
@@ -120,7 +120,7 @@ fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str)
 /// whose disk hangs still renews leases, so only write timeouts reveal the fault.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_disks_that_hang() {
-    let Some(etcd) = Etcd::start_with_disks(MEMBERS) else { return };
+    let etcd = Etcd::start_with_disks(MEMBERS);
     let mut world = World::with("sites-disks", etcd, "", MOVE);
     goes_on(&mut world, "slow disks", |world, what| {
         for nth in 0..MEMBERS {

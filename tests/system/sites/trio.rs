@@ -44,26 +44,26 @@ pub struct Trio {
 }
 
 impl Trio {
-    /// Starts the sites with the default configuration. `None`: a required program is missing.
-    pub fn running() -> Option<Self> {
-        let mut trio = Self::prepare()?;
+    /// Starts the sites with the default configuration.
+    pub fn running() -> Self {
+        let mut trio = Self::prepare();
         trio.start_all();
-        Some(trio)
+        trio
     }
 
     /// Starts etcd and writes the sites' files, so that a test can edit them first.
-    pub fn prepare() -> Option<Self> {
+    pub fn prepare() -> Self {
         Self::prepare_with(Etcd::start)
     }
 
     /// Like [`Self::prepare`], and each site uses another member of etcd.
-    pub fn with_three_members() -> Option<Self> {
+    pub fn with_three_members() -> Self {
         Self::prepare_with(|_| Etcd::start(3))
     }
 
-    pub fn prepare_with(start_etcd: fn(usize) -> Option<Etcd>) -> Option<Self> {
-        tool("nsupdate", "bind9-dnsutils")?;
-        let etcd = start_etcd(1)?;
+    pub fn prepare_with(start_etcd: fn(usize) -> Etcd) -> Self {
+        tool("nsupdate", "bind9-dnsutils");
+        let etcd = start_etcd(1);
         let here = crate::common::net::Host::here();
         let trio = Self {
             sites: NAMES.map(|name| Daemon::prepare(&format!("trio-{name}"))),
@@ -74,7 +74,7 @@ impl Trio {
             scratch: Scratch::new("trio"),
         };
         (0..3).for_each(|site| trio.write_files(site, &trio.sites[site]));
-        Some(trio)
+        trio
     }
 
     /// Writes the default files of a site to a daemon's directory.
@@ -259,7 +259,7 @@ pub fn serial(site: &Daemon) -> u32 {
 
 /// Sends a dynamic update that adds a name. Returns the error, which is empty on success.
 pub fn try_add(site: &Daemon, name: &str) -> String {
-    nsupdate(site.dns(), ZONE, true, &format!("update add {name}.{ZONE} 60 A {ADDED}")).unwrap()
+    nsupdate(site.dns(), ZONE, true, &format!("update add {name}.{ZONE} 60 A {ADDED}"))
 }
 
 pub fn is_store_healthy(site: &Daemon) -> bool {
@@ -295,7 +295,7 @@ pub fn throughout(what: &str, span: Duration, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// The binary of the first release. `None`: it is not available; the reason was printed.
-pub fn first_release() -> Option<PathBuf> {
+/// The binary of the first release.
+pub fn first_release() -> PathBuf {
     release("fe94a44")
 }

@@ -30,7 +30,7 @@ fn stored(trio: &Trio, kind: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     trio.edit_all(
         "updates: {",
         "transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: leave_out}, updates: {",
@@ -70,7 +70,7 @@ async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
-    let Some(trio) = Trio::running() else { return };
+    let trio = Trio::running();
     let leader = trio.leader().unwrap();
     let (slow, is_resumed) = (&trio.sites[(leader + 1) % 3], AtomicBool::new(false));
     slow.pause();
@@ -94,7 +94,7 @@ async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
-    let Some(mut trio) = Trio::prepare() else { return };
+    let mut trio = Trio::prepare();
     // So long that the client gives up before any timeout of the daemon.
     trio.edit_all("lease: 2s", "lease: 60s");
     trio.start_all();
@@ -116,7 +116,7 @@ async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn updates_stay_atomic_when_the_leader_dies() {
-    let Some(mut trio) = Trio::running() else { return };
+    let mut trio = Trio::running();
     let leader = trio.leader().unwrap();
     let (other, mut client) = ((leader + 1) % 3, client(&trio.sites[(leader + 1) % 3]));
     let sender = std::thread::spawn(move || {
@@ -142,7 +142,8 @@ async fn updates_stay_atomic_when_the_leader_dies() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn updates_get_keys_of_their_own_only_after_the_last_site_is_upgraded() {
-    let Some((old, mut trio)) = first_release().zip(Trio::prepare()) else { return };
+    let old = first_release();
+    let mut trio = Trio::prepare();
     trio.start_all_by(|| command_of(&old));
     assert_eq!(client(&trio.sites[0]).send(&adding(named("old", 300))), Rcode::NOERROR);
     for site in 0..3 {

@@ -61,8 +61,8 @@ pub struct Agreed {
 
 impl World {
     /// Three sites on loopback, with an etcd of three members.
-    pub fn new(name: &str, workflow: &str) -> Option<Self> {
-        Some(Self::with(name, Etcd::start(MEMBERS)?, "", workflow))
+    pub fn new(name: &str, workflow: &str) -> Self {
+        Self::with(name, Etcd::start(MEMBERS), "", workflow)
     }
 
     /// Three sites with this etcd. `login`: additional etcd options for the sites, each preceded by a comma.
@@ -72,15 +72,15 @@ impl World {
     }
 
     /// Five sites, each on a host of its own, and a PostgreSQL server in each region.
-    pub fn apart(name: &str, workflow: &str) -> Option<Self> {
-        let net = Net::start(US + 1)?;
+    pub fn apart(name: &str, workflow: &str) -> Self {
+        let net = Net::start(US + 1);
         let hosts: Vec<Host> = (0..=US).map(|host| net.host(host)).collect();
-        let eu = Postgres::primary_on("eu", &hosts[EU])?;
+        let eu = Postgres::primary_on("eu", &hosts[EU]);
         let us = eu.standby_on("us", &hosts[US]);
-        let etcd = Etcd::start_on(&hosts[..MEMBERS])?;
+        let etcd = Etcd::start_on(&hosts[..MEMBERS]);
         eu.wait_for(&us);
         let ground = Ground { hosts, sites: SITES.len(), apart: Some(([eu, us], net)) };
-        Some(Self::build(ground, name, etcd, "", workflow))
+        Self::build(ground, name, etcd, "", workflow)
     }
 
     fn build(ground: Ground, name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {

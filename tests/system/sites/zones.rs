@@ -61,7 +61,7 @@ fn keys(site: &Daemon) -> BTreeSet<Vec<u8>> {
 
 #[test]
 fn zones_have_the_same_keys_and_serials_at_all_sites() {
-    let Some(etcd) = Etcd::start(3) else { return };
+    let etcd = Etcd::start(3);
     let endpoints = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect::<Vec<_>>().join(", ");
     let mut sites = SITES.map(|site| prepare(site, &endpoints));
     let made = sites[0].cli(&["keys", "generate", SIGNED]);
@@ -97,7 +97,7 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
 
     let add = format!("update add new.{COUNTED} 60 A 192.0.2.77");
     for site in &sites {
-        let Some(output) = nsupdate(site.dns(), COUNTED, false, &add) else { return };
+        let output = nsupdate(site.dns(), COUNTED, false, &add);
         assert_eq!(output, "", "{}", site.log());
     }
     until("every site to have the update", Duration::from_secs(1), || same("192.0.2.77").is_some());

@@ -11,7 +11,7 @@ use crate::transfer::world::{configuration, write_key, zone};
 
 #[test]
 fn secondaries_answer_with_the_addresses_of_alias_targets() {
-    let Some(cloud) = Cloud::start("shop A 192.0.2.1\nshop AAAA 2001:db8::1\n") else { return };
+    let cloud = Cloud::start("shop A 192.0.2.1\nshop AAAA 2001:db8::1\n");
     let [own, port] = [(); 2].map(|()| ports::free_for_both());
     let mut daemon = Daemon::prepare("alias-sync");
     write_key(&daemon);
@@ -30,9 +30,7 @@ services:
     daemon.write("d.zone", &zone("d.test", 100, 2, "@ ALIAS shop.cloud.example.\n@ MX 10 ns1\n"));
     daemon.start();
     let from = format!("127.0.0.1 port {own} key transfer-key");
-    let Some(secondary) = Secondary::bind(port, |at| bind_zones(at, port, "", [("d.test", &from)])) else {
-        return;
-    };
+    let secondary = Secondary::bind(port, |at| bind_zones(at, port, "", [("d.test", &from)]));
     let secondaries = [secondary];
     let first = serial(daemon.dns(), "d.test").unwrap();
     in_sync(&daemon, &secondaries, "d.test", first);

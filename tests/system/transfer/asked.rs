@@ -32,9 +32,9 @@ fn start(name: &str, hosts: usize, more: &str) -> Daemon {
 fn a_transfer_matches_the_zone_file() {
     let cut = "child IN NS ns.child\nns.child IN A 192.0.2.99\n";
     let daemon = start("whole", 2000, &format!("{ODD}{BELOW}{cut}"));
-    let Some((serial, got)) = fetch(daemon.dns(), "a.test", &["-y", &key()]) else { return };
+    let (serial, got) = fetch(daemon.dns(), "a.test", &["-y", &key()]).unwrap();
     assert_eq!(serial, 1);
-    let Some(mut check) = tool("named-checkzone", "bind9-utils") else { return };
+    let mut check = tool("named-checkzone", "bind9-utils");
     let file = daemon.directory().join("a.zone");
     let out = daemon.directory().join("a.canonical");
     let checked = check
@@ -61,7 +61,7 @@ fn a_transfer_matches_the_zone_file() {
     };
     pretty(&lower(&got), &lower(&expected));
     // The number of messages shows that the transfer was split; each message is signed.
-    let output = dig(daemon.dns(), &["a.test", "AXFR", "-y", &key()]).unwrap();
+    let output = dig(daemon.dns(), &["a.test", "AXFR", "-y", &key()]);
     let messages: usize =
         output.split("messages ").nth(1).and_then(|rest| rest.split(',').next()).unwrap().parse().unwrap();
     assert!((2..20).contains(&messages), "{messages}");
@@ -74,7 +74,7 @@ fn a_restart_with_a_broken_file_serves_the_complete_saved_zone() {
     let mut daemon =
         start("kept", 10, &format!("{ODD}{BELOW}child IN NS ns.child\nns.child IN A 192.0.2.99\n"));
     let get = |daemon: &Daemon| fetch(daemon.dns(), "a.test", &["-y", &key()]);
-    let Some((serial, before)) = get(&daemon) else { return };
+    let (serial, before) = get(&daemon).unwrap();
     let kept = daemon.directory().join("state/zones/child.a.test");
     until("the zones to be kept", Duration::from_secs(20), || kept.is_file());
     daemon.stop();
@@ -96,9 +96,9 @@ fn pretty(got: &[String], expected: &[String]) {
 fn only_listed_clients_may_transfer_a_zone() {
     let daemon = start("listed", 10, "");
     let dns = daemon.dns();
-    let Some(output) = dig(dns, &["a.test", "AXFR"]) else { return };
+    let output = dig(dns, &["a.test", "AXFR"]);
     assert!(output.contains("Transfer failed"), "{output}");
-    let refused = |arguments: &[&str]| dig(dns, arguments).unwrap();
+    let refused = |arguments: &[&str]| dig(dns, arguments);
     let wrong = with_key("transfer-key", "hmac-sha256", WRONG);
     assert!(refused(&["a.test", "AXFR", "-y", &wrong]).contains("BADSIG"), "wrong secret");
     let strange = with_key("strange-key", "hmac-sha256", SECRET);
@@ -124,17 +124,17 @@ fn signed_queries_get_signed_answers() {
     let daemon = start("signed", 10, "");
     let dns = daemon.dns();
     for transport in ["+notcp", "+tcp"] {
-        let Some(output) = dig(dns, &["host1.a.test", "A", transport, "-y", &key()]) else { return };
+        let output = dig(dns, &["host1.a.test", "A", transport, "-y", &key()]);
         assert!(output.contains("198.18.0.1") && output.contains("TSIG"), "{output}");
         assert!(!output.contains("Couldn't verify") && output.contains("NOERROR"), "{output}");
         let wrong = with_key("transfer-key", "hmac-sha256", WRONG);
-        let output = dig(dns, &["host1.a.test", "A", transport, "-y", &wrong]).unwrap();
+        let output = dig(dns, &["host1.a.test", "A", transport, "-y", &wrong]);
         assert!(
             output.contains("BADSIG") && output.contains("NOTAUTH") && !output.contains("198.18.0.1"),
             "{output}"
         );
     }
-    let Some(mut kdig) = tool("kdig", "knot-dnsutils") else { return };
+    let mut kdig = tool("kdig", "knot-dnsutils");
     let port = dns.port().to_string();
     let output = kdig.args(["@127.0.0.1", "-p", &port, "-y", &key(), "a.test", "AXFR"]).output().unwrap();
     let output = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -146,11 +146,11 @@ fn signed_queries_get_signed_answers() {
 fn a_notify_gets_an_answer() {
     let daemon = start("notice", 1, "");
     let port = daemon.dns().port().to_string();
-    let Some(mut kdig) = tool("kdig", "knot-dnsutils") else { return };
+    let mut kdig = tool("kdig", "knot-dnsutils");
     let output = kdig.args(["@127.0.0.1", "-p", &port, "a.test", "NOTIFY=7"]).output().unwrap();
     let output = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.contains("opcode: NOTIFY; status: REFUSED"), "{output}");
-    let mut kdig = tool("kdig", "knot-dnsutils").unwrap();
+    let mut kdig = tool("kdig", "knot-dnsutils");
     let output = kdig.args(["@127.0.0.1", "-p", &port, "b.test", "NOTIFY=7"]).output().unwrap();
     let output = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.contains("opcode: NOTIFY; status: NOTAUTH"), "{output}");

@@ -7,7 +7,7 @@ use crate::common::daemon::Daemon;
 use crate::common::shop::Shop;
 use crate::common::{client, ports, until};
 use crate::transfer::secondaries::{SYNC, Secondary, in_sync, serial, setup};
-use crate::transfer::world::{dig, zone};
+use crate::transfer::world::zone;
 
 fn reload(daemon: &Daemon) {
     let output = daemon.cli(&["reload"]);
@@ -16,9 +16,6 @@ fn reload(daemon: &Daemon) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secondaries_converge_on_the_daemons_records() {
-    if dig(SocketAddr::from(([127, 0, 0, 1], 1)), &["-v"]).is_none() {
-        return;
-    }
     let shop = Shop::start().await;
     shop.open_gate();
     let own = ports::free_for_both();
@@ -32,9 +29,6 @@ async fn secondaries_converge_on_the_daemons_records() {
     daemon.write("d.zone", &zone("d.test", 100, 5, ""));
     daemon.start();
     let secondaries = Secondary::start_all(SocketAddr::from(([127, 0, 0, 1], own)), peers);
-    if secondaries.is_empty() {
-        return;
-    }
     in_sync(&daemon, &secondaries, "a.test", 1);
     in_sync(&daemon, &secondaries, "d.test", 100);
 

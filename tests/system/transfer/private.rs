@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,13 +82,13 @@ fn zones_go_out_over_tls() {
     let ca = daemon.directory().join("server.pem").display().to_string();
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
     let (ca, host) = (format!("+tls-ca={ca}"), format!("+tls-hostname={HOST}"));
-    let Some(output) = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]) else { return };
+    let output = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]);
     assert!(output.contains("XFR size: 2004 records") && output.contains("host1999.a.test."), "{output}");
     daemon.write("a.zone", &zone("a.test", 2, 2001, ""));
     assert!(daemon.cli(&["reload"]).succeeded());
-    let output = dig(tls, &["+tls", &ca, &host, "a.test", "IXFR=1", "-y", &key]).unwrap();
+    let output = dig(tls, &["+tls", &ca, &host, "a.test", "IXFR=1", "-y", &key]);
     assert!(output.contains("XFR size: 5 records") && output.contains("host2000.a.test."), "{output}");
-    let Some(mut kdig): Option<Command> = tool("kdig", "knot-dnsutils") else { return };
+    let mut kdig = tool("kdig", "knot-dnsutils");
     let port = tls.port().to_string();
     kdig.args(["@127.0.0.1", "-p", &port, "+tls", &ca, &host, "-y", &key, "a.test", "AXFR"]);
     let output = String::from_utf8_lossy(&kdig.output().unwrap().stdout).into_owned();
@@ -127,12 +126,7 @@ fn nsd_and_bind_fetch_over_tls() {
             bind_zones(at, bind, &more, [("a.test", &from)])
         }),
     ]
-    .into_iter()
-    .flatten()
-    .collect();
-    if secondaries.is_empty() {
-        return;
-    }
+    .into();
     in_sync(&daemon, &secondaries, "a.test", 1);
     daemon.write("a.zone", &zone("a.test", 2, 1990, "more IN TXT \"more\"\n"));
     assert!(daemon.cli(&["reload"]).succeeded());

@@ -25,26 +25,25 @@ pub struct Secondary {
 }
 
 impl Secondary {
-    /// Starts one of each kind that is installed.
+    /// Starts one of each kind.
     pub fn start_all(primary: SocketAddr, ports: [u16; 3]) -> Vec<Self> {
         let [knot, nsd, bind] = ports;
-        let all = [
+        vec![
             Self::knot(knot, |at| knot_config(at, knot, primary)),
             Self::nsd(nsd, |at| nsd_config(at, nsd, primary)),
             Self::bind(bind, |at| bind_config(at, bind, primary)),
-        ];
-        all.into_iter().flatten().collect()
+        ]
     }
 
-    pub fn knot(port: u16, config: impl FnOnce(&Path) -> String) -> Option<Self> {
+    pub fn knot(port: u16, config: impl FnOnce(&Path) -> String) -> Self {
         Self::start("knot", "knotd", "knot", port, &["-c"], config)
     }
 
-    pub fn nsd(port: u16, config: impl FnOnce(&Path) -> String) -> Option<Self> {
+    pub fn nsd(port: u16, config: impl FnOnce(&Path) -> String) -> Self {
         Self::start("nsd", "nsd", "nsd", port, &["-d", "-c"], config)
     }
 
-    pub fn bind(port: u16, config: impl FnOnce(&Path) -> String) -> Option<Self> {
+    pub fn bind(port: u16, config: impl FnOnce(&Path) -> String) -> Self {
         Self::start("bind", "named", "bind9", port, &["-g", "-X", "none", "-c"], config)
     }
 
@@ -55,15 +54,15 @@ impl Secondary {
         port: u16,
         arguments: &[&str],
         config: impl FnOnce(&Path) -> String,
-    ) -> Option<Self> {
-        let mut command: Command = tool(program, package)?;
+    ) -> Self {
+        let mut command: Command = tool(program, package);
         let scratch = Scratch::new(name);
         let file = scratch.path().join("server.conf");
         std::fs::write(&file, config(scratch.path())).unwrap();
         command.args(arguments).arg(&file);
         let program = Program::start(&mut command, name, &scratch.path().join("log"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        Some(Self { name, address, _program: program, scratch })
+        Self { name, address, _program: program, scratch }
     }
 
     pub fn log(&self) -> String {
@@ -216,7 +215,7 @@ key transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};
 }
 
 pub fn serial(server: SocketAddr, zone: &str) -> Option<u32> {
-    let output = dig(server, &["+noall", "+answer", zone, "SOA"])?;
+    let output = dig(server, &["+noall", "+answer", zone, "SOA"]);
     output.split_whitespace().nth(6)?.parse().ok()
 }
 
@@ -285,9 +284,6 @@ services:
 /// incremental transfer: after each, all three secondaries have the same records as the daemon.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn knot_nsd_and_bind_stay_in_sync() {
-    if dig(SocketAddr::from(([127, 0, 0, 1], 1)), &["-v"]).is_none() {
-        return;
-    }
     let shop = Shop::start().await;
     shop.open_gate();
     let own = ports::free_for_both();
@@ -298,9 +294,6 @@ async fn knot_nsd_and_bind_stay_in_sync() {
     daemon.write("d.zone", &zone("d.test", 100, 5, d));
     daemon.start();
     let secondaries = Secondary::start_all(SocketAddr::from(([127, 0, 0, 1], own)), peers);
-    if secondaries.is_empty() {
-        return;
-    }
     in_sync(&daemon, &secondaries, "a.test", 1);
     let first = serial(daemon.dns(), "d.test").unwrap();
     assert!(first >= 100);
@@ -329,7 +322,7 @@ async fn knot_nsd_and_bind_stay_in_sync() {
 
     // A secondary that was away gets all steps in one transfer: dig asks for the changes since serial 2.
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let output = dig(daemon.dns(), &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key]).unwrap();
+    let output = dig(daemon.dns(), &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key]);
     let soas = output.lines().filter(|line| line.contains("SOA")).count();
     assert_eq!(soas, 4, "one difference, condensed: {output}");
 

@@ -34,7 +34,7 @@ services:
 ";
 
 fn serial(daemon: &Daemon) -> u32 {
-    let output = dig(daemon.dns(), &["+noall", "+answer", "d.test", "SOA"]).unwrap();
+    let output = dig(daemon.dns(), &["+noall", "+answer", "d.test", "SOA"]);
     output
         .split_whitespace()
         .nth(6)
@@ -57,9 +57,6 @@ fn unixtime_serials_follow_the_clock() {
         east.local_addr().unwrap()
     );
     let mut daemon = prepare("unixtime", &zone("d.test", 7, 1, ""), rules, &shop(&check));
-    if dig(([127, 0, 0, 1], 1).into(), &["-v"]).is_none() {
-        return;
-    }
     let before = now();
     daemon.start();
     let first = serial(&daemon);
@@ -78,10 +75,10 @@ fn unixtime_serials_follow_the_clock() {
     answers("192.0.2.1");
     let third = serial(&daemon);
     assert!(third > second && third <= now().max(second + 1), "{third} after {second}");
-    let output = dig(daemon.dns(), &["d.test", &format!("IXFR={first}"), "+noall", "+answer"]).unwrap();
+    let output = dig(daemon.dns(), &["d.test", &format!("IXFR={first}"), "+noall", "+answer"]);
     assert_eq!(output.lines().count(), 4, "there and back, nothing has changed: {output}");
     // Negative answers have the SOA record with the same serial.
-    let output = dig(daemon.dns(), &["+noall", "+authority", "nothing.d.test", "A"]).unwrap();
+    let output = dig(daemon.dns(), &["+noall", "+authority", "nothing.d.test", "A"]);
     assert!(output.contains(&format!(" {third} 60 5 ")), "{output}");
     // A serial in the file that is ahead of the clock is used; one that is behind is not.
     let ahead = now() + 1_000_000;
@@ -99,7 +96,7 @@ fn unixtime_serials_follow_the_clock() {
 /// If another site counts the serials, this one answers queries, but offers no transfers and sends no NOTIFY.
 #[test]
 fn the_primary_is_another_site() {
-    let Some(_) = dig(([127, 0, 0, 1], 1).into(), &["-v"]) else { return };
+    let _ = dig(([127, 0, 0, 1], 1).into(), &["-v"]);
     let told = UdpSocket::bind("127.0.0.1:0").unwrap();
     told.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     let notify = told.local_addr().unwrap();
@@ -115,7 +112,7 @@ fn the_primary_is_another_site() {
         assert_eq!(daemon.addresses("shop.d.test"), ["192.0.2.1"]);
         assert_eq!(serial(&daemon), 7 + u32::from(hands_out), "the file's, and who counts begins above it");
         for asked in [&["d.test", "AXFR"][..], &["d.test", "IXFR=6"], &["d.test", "IXFR=6", "+notcp"]] {
-            let output = dig(daemon.dns(), &[asked, &["+noall", "+answer"]].concat()).unwrap();
+            let output = dig(daemon.dns(), &[asked, &["+noall", "+answer"]].concat());
             assert_eq!(output.contains(" SOA") || output.contains("\tSOA"), hands_out, "{asked:?}: {output}");
             assert_eq!(output.contains("192.0.2.1"), hands_out && asked.len() == 2, "{asked:?}: {output}");
         }

@@ -45,10 +45,10 @@ fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
     let (own, peer) = (ports::free_for_both(), ports::free_for_both());
     let daemon = start("signed-out", own, peer);
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let Some(output) = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]) else { return };
+    let output = dig(daemon.dns(), &["b.test", "AXFR", "-y", &key]);
     assert!(output.contains("Transfer failed") && !output.contains("host1"), "{output}");
     assert!(daemon.log().contains("`unsigned: true`"), "{}", daemon.log());
-    let output = dig(daemon.dns(), &["b.test", "SOA", "+dnssec"]).unwrap();
+    let output = dig(daemon.dns(), &["b.test", "SOA", "+dnssec"]);
     assert!(output.contains("RRSIG"), "it is signed: {output}");
 
     let (serial, records) = fetch(daemon.dns(), "a.test", &["-y", &key]).unwrap();
@@ -61,13 +61,10 @@ fn a_signed_zone_is_transferred_unsigned_or_not_at_all() {
 fn knot_signs_a_zone_transferred_without_signatures() {
     let (own, peer) = (ports::free_for_both(), ports::free_for_both());
     let there = SocketAddr::from(([127, 0, 0, 1], peer));
-    let Some(_) = tool("delv", "bind9-dnsutils") else { return };
+    let _ = tool("delv", "bind9-dnsutils");
     let daemon = start("signed-there", own, peer);
-    let Some(secondary) = Secondary::knot(peer, |at| knot_zones(at, peer, own, POLICY, [("a.test", SIGNED)]))
-    else {
-        return;
-    };
-    let short = |name: &str, rtype: &str| dig(there, &["+short", name, rtype]).unwrap();
+    let secondary = Secondary::knot(peer, |at| knot_zones(at, peer, own, POLICY, [("a.test", SIGNED)]));
+    let short = |name: &str, rtype: &str| dig(there, &["+short", name, rtype]);
     until("Knot to have signed the zone", SYNC, || short("a.test", "DNSKEY").starts_with("257 3 13 "));
 
     let scratch = Scratch::new("anchors");
@@ -77,7 +74,7 @@ fn knot_signs_a_zone_transferred_without_signatures() {
     let trusted = format!("trust-anchors {{ a.test. static-key 257 3 13 \"{public}\"; }};\n");
     std::fs::write(&anchors, trusted).unwrap();
     let validated = |name: &str, words: &str| {
-        let mut delv = tool("delv", "bind9-dnsutils").unwrap();
+        let mut delv = tool("delv", "bind9-dnsutils");
         delv.args(["@127.0.0.1", "-p", &peer.to_string(), "-a"]).arg(&anchors);
         let output = delv.args(["+root=a.test", name, "A"]).output().unwrap();
         let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

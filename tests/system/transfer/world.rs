@@ -104,20 +104,20 @@ zones:
     ))
 }
 
-/// A program from this package; `None` if it is not installed.
-pub fn tool(name: &str, package: &str) -> Option<Command> {
-    let mut command = Command::new(find(name, package, &["/usr/sbin", "/sbin"])?);
+/// A program from this package.
+pub fn tool(name: &str, package: &str) -> Command {
+    let mut command = Command::new(find(name, package, &["/usr/sbin", "/sbin"]));
     command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").current_dir("/");
-    Some(command)
+    command
 }
 
-/// dig's output for these arguments; `None` if dig is not installed.
-pub fn dig(server: SocketAddr, arguments: &[&str]) -> Option<String> {
-    let mut command = tool("dig", "bind9-dnsutils")?;
+/// dig's output for these arguments.
+pub fn dig(server: SocketAddr, arguments: &[&str]) -> String {
+    let mut command = tool("dig", "bind9-dnsutils");
     command.arg(format!("@{}", server.ip())).args(["-p", &server.port().to_string()]);
     command.args(["+norec", "+time=5", "+tries=1"]).args(arguments);
     let output = command.output().unwrap();
-    Some(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
+    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 /// A key in the form that `dig -y` takes.
@@ -127,7 +127,7 @@ pub fn with_key(name: &str, algorithm: &str, secret: &str) -> String {
 
 /// Serial and records of a zone, by a transfer from a server; `None` if it refuses.
 pub fn fetch(server: SocketAddr, zone: &str, more: &[&str]) -> Option<(u32, BTreeSet<String>)> {
-    let output = dig(server, &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat())?;
+    let output = dig(server, &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat());
     records(&output)
 }
 

@@ -116,9 +116,7 @@ fn agrees_with_knot_nsd_and_bind() {
     for (nth, made) in zones.iter().enumerate() {
         std::fs::write(scratch.path().join(format!("{nth}.zone")), &made.text).unwrap();
     }
-    let peers: Option<Vec<Peer>> =
-        Kind::ALL.into_iter().map(|kind| Peer::start(kind, &scratch, &zones)).collect();
-    let Some(peers) = peers else { return };
+    let peers: Vec<Peer> = Kind::ALL.into_iter().map(|kind| Peer::start(kind, &scratch, &zones)).collect();
     let mut met = BTreeSet::new();
     let mut wrong = Vec::new();
     let mut compared = 0;

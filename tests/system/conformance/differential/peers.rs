@@ -38,7 +38,7 @@ pub struct Peer {
 impl Kind {
     pub const ALL: [Self; 3] = [Self::Knot, Self::Nsd, Self::Bind];
 
-    fn find(self) -> Option<PathBuf> {
+    fn find(self) -> PathBuf {
         match self {
             Self::Knot => find("knotd", "knot", SYSTEM),
             Self::Nsd => find("nsd", "nsd", SYSTEM),
@@ -97,9 +97,9 @@ impl Kind {
 }
 
 impl Peer {
-    /// Starts a server with the zones, whose files are in `home`, named by number. `None`: not installed.
-    pub fn start(kind: Kind, scratch: &Scratch, zones: &[Made]) -> Option<Self> {
-        let program = kind.find()?;
+    /// Starts a server with the zones, whose files are in `home`, named by number.
+    pub fn start(kind: Kind, scratch: &Scratch, zones: &[Made]) -> Self {
+        let program = kind.find();
         let home = scratch.path();
         for directory in ["knot", "nsd", "named"] {
             std::fs::create_dir_all(home.join(directory)).unwrap();
@@ -133,7 +133,7 @@ impl Peer {
         // Drain late answers to the queries that waited for the server's start.
         while udp.recv(&mut [0; 4096]).is_ok() {}
         udp.set_read_timeout(Some(ANSWER)).unwrap();
-        Some(Self { kind, address, udp, _program: program })
+        Self { kind, address, udp, _program: program }
     }
 
     /// Sends one query and returns the reply.

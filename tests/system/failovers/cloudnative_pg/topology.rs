@@ -28,11 +28,11 @@ pub struct Topology {
 
 impl Topology {
     /// Starts a primary in `fra` and a replica cluster in `ams`. The calling thread moves to the daemon's host.
-    pub fn start() -> Option<Self> {
-        let api = find_conda("kube-apiserver")?;
+    pub fn start() -> Self {
+        let api = find_conda("kube-apiserver");
         let operator = cache().join("cloudnative-pg");
-        find("manager", "CloudNativePG (run tests/install-tools-long.sh)", &[operator.to_str()?])?;
-        let net = Net::start(3)?;
+        find("manager", "CloudNativePG (run tests/install-tools-long.sh)", &[operator.to_str().unwrap()]);
+        let net = Net::start(3);
         net.host(2).enter();
         let regions = [0, 1].map(|host| {
             let scratch = Scratch::new(NAMES[host]);
@@ -53,7 +53,7 @@ impl Topology {
         topology.create(0, "fra", &json!({"initdb": {"postInitSQL": grants}}));
         topology.create(1, "fra", &json!({"pg_basebackup": {"source": "fra"}}));
         topology.regions.iter().for_each(Region::permit);
-        Some(topology)
+        topology
     }
 
     pub fn create(&self, at: usize, primary: &str, bootstrap: &Value) {
