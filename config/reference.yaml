@@ -329,8 +329,8 @@ clusters:
       timeout: 2s
       rise: 3
       fall: 2
-      time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s, or 45s if
-                                # Patroni can elect another server within a region
+      time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s, and 45s
+                                # while Patroni can elect another server in the writer's region
       silent_means: no_quorum   # no_quorum: a silent writer that no standby hears is lost; unknown: it
                                 # never is. By default, an operator confirms the loss unless a guard has
                                 # stopped the writer

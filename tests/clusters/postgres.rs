@@ -30,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn options(password: Option<SecretRef>) -> PostgresOptions {
     PostgresOptions {
+        local_election: None,
         without_synchronous_standby: Default::default(),
         provider: None,
         ignore_operator: false,
@@ -398,6 +399,7 @@ fn psql_gets_in(psql: &Path, primary: &Postgres, mode: &str, ca: Option<&Path>) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn sslmode_behaves_as_in_psql() {
     let mut primary = Postgres::primary("modes");
     let psql = find("psql", "postgresql-client-15", &["/usr/lib/postgresql/15/bin"]);

@@ -208,6 +208,7 @@ mod tests {
     #[test]
     fn a_name_that_was_pointed_at_the_new_writer() {
         let options = PostgresOptions {
+            local_election: None,
             without_synchronous_standby: Default::default(),
             provider: None,
             ignore_operator: false,

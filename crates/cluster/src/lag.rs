@@ -248,6 +248,7 @@ mod tests {
     #[test]
     fn the_best_server_of_a_region_counts() {
         let options = PostgresOptions {
+            local_election: None,
             without_synchronous_standby: Default::default(),
             provider: None,
             ignore_operator: false,

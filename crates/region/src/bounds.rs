@@ -75,7 +75,7 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
     let falling = |takes: Duration| turn + gap(takes) * (schedule.fall - 1) + takes;
     match spec.kind {
         CheckKind::Cluster(cluster) => {
-            let truth = config.clusters[cluster].time_to_truth;
+            let truth = config.clusters[cluster].time_to_truth_max();
             let lost = |takes: Duration| match schedule.is_eager() {
                 true => turn + takes + truth.max(gap(takes)) + gap(takes) * (schedule.fall - 1),
                 false => turn + takes + truth + falling(takes),
@@ -118,7 +118,7 @@ fn unnoticed(config: &Config, check: CheckId) -> Duration {
         (_, ClusterKind::Vault(_)) => {
             cluster.time_to_truth + profile.linearizable_timeout.unwrap_or_default() * 2
         }
-        _ => cluster.time_to_truth,
+        _ => cluster.time_to_truth_max(),
     }
 }
 

@@ -178,6 +178,13 @@ fn why_fenced(facts: &DatabaseFacts) -> &str {
     facts.trouble.as_deref().unwrap_or("is fenced")
 }
 
+/// Whether a standby in the writer's region answers. A promotion elsewhere would race with the election of that standby by
+/// Patroni or Sentinels, and leave two writers.
+fn has_local_standby(case: &Case<'_>, writer: Option<usize>, answered: &[Server<'_>]) -> bool {
+    let region = |position: usize| case.group.members[position].region;
+    answered.iter().any(|(position, facts)| facts.standby && writer.map(region) == Some(region(*position)))
+}
+
 fn no_writer(
     case: &Case<'_>,
     past: &mut Past,
@@ -193,7 +200,19 @@ fn no_writer(
     }
     let last = history.writer.map(|position| (&case.round.views[position], case.place(position)));
     let description = match last {
-        Some((NodeView::Refused(_), place)) => format!("the writer {place} refuses connections"),
+        Some((NodeView::Refused(_), place)) => {
+            let description = format!("the writer {place} refuses connections");
+            let election =
+                case.cluster.local_election().filter(|_| has_local_standby(case, history.writer, answered));
+            if let Some(left) = election.and_then(|takes| takes.checked_sub(past.leaderless_for(case.now))) {
+                case.waits_for(case.now + left);
+                return (
+                    Standing::Electing,
+                    format!("{description}, and Patroni may replace it within its region"),
+                );
+            }
+            description
+        }
         Some((NodeView::Answered(Facts::Database(DatabaseFacts { trouble: Some(why), .. })), place)) => {
             format!("{place} {why}, and no other is the writer")
         }

@@ -6,7 +6,7 @@
 use pointsman_base::Mono;
 use pointsman_config::{Group, SilentMeans};
 
-use super::{Server, sender};
+use super::{Server, has_local_standby, sender};
 use crate::case::Case;
 
 /// What is known about a database's writer apart from the round that is judged. Servers are given by their position.
@@ -64,10 +64,7 @@ impl Witness {
         let is_heard = standbys()
             .any(|(_, facts)| (facts.streaming || facts.only_receives) && sender(case, facts).is_none());
         let has_followed = standbys().any(|(position, _)| clues.followers.contains(position));
-        // A promotion elsewhere would race with that election, whose timeout is unknown here, and leave two writers.
-        let region = |position: usize| case.group.members[position].region;
-        let has_local_successor = clues.is_managed
-            && standbys().any(|(position, _)| clues.writer.map(region) == Some(region(*position)));
+        let has_local_successor = clues.is_managed && has_local_standby(case, clues.writer, answered);
         match case.cluster.silent_means {
             Some(SilentMeans::Unknown) => None,
             _ if clues.is_doubtful || has_local_successor => None,

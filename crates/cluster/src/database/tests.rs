@@ -29,6 +29,7 @@ impl Bench {
             }),
         });
         let options = PostgresOptions {
+            local_election: None,
             without_synchronous_standby: Default::default(),
             provider: None,
             ignore_operator: false,
@@ -516,5 +517,18 @@ fn a_silent_writer_is_not_lost_while_a_standby_receives_or_its_manager_can_repla
         assert_eq!(bench.round(states).verdict, Standing::Unknown, "within the time to truth");
         bench.now = bench.now + bench.cluster.time_to_truth;
         assert_eq!(bench.round(states).verdict, expected, "{states}, managed: {is_managed}");
+    }
+}
+
+#[test]
+fn patroni_gets_time_to_replace_a_crashed_writer_only_if_its_region_has_a_standby() {
+    for (states, seconds) in [("xss", 45), ("xxs", 5)] {
+        let mut bench = Bench::new(3);
+        bench.group.members[1].region = RegionId(0);
+        let ClusterKind::Postgres(options) = &mut bench.cluster.kind else { panic!() };
+        options.local_election = Some(45 * SECOND);
+        bench.round("WSS");
+        let electing = (0..60).take_while(|_| bench.round(states).verdict == Standing::Electing).count();
+        assert_eq!((electing, bench.round(states).verdict), (seconds + 1, Standing::NoQuorum), "{states}");
     }
 }

@@ -158,7 +158,14 @@ impl Binder<'_> {
                 .error(&key.place, "Patroni manages the synchronous standbys of this cluster")
                 .help("leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`");
         }
+        let elects_locally = own
+            .patroni
+            .as_ref()
+            .is_some_and(|patroni| !patroni.spans_regions.as_ref().is_some_and(|it| it.value))
+            && frame.across.iter().flat_map(Entries::iter).any(|(_, servers)| servers.len() > 1);
         let options = PostgresOptions {
+            local_election: (elects_locally && frame.time_to_truth.is_none())
+                .then_some(PATRONI_TIME_TO_TRUTH),
             provider: self.cloudnative_pg(&frame, &own),
             ignore_operator: own.ignore_operator,
             without_synchronous_standby: own
@@ -184,14 +191,7 @@ impl Binder<'_> {
                 database: own.application.database,
             },
         };
-        // A promotion in another region would race with the region's own election, and leave two writers.
-        let elects_locally = options.patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions)
-            && frame.across.iter().flat_map(Entries::iter).any(|(_, servers)| servers.len() > 1);
-        let truth = match () {
-            () if options.provider.is_some() => PROVIDER_TIME_TO_TRUTH,
-            () if elects_locally => PATRONI_TIME_TO_TRUTH,
-            () => POSTGRES_TIME_TO_TRUTH,
-        };
+        let truth = if options.provider.is_some() { PROVIDER_TIME_TO_TRUTH } else { POSTGRES_TIME_TO_TRUTH };
         self.declare(name, ClusterKind::Postgres(options), truth, frame, place, Self::postgres_target);
     }
 

@@ -519,6 +519,7 @@ mod tests {
     fn patroni_gets_the_time_for_an_election_within_a_region() {
         for (second, patroni, seconds) in [
             (", host=c user=u", ", patroni: {}", 45),
+            (", host=c user=u", ", patroni: {}, time_to_truth: 20s", 20),
             ("", ", patroni: {}", 10),
             (", host=c user=u", ", patroni: {spans_regions: true}", 10),
             (", host=c user=u", "", 10),
@@ -529,7 +530,7 @@ mod tests {
                  clusters: {{db: {{postgres: {{across: {{eu: [host=a user=u], us: [host=b user=u{second}]}}{patroni}}}}}}}"
             );
             let (config, _) = load(&text).unwrap();
-            assert_eq!(config.clusters.get("db").unwrap().time_to_truth.as_secs(), seconds, "{text}");
+            assert_eq!(config.clusters.get("db").unwrap().time_to_truth_max().as_secs(), seconds, "{text}");
         }
     }
 

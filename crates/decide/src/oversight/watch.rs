@@ -159,7 +159,7 @@ impl Oversight {
         };
         // The time in which a server may restart, and in which a trigger would notice that it has not.
         let cluster = &setup.config.clusters[scope.id];
-        let restart = cluster.time_to_truth + cluster.schedule.interval * cluster.schedule.fall;
+        let restart = cluster.time_to_truth_max() + cluster.schedule.interval * cluster.schedule.fall;
         match kind {
             AlertKind::NoWriter if is_moving() || scope.op.spanning_patroni().is_some() => {
                 restart + MOVE_GRACE

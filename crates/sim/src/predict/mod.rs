@@ -177,7 +177,8 @@ fn site_order<'a>(
 fn quiet_span(setup: &Setup) -> Duration {
     let config = &setup.config;
     let checks = config.checks.values().map(|check| (check.schedule, damaged::notices_after(check)));
-    let clusters = config.clusters.values().map(|cluster| (cluster.schedule, 2 * cluster.time_to_truth));
+    let clusters =
+        config.clusters.values().map(|cluster| (cluster.schedule, 2 * cluster.time_to_truth_max()));
     let spans = checks.chain(clusters).map(|(it, delay)| it.interval * (it.rise.max(it.fall) + 2) + delay);
     (spans.max().unwrap_or_default() + QUIET_MIN).min(HORIZON)
 }

@@ -52,6 +52,21 @@ pub struct Cluster {
     pub place: SourceSpan,
 }
 
+impl Cluster {
+    /// See [`PostgresOptions::local_election`].
+    pub fn local_election(&self) -> Option<Duration> {
+        match &self.kind {
+            ClusterKind::Postgres(options) => options.local_election,
+            _ => None,
+        }
+    }
+
+    /// The longest time without a leader before the cluster counts as lost.
+    pub fn time_to_truth_max(&self) -> Duration {
+        self.local_election().unwrap_or(self.time_to_truth)
+    }
+}
+
 /// What to conclude of a group whose voters are all silent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -12,6 +12,8 @@ use crate::model::{HostPort, LagUnit};
 /// How to probe PostgreSQL, and how to promote a standby.
 #[derive(Clone, Debug)]
 pub struct PostgresOptions {
+    /// How long Patroni gets to replace a crashed leader within its region, if the default `time_to_truth` is too short.
+    pub local_election: Option<Duration>,
     /// Password of the role that probes and promotes.
     pub password: Option<SecretRef>,
     /// PEM file with the CA certificates to trust.
