@@ -40,8 +40,8 @@ expect: |
   1m32s10ms  call     fence (database), attempt 1
   1m33s5ms   outcome  promote-other/owed-19: not applied, it was not done
   1m33s10ms  outcome  fence: applied, done
+  1m33s15ms  call     promote-other/owed-19 (database), attempt 2
   1m33s20ms  call     confirm (approval), attempt 1
-  1m33s879ms call     promote-other/owed-19 (database), attempt 2
   1m34s20ms  outcome  confirm: asks: Rebuild fra from ams?
   1m34s25ms  tell     on-call: rejoin-27-fbea (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   1m40s      order    approve rejoin

@@ -103,6 +103,8 @@ pub(super) struct Watch {
     last_forecast: Option<(u64, Mono, bool)>,
     /// It is blocked only because an operator must decide.
     asks: bool,
+    /// Its hold-down has begun again, because the workflow has just moved things into the failing region.
+    has_arrived: bool,
     /// When the cooldown of the region to move to is over; `None` if it has none.
     pub(super) not_before: Option<Timestamp>,
     /// Since when it is blocked; reset once the channels were notified.
@@ -128,6 +130,7 @@ impl Watch {
             starting: None,
             last_forecast: None,
             asks: false,
+            has_arrived: false,
             not_before: None,
             blocked: None,
             notified_as: None,

@@ -1,10 +1,11 @@
 //! Lets the real rules answer a scenario's `database` stage, for the servers that the letters of its group describe.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use pointsman_cluster::{Facts, NodeView};
-use pointsman_promotion::{Absence, Log, Request, Role, Server, Snapshot, State, Verdict, assess};
+use pointsman_promotion::{Absence, Log, Request, Role, Server, Snapshot, State, Stream, Verdict, assess};
 use pointsman_workflow::{Call, DatabaseOp, Outcome, OwedFence, Retry};
 
 /// The outcome of a call. A plan counts as performed; the script says what the servers are afterwards.
@@ -20,10 +21,12 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
             |other: usize| op.nodes[other].region == op.nodes[position].region && is_absent(other);
         op.patroni.is_some() && is_absent(position) && (0..position).any(is_absent_there)
     };
+    let is_primary = |view: &NodeView| matches!(view, NodeView::Answered(Facts::Database(it)) if !it.standby);
+    let misses_writer = !views.iter().any(is_primary);
     let servers = views
         .iter()
         .enumerate()
-        .map(|(at, view)| if is_passive(at) { Server::Passive } else { server(view) });
+        .map(|(at, view)| if is_passive(at) { Server::Passive } else { server(view, misses_writer) });
     match assess(&Snapshot::new(servers.collect(), now), &request) {
         Verdict::Go(plan) | Verdict::Already(plan) => {
             let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
@@ -38,7 +41,8 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
     }
 }
 
-fn server(view: &NodeView) -> Server {
+/// `misses_writer`: a standby that streams does so from a server which does not answer.
+fn server(view: &NodeView, misses_writer: bool) -> Server {
     let NodeView::Answered(Facts::Database(facts)) = view else {
         let why = "no answer".to_owned();
         return Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: false });
@@ -50,5 +54,14 @@ fn server(view: &NodeView) -> Server {
     };
     let (system, timeline, received, replayed) =
         (facts.system, facts.timeline, facts.received, facts.replayed);
-    Server::Answers(State::new(role, Log::Wal { system, timeline, received, replayed, forked_at: None }))
+    let stream = (facts.streaming && misses_writer).then_some(Stream {
+        from: None,
+        position: Some(received),
+        silent_for: Some(Duration::ZERO),
+        active: true,
+        timeout: Duration::from_secs(60),
+        setting: "wal_receiver_timeout",
+    });
+    let log = Log::Wal { system, timeline, received, replayed, forked_at: None };
+    Server::Answers(State { stream, ..State::new(role, log) })
 }

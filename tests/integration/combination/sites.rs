@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Index as _, Mono, Now, Prefix, ServiceId, Timestamp};
+use pointsman_cluster::Round;
 use pointsman_config::{CheckKind, Layer};
 use pointsman_decide::{Daemon, EvenIf, Guard, OrderKind, OrderRequest, Setup};
 use pointsman_health::{Finding, LoadSample, Reading, Sample};
@@ -110,7 +111,13 @@ impl Site {
             };
             let mut world = World::default();
             world.group(config.groups.name(id), servers);
-            self.daemon.round(world.round(&config, id, now.mono), now);
+            let round = world.round(&config, id, now.mono);
+            // Events take no time here, but silence must last.
+            let last = self.daemon.senses().groups[id].round.as_ref();
+            if last.is_none_or(|last| last.views != round.views) {
+                self.daemon.round(Round { waited: Duration::from_millis(1), ..round.clone() }, now);
+            }
+            self.daemon.round(round, now);
         }
         for (name, value) in self.loads.iter().filter_map(|(name, load)| Some((name, (*load)?))) {
             let region = config.regions.id(&name.to_string()).unwrap();

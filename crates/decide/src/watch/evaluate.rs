@@ -27,6 +27,8 @@ enum TriggerForecast {
     Left(String),
     /// The workflow starts at this time. The region that it leaves still serves, so no client suffers until then.
     Later(Timestamp),
+    /// The region was already failing when the workflow moved things there, and may recover because of that move.
+    Arrived,
     /// An operator must decide, and gets this text.
     Asks(String),
 }
@@ -74,7 +76,7 @@ impl Triggers {
     fn update_forecast(&mut self, situation: Situation<'_>, position: usize, is_due: bool, now: Now) -> bool {
         let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
-            (watch.asks, watch.not_before) = (false, None);
+            (watch.asks, watch.has_arrived, watch.not_before) = (false, false, None);
             return true;
         };
         if let Some((last_forecast, at, may_start)) = watch.last_forecast
@@ -90,7 +92,13 @@ impl Triggers {
         watch.last_forecast = Some((turn, now.mono, may_start));
         watch.not_before = None;
         let asked = std::mem::replace(&mut watch.asks, matches!(forecast, TriggerForecast::Asks(_)));
+        let had_arrived =
+            std::mem::replace(&mut watch.has_arrived, matches!(forecast, TriggerForecast::Arrived));
         match forecast {
+            TriggerForecast::Arrived if had_arrived => {}
+            TriggerForecast::Arrived => {
+                watch.state = TriggerState::Holding { occasion: turn, since: now.mono }
+            }
             TriggerForecast::Starts => {
                 if asked || matches!(watch.state, TriggerState::Left { .. }) {
                     watch.state.hold(now.mono);
@@ -299,6 +307,10 @@ impl Situation<'_> {
         let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
         if self.still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
             return TriggerForecast::Left(from.to_string());
+        }
+        let arrived = self.left_within(workflow, ends.activate, trigger.hold, now.wall);
+        if arrived.zip(region.known()).is_some_and(|(at, known)| known.since < at) {
+            return TriggerForecast::Arrived;
         }
         let why = match self.question_for_operator(workflow, trigger, ends, now) {
             None => return TriggerForecast::Starts,
