@@ -174,7 +174,7 @@ pub(super) fn load_with(
         }
     };
     let image = load_image(&config, older, read, &mut diagnostics);
-    let workflows = load_workflows(&config, files, &mut diagnostics);
+    let workflows = load_workflows(&mut config, files, &mut diagnostics);
     let world = read_world(&config.geo, files, older.served().map(|served| &*served.world)).map(
         |(world, warnings)| {
             diagnostics.extend(warnings);
@@ -318,13 +318,14 @@ fn check_certificate(files: &CertificateFiles, diagnostics: &mut Diagnostics) {
 }
 
 pub(super) fn load_workflows(
-    config: &Config,
+    config: &mut Config,
     files: &Files<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Vec<Workflow> {
     let mut workflows: Vec<Workflow> = Vec::new();
     let mut names = BTreeSet::new();
-    for use_ in &config.workflows {
+    let mut incomplete = Vec::new();
+    for (position, use_) in config.workflows.iter().enumerate() {
         let read =
             files.named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
         match read {
@@ -337,12 +338,25 @@ pub(super) fn load_workflows(
                 }
                 workflows.push(workflow);
             }
-            Err(more) => diagnostics.extend(more),
+            Err(more) if more.fatal() => diagnostics.extend(more),
+            // Not an error, because earlier releases started with such a file.
+            Err(more) => {
+                diagnostics.extend(more);
+                diagnostics
+                    .warn(
+                        &use_.place,
+                        "this workflow is not loaded and never runs, because a stage lacks a value",
+                    )
+                    .help(format!("give the empty keys of {} a value", use_.file.display()));
+                incomplete.push(position);
+            }
         }
     }
     // A workflow whose file has errors has no name yet.
     if workflows.len() == config.workflows.len() {
         super::api::check_roles(&config.api, &workflows, diagnostics);
     }
+    // Otherwise their triggers would belong to the next workflow.
+    incomplete.into_iter().rev().for_each(|position| drop(config.workflows.remove(position)));
     workflows
 }

@@ -323,7 +323,7 @@ fn outline(saved: &Saved, new: &Setup) -> Result<Arc<Setup>, Diagnostics> {
     config.geo.databases.retain(|database| database.path.is_file());
     let (world, _) = read_world(&config.geo, &files, Some(&new.world))?;
     let mut errors = Diagnostics::default();
-    let workflows = load_workflows(&config, &files, &mut errors);
+    let workflows = load_workflows(&mut config, &files, &mut errors);
     let (workflows, _) = errors.unless_fatal(Some(workflows))?;
     let (image, _) =
         Image::build(&config.zones.iter().map(|zone| vacant(&zone.name)).collect::<Vec<_>>(), &config)?;

@@ -93,8 +93,9 @@ impl Facts {
     }
 }
 
-/// `step`: only every such damage is tried.
+/// `step`: only every such damage is tried, except in `make test-long`.
 fn damage(mut checkout: Checkout, files: &[&str], step: usize) {
+    let step = if std::env::var_os("POINTSMAN_TEST_TIMES").is_some() { 1 } else { step };
     let old = Facts::of(checkout.old.as_ref().unwrap());
     let [mut invalid, mut stopped, mut shown, mut without_effect] = [0; 4];
     for file in files {
@@ -140,12 +141,26 @@ fn the_shop() {
 fn the_reference() {
     let files =
         ["reference.yaml", "zones/example.net.zone", "zones/gtm.example.com.office.zone", "networks.txt"];
-    // All of them take minutes, so only `make test-long` tries them.
-    let step = if std::env::var_os("POINTSMAN_TEST_TIMES").is_some() { 1 } else { 17 };
-    damage(Checkout::shipped("reference.yaml"), &files, step);
+    damage(Checkout::shipped("reference.yaml"), &files, 47);
 }
 
 #[test]
 fn included_files() {
-    damage(Checkout::company(), &[MAIN, TEAM, MANY, ZONE], 1);
+    damage(Checkout::company(), &[MAIN, TEAM, MANY, ZONE], 3);
+}
+
+#[test]
+fn a_workflow_with_an_empty_required_key_is_left_out_with_its_triggers_and_a_warning() {
+    let checkout = Checkout::shipped("pointsman.yaml");
+    let before = checkout.old.as_ref().unwrap().workflows.len();
+    for stage in ["{agent: dial, spec: {service: }}", "{agent: wait, spec: {until: }}"] {
+        let file = checkout.directory.join("workflows/petstore-failover.yaml");
+        std::fs::write(file, format!("version: 1\nstages: {{only: {stage}}}\n")).unwrap();
+        let (setup, warnings) =
+            pointsman_sys::load_for_analysis(&checkout.directory.join("pointsman.yaml")).unwrap();
+        assert_eq!([setup.workflows.len(), setup.config.workflows.len()], [before - 1; 2]);
+        let warnings = warnings.render(false);
+        assert!(warnings.contains("never runs") && warnings.contains("has no value"), "{warnings}");
+        assert!(checkout.compare().unwrap().hazards.iter().any(|it| !it.is_advisory));
+    }
 }

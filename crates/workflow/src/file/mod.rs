@@ -77,8 +77,10 @@ fn parse_with(
     let mut diagnostics = Diagnostics::default();
     let parameters = parameters::read(&tree, use_, given, &mut diagnostics);
     let workflow = Parser { source, use_, config, parameters, diagnostics: &mut diagnostics }.file(&tree);
-    let (workflow, mut warnings) = diagnostics.unless_fatal(workflow)?;
-    BlankKey::all(&tree).iter().for_each(|key| key.warn(&mut warnings));
+    if !diagnostics.fatal() {
+        BlankKey::all(&tree).iter().for_each(|key| key.warn(&mut diagnostics));
+    }
+    let (workflow, warnings) = diagnostics.unless_fatal(workflow)?;
     Ok((workflow, warnings.sorted()))
 }
 
