@@ -357,8 +357,11 @@ async fn unattended_cycles(program: &Path) {
         });
         let old = regions.servers[from * 2].writer();
         old.until_acknowledged(WRITES);
+        // Otherwise the second replica may have more of the log, and be promoted instead.
+        regions.servers[to * 2 + 1].stall();
         regions.sentinels[from].iter_mut().for_each(Sentinel::kill);
         regions.servers[from * 2..][..2].iter_mut().for_each(Server::kill);
+        regions.servers[to * 2 + 1].resume();
         let (written, new) = (old.stop(), regions.servers[to * 2].writer());
         // The checks choose the most advanced replica only once they have seen the writer fail.
         until("the region to be lost", PATIENCE, || {
