@@ -45,7 +45,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 fn links_lead_to_files_and_headings() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = crate::manual::pages();
-    for name in ["ARCHITECTURE.md", "CHANGELOG.md"] {
+    for name in ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] {
         pages.insert(name.to_owned(), std::fs::read_to_string(root.join(name)).unwrap());
     }
     let mut checked = 0;
