@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions combinations failovers outages soak test test-clean test-long lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-promotions combinations failovers outages soak test test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
 # Builds Pointsman and shows a failover. It needs nothing else installed.
 demo:
@@ -10,7 +10,7 @@ demo:
 # `make test ONLY="patroni cluster"`. The compiler works while packages are installed.
 ONLY ?=
 test:
-	$(if $(ONLY),,./tests/build.sh --workspace --quiet &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
+	$(if $(ONLY),,./tests/build.sh &) ./tests/install-tools.sh; installed=$$?; wait; exit $$installed
 	./tests/run.sh $(ONLY)
 
 # Runs `make test` on the last commit in a new Debian 12 root, which has only what the README requires. Needs root and
@@ -18,19 +18,18 @@ test:
 test-clean:
 	./tests/clean-root.sh
 
-# `make test` with TIMES as many tries of every randomised test, and all cases where `make test` takes a sample. Then the
-# long tests with real clusters, and the tests of databases with other versions. A failure does not stop later parts.
-# A system that is not installed fails its tests; with POINTSMAN_TEST_REQUIRE=no they are skipped with a message.
+# `make test` with a new seed and TIMES as many tries of every randomised test. Then the long tests, and the tests of
+# databases with other versions. A failure does not stop later parts.
 TIMES ?= 20
 LONG = ./tests/run.sh -- --profile=long
 POSTGRESQL_18 = /var/cache/pointsman-tests/postgresql-18/bin
 test-long:
 	./tests/install-tools.sh --long
 	./tests/install-tools-long.sh
-	failed=; export POINTSMAN_TEST_REQUIRE=$${POINTSMAN_TEST_REQUIRE:-1}; \
+	failed=; export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}; \
 	export POINTSMAN_TEST_PROFILE=release CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true; \
 	POINTSMAN_TEST_TIMES=$(TIMES) $(LONG) || failed=1; \
-	$(LONG) --run-ignored=only -E '(binary(clusters) | binary(system) | binary(promotions)) - test(schedule::) - test(soak::)' || failed=1; \
+	$(LONG) --run-ignored=only -E 'not (test(schedule::) | test(soak::) | test(known_failures::))' || failed=1; \
 	POINTSMAN_TEST_MYSQL=8.4 $(LONG) --run-ignored=only database_mysql:: rejoin_mysql:: mysql_gr::a_ || failed=1; \
 	if [ -d $(POSTGRESQL_18) ]; then \
 	    PATH=$(POSTGRESQL_18):$$PATH $(LONG) -E 'binary(clusters) | binary(system)' postgres:: database:: rejoin:: || failed=1; \
@@ -63,7 +62,7 @@ simulate-promotions:
 combinations:
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- combination::clients
 
-# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays four.
+# Breaks real databases at random for ROUNDS rounds, PARALLEL clusters at a time, from SEED on. `make test` plays two.
 ROUNDS ?= 500
 failovers:
 	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(or $(PARALLEL),10) cargo test --locked --test promotions -- no_commit --nocapture
@@ -80,9 +79,17 @@ outages:
 soak:
 	POINTSMAN_TEST_PROFILE=release $(LONG) --run-ignored=only --no-capture soak::
 
+# `--all-targets` omits the suites that plain `cargo test` does not run.
 lint:
 	cargo fmt --all -- --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+	cargo clippy --workspace --test='*' --locked -- -D warnings
+
+# Checks that the `rust-version` of Cargo.toml compiles the program. Needs rustup.
+OLDEST_RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+check-oldest-rust:
+	rustup toolchain install --profile minimal --no-self-update $(OLDEST_RUST)
+	cargo +$(OLDEST_RUST) check --locked --bin pointsman
 
 # Checks the formatting, the lints and the types of the status page and the beacon. Needs npm; building Pointsman does not.
 lint-page:

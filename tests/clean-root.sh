@@ -49,7 +49,7 @@ pivot_root . host
 umount -l /host
 cd /pointsman
 make test'
-env -i HOME=/root LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin POINTSMAN_TEST_REQUIRE=1 \
+env -i HOME=/root LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     ${PROPTEST_RNG_SEED:+"PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"} \
     ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"} \
     unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$rust" || {

@@ -6,7 +6,7 @@
 # Name every package that a test needs, even if another package usually brings it. `make test-clean` proves the list.
 #
 #   --long                      also installs what only the long tests need (`make test-long`)
-#   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool say so and are skipped
+#   POINTSMAN_TEST_INSTALL=no   installs nothing; tests that lack a tool fail
 set -eu
 
 # package:program or file that shows that the package is installed
@@ -102,7 +102,7 @@ fetch_python() {
     if /usr/bin/python3 -m venv --clear "$venv" && "$venv/bin/pip" install -q --no-compile "$@"; then
         touch "$venv/complete"
     else
-        echo "tests: $name could not be fetched; the tests that need it are skipped"
+        echo "tests: $name could not be fetched; the tests that need it will fail"
         rm -rf "$venv"
     fi
 }
@@ -153,7 +153,7 @@ if [ -z "$missing" ]; then
     exit 0
 fi
 if ! command -v apt-get >/dev/null 2>&1; then
-    echo "tests: no apt-get here; install these yourself, or live with skipped tests:$missing"
+    echo "tests: no apt-get here; install these yourself, or their tests will fail:$missing"
     exit 0
 fi
 echo "tests: installing$missing"

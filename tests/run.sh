@@ -7,14 +7,15 @@
 #   tests/run.sh guard -- --no-capture  further arguments for `cargo nextest run`
 set -eu
 cd "$(dirname "$0")/.."
-PATH=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests/nextest/bin:$PATH
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests
+PATH=$cache/nextest/bin:$PATH
 command -v cargo-nextest >/dev/null || {
     echo "tests: cargo-nextest is not installed; run tests/install-tools.sh" >&2
     exit 2
 }
 
 # Cargo's options that build the areas' tests, and nextest's filter that selects them.
-targets='' filter='none()'
+targets='' filter='none()' is_complete=''
 select_tests() {
     case "$targets " in *" $1 "*) ;; *) targets="$targets $1" ;; esac
     filter="$filter | ($2)"
@@ -47,15 +48,19 @@ if [ -n "$targets" ]; then
     targets="--package=pointsman $targets"
     set -- --filterset "$filter" "$@"
 else
-    targets=--workspace
+    targets='--workspace --lib --bins --test=cases --test=integration --test=system --test=clusters --test=promotions'
+    is_complete=1
+    if [ $# = 0 ] && [ ! -x "$cache/conda-helm/bin/helm" ]; then
+        echo "tests: the tests of the Helm chart are skipped; to run them, install micromamba"
+        set -- --filterset 'not test(/^helm::|the_chart_/)'
+    fi
 fi
 profile=--profile=${POINTSMAN_TEST_PROFILE:-test}
 # shellcheck disable=SC2086 # a list of options
 tests/build.sh $targets "$profile" --message-format=json-render-diagnostics >/dev/null
 
-export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-$(od -An -N2 -tu2 /dev/urandom | tr -d ' ')}"
-echo "tests: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
-
+# Without a terminal there is no progress bar, so each test gets a line.
+[ -t 2 ] || export NEXTEST_STATUS_LEVEL="${NEXTEST_STATUS_LEVEL:-pass}"
 # Five slots for each core; see .config/nextest.toml. nproc ignores a container's quota, and more than eight cores
 # would mainly need more memory.
 cores=$(awk -v cores="$(nproc)" '$1 != "max" && $1 / $2 < cores { cores = int(($1 + $2 - 1) / $2) } END { print cores }' \
@@ -73,25 +78,39 @@ fi
 # The name is short because the path of a Unix socket has at most 107 bytes. Servers run as users of their own.
 TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/pm.XXX")
 chmod 1777 "$TMPDIR"
-export TMPDIR POINTSMAN_TEST_SKIPPED="$TMPDIR/skipped"
-# A test that is interrupted cannot clean up. The command lines of its servers name its directories.
-trap 'pkill -KILL -f "$TMPDIR/" || true; [ -n "${POINTSMAN_TEST_KEEP:-}" ] || rm -rf "$TMPDIR"' EXIT
+export TMPDIR
+# Many tests need root, for network namespaces and mounts.
+as_root=''
+[ -z "$is_complete" ] || [ "$(id -u)" = 0 ] || as_root='sudo --preserve-env'
+clean_up() {
+    # A test that is interrupted cannot clean up. The command lines of its servers name its directories.
+    $as_root pkill -KILL -f "${TMPDIR}[/]" || true
+    [ -n "${POINTSMAN_TEST_KEEP:-}" ] || $as_root rm -rf "$TMPDIR"
+    [ -z "$as_root" ] || $as_root chown -R --from=root "$(id -u):$(id -g)" target "${CARGO_TARGET_DIR:-target}" "$cache"
+}
+trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 # shellcheck disable=SC2086 # a list of options
 set -- cargo-nextest nextest run --locked $targets "--cargo-${profile#--}" "$@"
 # As root, everything else that an interrupted test leaves behind ends with these namespaces.
 isolate='unshare --pid --ipc --fork --kill-child --mount-proc'
-if $isolate true 2>/dev/null; then
+# shellcheck disable=SC2086 # a list of words
+if $as_root $isolate true 2>/dev/null; then
     # The shell stays as the first process, which reaps orphans.
     # shellcheck disable=SC2016,SC2086 # expanded by the inner shell; a list of words
     set -- $isolate sh -c 'mkdir -p /run/netns && mount -t tmpfs tmpfs /run/netns && "$@"; exit $?' sh "$@"
 fi
+rm -f target/nextest/*/junit.xml
 status=0
-"$@" || status=$?
-if [ -s "$POINTSMAN_TEST_SKIPPED" ]; then
-    echo "tests: these passed without testing everything, because something is missing:"
-    sort -u "$POINTSMAN_TEST_SKIPPED" | sed 's/^/    /'
-fi
-echo "tests: repeat this run's random cases with PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+# sudo resets these variables.
+$as_root env PATH="$PATH" HOME="$HOME" TMPDIR="$TMPDIR" "$@" || status=$?
+for report in target/nextest/*/junit.xml; do
+    [ -e "$report" ] || continue
+    echo "tests: the slowest tests were:"
+    sed -n 's/.*<testcase name="\([^"]*\)".* time="\([0-9.]*\)".*/\2 \1/p' "$report" | LC_ALL=C sort -rn |
+        LC_ALL=C awk 'NR <= 10 { printf "%8.1f s  %s\n", $1, $2 }'
+done
+[ $status = 0 ] || [ -z "${PROPTEST_RNG_SEED:-}" ] ||
+    echo "tests: repeat this run's random cases with PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
 exit $status

@@ -21,6 +21,7 @@ fn scene_of(name: &str, hosts: usize) -> Scene<Patroni> {
 }
 
 #[test]
+#[ignore = "long"]
 fn replicas_that_answer_200_without_a_primary_are_not_trusted() {
     let mut scene = scene("patroni");
     let first = primary(&scene.net, 3).unwrap();
@@ -50,6 +51,7 @@ fn a_primary_that_is_cut_off_is_replaced_and_comes_back_as_a_replica() {
 }
 
 #[test]
+#[ignore = "long"]
 fn commits_that_wait_for_a_standby_are_a_loss() {
     let mut scene = scene("patroni-strict");
     let first = primary(&scene.net, 3).unwrap();

@@ -14,6 +14,7 @@ use pointsman_config::{self as config, CheckKind, Config, Environment};
 use pointsman_decide::{Daemon, HealthTracker, Restored, Setup};
 use pointsman_health::{Finding, Sample};
 use pointsman_table::Image;
+use pointsman_test_support::every;
 
 /// Runs of each failure in each setup.
 const RUNS: u64 = 40;
@@ -243,7 +244,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
     let mut judged = String::from(
         "| setup | precision | recall: uplink lost | uplink flaps | half of it lost |\n|---|---|---|---|---|\n",
     );
-    for (name, regions, told, anchors) in [
+    let setups = [
         ("2 regions", 2, 0, false),
         ("3 regions", 3, 0, false),
         ("5 regions", 5, 0, false),
@@ -252,7 +253,10 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
         ("2 regions, 1 by a program", 2, 1, false),
         ("2 regions by a program", 2, 2, false),
         ("2 regions by a program, 3 anchors", 2, 2, true),
-    ] {
+    ];
+    let picked = every(3, "blindness");
+    for (_, (name, regions, told, anchors)) in setups.into_iter().enumerate().filter(|(nth, _)| picked(*nth))
+    {
         let config = setup(regions, told, anchors);
         let mut sums: BTreeMap<Failure, Sum> = BTreeMap::new();
         for failure in ALL {

@@ -2,6 +2,7 @@
 //! the standard library the pure crates may use.
 #![allow(clippy::unwrap_used, reason = "a test that cannot read the sources has failed")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -44,15 +45,19 @@ fn dependencies(name: &str) -> Vec<String> {
 }
 
 fn dependencies_of(package: &str) -> Vec<String> {
+    let tree = cargo_tree(&["--edges", "normal", "--package", package]);
+    tree.lines().skip(1).filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+fn cargo_tree(arguments: &[&str]) -> String {
     let tree = Command::new(env!("CARGO"))
-        .args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--package"])
-        .arg(package)
+        .args(["tree", "--frozen", "--prefix", "none"])
+        .args(arguments)
         .current_dir(repository())
         .output()
         .unwrap();
     assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
-    let tree = String::from_utf8(tree.stdout).unwrap();
-    tree.lines().skip(1).filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+    String::from_utf8(tree.stdout).unwrap()
 }
 
 fn source_files(directory: &Path) -> Vec<PathBuf> {
@@ -74,15 +79,16 @@ fn code(text: &str) -> Vec<(usize, &str)> {
 #[test]
 fn pure_crates_depend_on_no_io_library() {
     let pure = pure_crates();
-    for name in &pure {
-        for package in dependencies(name) {
-            let is_impure =
-                package.strip_prefix("pointsman-").is_some_and(|own| !pure.iter().any(|it| it == own));
-            assert!(
-                !is_impure && !IO_LIBRARIES.contains(&&*package),
-                "{name} is pure, but depends on {package}"
-            );
-        }
+    let packages = pure.iter().map(|name| format!("--package=pointsman-{name}"));
+    let arguments: Vec<String> = packages.chain(["--edges=normal".to_owned()]).collect();
+    let trees = cargo_tree(&Vec::from_iter(arguments.iter().map(String::as_str)));
+    for package in trees.lines().filter_map(|line| line.split(' ').next()) {
+        let is_impure =
+            package.strip_prefix("pointsman-").is_some_and(|own| !pure.iter().any(|it| it == own));
+        assert!(
+            !is_impure && !IO_LIBRARIES.contains(&package),
+            "a pure crate depends on {package}; see `cargo tree --invert {package}`"
+        );
     }
     assert!(dependencies("io").iter().any(|package| package == "tokio"));
 }
@@ -142,6 +148,30 @@ fn the_release_has_no_code_for_tests() {
     assert_eq!(["sim", "testbed", "test-support"].map(has), [true, false, false]);
 }
 
+#[test]
+fn tests_enable_no_feature_that_the_release_lacks() {
+    let libraries = |arguments: &[&str]| -> BTreeSet<String> {
+        let tree = cargo_tree(&[&["--format", "{p} with {f}"], arguments].concat());
+        tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    };
+    let released = libraries(&["--edges", "normal,build", "--package", "pointsman"]);
+    let tested = libraries(&["--edges", "normal,build,dev", "--workspace"]);
+    let differing: Vec<_> = released.difference(&tested).collect();
+    assert!(released.len() > 100, "{released:#?}");
+    assert!(differing.is_empty(), "tests add features to these; enable them in Cargo.toml: {differing:#?}");
+}
+
+#[test]
+fn debug_assertions_are_enabled_wherever_they_are_written() {
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    for name in pure_crates().iter().map(String::as_str).chain(ADAPTERS).chain(IMPURE) {
+        let has_some =
+            product_code(name).iter().flat_map(|(_, lines)| lines).any(|it| it.contains("debug_assert"));
+        let line = format!("pointsman-{name}.debug-assertions = true");
+        assert_eq!(manifest.contains(&line), has_some, "`{line}` in [profile.dev.package]");
+    }
+}
+
 /// The files of a crate without its tests, each with its lines of code.
 fn product_code(name: &str) -> Vec<(PathBuf, Vec<String>)> {
     let files = source_files(&repository().join("crates").join(name)).into_iter();
@@ -179,7 +209,8 @@ fn the_daemon_only_sequences_its_parts() {
 
 #[test]
 fn the_top_level_has_only_known_files() {
-    const KNOWN: &str = ".ci .config .gitignore ARCHITECTURE.md CHANGELOG.md Cargo.lock Cargo.toml LICENSE-APACHE \
+    const KNOWN: &str = ".cargo .ci .config .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md \
+        Cargo.lock Cargo.toml LICENSE-APACHE \
         LICENSE-MIT Makefile README.md benches build.rs clippy.toml config crates debian deny.toml deploy docs \
         rustfmt.toml src systemd tests zones";
     let tracked = Command::new("git").arg("ls-files").current_dir(repository()).output();

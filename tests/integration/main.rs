@@ -34,6 +34,5 @@ mod simulate;
 mod sizes;
 mod steering;
 mod updates;
-mod version;
 mod views;
 mod workflow;

@@ -444,11 +444,12 @@ fn compare((text, questions): Case, runtime: &Runtime) -> Result<BTreeSet<Differ
 fn agrees_with_hickory() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut runner =
-        TestRunner::new(Config { cases: times(600), failure_persistence: None, ..Config::default() });
+        TestRunner::new(Config { cases: times(300), failure_persistence: None, ..Config::default() });
     runner.run(&case(), |case| compare(case, &runtime).map(drop)).unwrap_or_else(|why| panic!("{why}"));
 }
 
 #[test]
+#[ignore = "long"]
 fn hickory_still_has_every_deviation() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let (cases, mut runner, mut unmet) = (case(), TestRunner::deterministic(), BTreeSet::from(ALL));

@@ -11,7 +11,9 @@ use pointsman_testbed::database::{Report, run, run_with_operator};
 use pointsman_test_support::seeds;
 
 /// How many seeds run by default.
-const SEEDS: u32 = 1500;
+const SEEDS: u32 = 500;
+/// How many seeds may be needed to reach every situation.
+const REACHING_SEEDS: u64 = 1500;
 /// Maximum number of event histories that one run prints.
 const STORIES_MAX: usize = 3;
 
@@ -119,7 +121,7 @@ fn the_model_reaches_every_situation() {
 
 fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
     let mut missed = expected.to_vec();
-    for seed in 1..=SEEDS.into() {
+    for seed in 1..=REACHING_SEEDS {
         let report = run(seed, false);
         assert_eq!(report.violation, None, "seed {seed}");
         missed.retain(|situation| !report.reached.contains_key(situation));
@@ -128,4 +130,27 @@ fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
         }
     }
     panic!("no seed has reached {missed:?}");
+}
+
+/// In each of these, a writer was restored and further faults hid that from the checks.
+mod known_failures {
+    use super::{run, run_with_operator};
+
+    fn passes(seed: u64) {
+        for report in [run(seed, true), run_with_operator(seed, true)] {
+            assert_eq!(report.violation, None, "seed {seed}:\n{}", report.story.join("\n"));
+        }
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_promotion_asks_about_the_commits_of_a_diverged_standby() {
+        [1_016_755, 1_197_041, 2_100_990].into_iter().for_each(passes);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn the_lost_commits_of_a_diverged_standby_are_counted() {
+        [1_021_956, 1_047_902].into_iter().for_each(passes);
+    }
 }

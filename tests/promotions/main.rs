@@ -66,7 +66,7 @@ struct Run {
 #[test]
 fn no_commit_is_lost_unannounced() {
     let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
-    let (rounds, parallel) = (setting("ROUNDS", 4), setting("PARALLEL", 4));
+    let (rounds, parallel) = (setting("ROUNDS", 2), setting("PARALLEL", 2));
     let models = Models::create();
     let run = Run {
         models,

@@ -175,6 +175,7 @@ stages:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn stages_go_over_kafka_and_happen_once() {
     let mut bus = AgentBus::start();
 

@@ -345,6 +345,7 @@ fn expected_answers(kind: &str, combination: usize, healthy_row: usize) -> BTree
 }
 
 #[test]
+#[ignore = "long"]
 fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
     let (scratch, port) = (Scratch::new("gdnsd-pools"), ports::free());
     let rows = [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));

@@ -223,6 +223,7 @@ fn an_interrupted_demo_cleans_up() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_interrupted_demo_with_real_programs_cleans_up() {
     require_tools();
     // During the start, in the middle of the failover, and while an agent works.

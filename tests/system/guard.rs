@@ -207,6 +207,7 @@ fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Po
 }
 
 #[test]
+#[ignore = "long"]
 fn an_unreachable_mariadb_is_stopped_and_comes_back_read_only() {
     let kind = Kind::mariadb();
     is_stopped_and_comes_back_read_only(&kind);

@@ -94,6 +94,7 @@ mod update_cases;
 mod updates;
 mod upgrade;
 mod upgrade_stages;
+mod version;
 mod views;
 mod what_if;
 mod zone_files;

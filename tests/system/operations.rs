@@ -525,16 +525,9 @@ fn tool(program: &Path, arguments: &[&str], input: &str) -> CommandOutput {
 }
 
 #[test]
-fn prometheus_accepts_the_metrics_and_the_alerts() {
+#[ignore = "long"]
+fn two_sites_that_report_the_same_state_cause_one_alert() {
     let promtool = find("promtool", "prometheus", &[]);
-    for arguments in [
-        ["check", "rules", "config/prometheus/alerts.yml"],
-        ["test", "rules", "tests/prometheus/alerts_test.yml"],
-    ] {
-        let output = tool(&promtool, &arguments, "");
-        assert!(output.succeeded(), "{arguments:?}: {output}");
-    }
-    // Two scraped sites that report the same state of a region cause one alert.
     let scratch = Scratch::new("two-sites");
     let rules = repository().join("config/prometheus/alerts.yml");
     let once = include_str!("../prometheus/alerts_test.yml");
@@ -553,6 +546,18 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     std::fs::write(&tests, twice.join("\n")).unwrap();
     let output = tool(&promtool, &["test", "rules", tests.to_str().unwrap()], "");
     assert!(output.succeeded(), "{output}");
+}
+
+#[test]
+fn prometheus_accepts_the_metrics_and_the_alerts() {
+    let promtool = find("promtool", "prometheus", &[]);
+    for arguments in [
+        ["check", "rules", "config/prometheus/alerts.yml"],
+        ["test", "rules", "tests/prometheus/alerts_test.yml"],
+    ] {
+        let output = tool(&promtool, &arguments, "");
+        assert!(output.succeeded(), "{arguments:?}: {output}");
+    }
     let mut site = prepare("prometheus");
     // A cluster whose members do not run is still evaluated.
     let voters: Vec<_> = (0..3).map(|_| format!("\"http://127.0.0.1:{}\"", ports::free())).collect();

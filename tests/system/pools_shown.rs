@@ -167,6 +167,7 @@ fn the_loss_of_addresses_is_predicted() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_console_shows_pools_and_drains() {
     let mut browser = Browser::start("pools-page");
     let (site, _servers) = in_maintenance("pools-page");

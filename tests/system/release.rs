@@ -51,6 +51,7 @@ fn json(path: &Path) -> Value {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_image_is_valid_and_its_program_answers_without_privileges() {
     let skopeo = find("skopeo", "skopeo", &[]);
     let umoci = find("umoci", "umoci", &[]);

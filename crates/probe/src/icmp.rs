@@ -108,19 +108,3 @@ async fn ping_one(
         back => Err(Failure::silent(format!("only {back} of {count} echoes from {peer}, wanted {needed}"))),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn one_address_that_replies_is_enough() {
-        let net = Net::new();
-        let check = IcmpCheck { host: "both.example".to_owned(), count: 2, lost_max: 0 };
-        // The first address cannot be reached.
-        let addresses = ["255.255.255.255", "127.0.0.1"].map(|address| address.parse().unwrap());
-        net.resolver().remember(&check.host, &addresses);
-        let finding = probe(&net, &check, &mut Contact::new(Duration::from_secs(2))).await;
-        assert!(matches!(finding, Finding::Pass(_)), "{finding:?}");
-    }
-}

@@ -19,7 +19,7 @@ fn factor() -> u32 {
     factor.unwrap_or(1)
 }
 
-/// The seed of this run's random cases: `PROPTEST_RNG_SEED`, which `tests/run.sh` sets and prints, or else 1.
+/// The seed of this run's random cases: `PROPTEST_RNG_SEED`, which is 1 except in `make test-long`.
 ///
 /// A test must pass with every seed. One that demands certain situations of its cases uses fixed seeds instead.
 pub fn seed() -> u64 {

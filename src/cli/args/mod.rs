@@ -516,6 +516,14 @@ mod tests {
     }
 
     #[test]
+    #[should_panic(expected = "Short option names must be unique")]
+    fn clap_validates_command_lines_in_this_build() {
+        clap::Command::new("twice")
+            .args(["one", "other"].map(|id| clap::Arg::new(id).short('x')))
+            .debug_assert();
+    }
+
+    #[test]
     fn check_assumes_the_default_lease_of_guards() {
         let command = super::Arguments::command();
         let mut arguments = command.find_subcommand("guard").unwrap().get_arguments();

@@ -89,6 +89,7 @@ fn tell(house: &House, curl: &Path, api: u16, path: &str, body: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn rabbitmq_users_over_tls() {
     let curl = find("curl", "curl", &[]);
     let house = House::new("rabbitmq-logins");

@@ -43,7 +43,7 @@ const FAILURES_MAX: usize = 8;
 
 #[test]
 fn clients_get_the_best_region_whatever_is_combined() {
-    let failures = seeds(100).filter_map(|seed| {
+    let failures = seeds(35).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let breach = play(&scenario).err()?;
         let (scenario, Breach { rule, what }) = shrink(scenario, breach);

@@ -48,6 +48,8 @@ pub struct Sites {
     pub calls: Vec<Call>,
     given: Vec<(usize, Result<OrderId, Refused>)>,
     replies: BTreeMap<(usize, OrderId), Reply>,
+    /// Counts calls, events, notifications and writes.
+    activity: usize,
 }
 
 /// `www` follows health and returns to a region only by an order; `shop` follows the workflow.
@@ -195,6 +197,7 @@ impl Sites {
             shared_writes: Vec::new(),
             messages: Vec::new(),
             fails_once: false,
+            activity: 0,
             reports_are_old: false,
             handed: Vec::new(),
             away: None,
@@ -287,7 +290,14 @@ impl Sites {
     }
 
     fn settle(&mut self) {
-        self.take_turns(20);
+        // Turns cost most of these tests' time, so they end with a round in which no site does anything.
+        for _ in 0..20 / self.daemons.len() {
+            let before = self.activity;
+            self.take_turns(self.daemons.len());
+            if self.activity == before {
+                return;
+            }
+        }
     }
 
     /// Lets time pass in which no site runs.
@@ -307,8 +317,11 @@ impl Sites {
                 daemon.outcome(&call, outcome);
             }
             self.calls.push(call);
+            self.activity += 1;
         }
         let aftermath = daemon.aftermath(now);
+        self.activity +=
+            aftermath.notices.len() + aftermath.events.len() + usize::from(aftermath.write.is_some());
         for notice in aftermath.notices {
             let Op::Notify(op) = &notice.op else { continue };
             self.messages.push(op.message.clone());
@@ -343,6 +356,7 @@ impl Sites {
     }
 
     pub fn change(&mut self, changes: &Changes) {
+        self.activity += changes.len();
         for (key, text) in changes {
             match text {
                 Some(text) => drop(self.store.insert(key.clone(), text.clone())),

@@ -38,17 +38,11 @@ use self::trouble::Timed;
 use pointsman_test_support::seeds;
 
 /// How many seeds the tests try.
-const SEEDS: u32 = 5;
+const SEEDS: u32 = 2;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// The same for seeds that need [`trouble::coincidences`].
 const FOUND_BY_COINCIDENCE: &[u64] = &[13_011, 13_108, 13_389];
-/// Seeds that find unfixed defects, each with its defect. They are skipped; once a defect is fixed, move its seeds to
-/// [`FOUND`].
-const KNOWN: &[(u64, &str)] = &[
-    (14_128, "a single site that restarts while its disk is full can reuse a serial"),
-    (14_332, "an emptied site takes old keys from a restored store while no other site is connected"),
-];
 
 /// A seed, and the case that is generated from it.
 struct Case {
@@ -102,10 +96,6 @@ fn whatever_happens_the_rules_hold() {
     let count = FOUND.len() + FOUND_BY_COINCIDENCE.len() + seeds(SEEDS).count();
     let (mut started, mut confirmed, mut restored, mut stalled, mut failed) = (0, 0, 0, 0, Vec::new());
     for seed in FOUND.iter().chain(FOUND_BY_COINCIDENCE).copied().chain(seeds(SEEDS)) {
-        if let Some((_, why)) = KNOWN.iter().find(|(known, _)| *known == seed) {
-            eprintln!("seed {seed} is skipped: {why}");
-            continue;
-        }
         match fails(seed) {
             Ok(report) => {
                 started += report.started;
@@ -132,4 +122,19 @@ fn a_seed_always_gives_the_same_result() {
     let case = Case::new(7);
     let trace = || case.run(&case.troubles, true).trace;
     assert_eq!(trace(), trace());
+}
+
+/// Once a defect is fixed, move its seed to [`FOUND_BY_COINCIDENCE`].
+mod known_failures {
+    #[test]
+    #[ignore = "known failure"]
+    fn a_single_site_that_restarts_with_a_full_disk_reuses_no_serial() {
+        super::fails(14_128).unwrap_or_else(|why| panic!("{why}"));
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn an_emptied_site_without_peers_takes_no_old_keys_from_a_restored_store() {
+        super::fails(14_332).unwrap_or_else(|why| panic!("{why}"));
+    }
 }

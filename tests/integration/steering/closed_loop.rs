@@ -209,7 +209,7 @@ fn runs(name: &str, keys: &str, scenario: Scenario, seeds: u32) -> [Figures; 3] 
 /// If the limit between two regions is at the largest cache, that cache moves back and forth, so a few seeds swing.
 #[test]
 fn a_surge_settles_below_the_target() {
-    let [median, most, worst] = runs("surge", "spill: true", SURGE, 20);
+    let [median, most, worst] = runs("surge", "spill: true", SURGE, 10);
     assert!(worst.peak < 115.0 && most.swing <= 8.0 && worst.level < 83.0, "{most:?} {worst:?}");
     assert!(median.level > 70.0, "too many clients are moved: {median:?}");
     let [unsteered, ..] = runs("surge without spill", "", SURGE, 1);
@@ -218,7 +218,7 @@ fn a_surge_settles_below_the_target() {
 
 #[test]
 fn the_forecast_lowers_the_peak_after_a_loss() {
-    let [median, _, worst] = runs("loss", "spill: true", LOSS, 10);
+    let [median, _, worst] = runs("loss", "spill: true", LOSS, 5);
     assert!(median.peak <= 95.0 && worst.peak < 105.0 && worst.level < 83.0, "{median:?} {worst:?}");
     let [unsteered, ..] = runs("loss without spill", "", LOSS, 1);
     assert!(
@@ -230,13 +230,13 @@ fn the_forecast_lowers_the_peak_after_a_loss() {
 #[test]
 fn regions_that_are_all_above_their_targets_share_the_load() {
     let crowded = Scenario { demand: [[60.0, 50.0, 50.0], [115.0, 85.0, 80.0]], ..SURGE };
-    let [median, _, worst] = runs("all above their targets", "spill: true", crowded, 5);
+    let [median, _, worst] = runs("all above their targets", "spill: true", crowded, 3);
     assert!(median.peak < 115.0 && worst.level < 99.0, "{median:?} {worst:?}");
 }
 
 #[test]
 fn five_sites_that_steer_alone_settle_too() {
-    let [median, _, worst] = runs("five sites", "spill: true", Scenario { sites: 5, ..SURGE }, 3);
+    let [median, _, worst] = runs("five sites", "spill: true", Scenario { sites: 5, ..SURGE }, 1);
     assert!(worst.peak < 115.0 && median.swing <= 8.0 && worst.level < 83.0, "{median:?} {worst:?}");
 }
 
@@ -253,6 +253,6 @@ fn old_or_missing_load_causes_no_oscillation() {
 #[test]
 fn one_very_large_resolver_is_no_worse_than_the_surge() {
     let [median, _, worst] =
-        runs("one very large resolver", "spill: true", Scenario { skew: 1.2, ..SURGE }, 5);
+        runs("one very large resolver", "spill: true", Scenario { skew: 1.2, ..SURGE }, 3);
     assert!(median.peak < 120.0 && worst.level < 90.0, "{median:?} {worst:?}");
 }

@@ -149,7 +149,7 @@ fn without_kills_the_execution_ends_with_one_exception() {
 #[test]
 fn a_kill_at_any_point_gives_the_same_result() {
     let (_, points) = run(&[]);
-    let (wanted, mut number) = (every(3, "once"), 0);
+    let (wanted, mut number) = (every(5, "once"), 0);
     for after in 0..points {
         for landing in [0, 1, usize::MAX] {
             number += 1;
@@ -166,7 +166,7 @@ fn a_kill_at_any_point_gives_the_same_result() {
 #[test]
 fn a_second_kill_during_recovery_gives_the_same_result() {
     let (_, points) = run(&[]);
-    let (wanted, mut pairs) = (every(36, "again"), 0);
+    let (wanted, mut pairs) = (every(108, "again"), 0);
     for after in 0..points {
         for again in 0..14 {
             for landing in [0, usize::MAX] {

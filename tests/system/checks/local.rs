@@ -37,6 +37,15 @@ impl Pair {
     }
 }
 
+#[tokio::test]
+async fn one_address_that_replies_to_a_ping_is_enough() {
+    let net = Net::new();
+    // The kernel refuses to send to the first address.
+    net.resolver().remember("both.example", &["255.255.255.255", "127.0.0.1"].map(|it| it.parse().unwrap()));
+    let sample = probe::check(&net, CheckId(7), &ping("both.example", 2, 0), 2 * TIMEOUT).await.unwrap();
+    passes(sample.finding, "2 of 2 echoes");
+}
+
 #[test]
 fn pings_with_either_kind_of_socket() {
     let net = common::net::Net::start(2);

@@ -282,6 +282,7 @@ fn postgresql_at_some_points() {
 }
 
 #[test]
+#[ignore = "long"]
 fn mariadb_at_some_points() {
     at_some_points::<Mariadb>();
 }

@@ -85,6 +85,7 @@ fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
     let mut servers = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]);
     let segment = servers[0].sql("SELECT pg_walfile_name(pg_switch_wal())");

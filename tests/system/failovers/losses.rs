@@ -176,6 +176,7 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
 }
 
 #[test]
+#[ignore = "long"]
 fn the_loss_is_counted_if_the_new_writer_stores_nothing_before_it_restarts() {
     counts_after_an_interrupted_promotion("'CREATE SCHEMA'", false);
 }

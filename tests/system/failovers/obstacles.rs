@@ -70,6 +70,7 @@ fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replication_role_with_a_session() {
     a_privileged_role_is_an_obstacle_while_it_has_a_session("REPLICATION");
 }

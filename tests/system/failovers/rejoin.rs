@@ -201,6 +201,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
 }
 
 #[test]
+#[ignore = "long"]
 fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let stage = rejoin_stage("lost_commits: save").replace("max_attempts: 60", "max_attempts: 1");
@@ -233,6 +234,7 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
 }
 
 #[test]
+#[ignore = "long"]
 fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_rewind() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
@@ -253,6 +255,7 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 }
 
 #[test]
+#[ignore = "long"]
 fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
@@ -340,6 +343,7 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
 }
 
 #[test]
+#[ignore = "long"]
 fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
     let servers = postgres::<2>(&["autovacuum = off"]);
     let [fra, ams] = &servers;
@@ -365,6 +369,7 @@ fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage("lost_commits: save"));
@@ -379,6 +384,7 @@ fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_schedule_fails_back_only_while_the_writer_is_away() {
     let servers = postgres::<2>(&["autovacuum = off"]);
     set(&servers[1], "autovacuum", "off");
@@ -446,6 +452,7 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and_rewound() {
     let mut servers = postgres::<3>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage("lost_commits: save"));
@@ -466,6 +473,7 @@ fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and
 }
 
 #[test]
+#[ignore = "long"]
 fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers() {
     let mut servers = postgres::<3>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage(""));

@@ -309,6 +309,7 @@ fn killed_agent(kind: Kind) {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_data_stays_until_every_condition_of_a_copy_holds() {
     let mut pair = start(Kind::mariadb(), "", &single_attempt("lost_commits: save"));
     pair.fail_with_loss();
@@ -362,9 +363,10 @@ fn the_data_stays_until_every_condition_of_a_copy_holds() {
 
 /// Runs each scenario with MariaDB, and among the long tests with MySQL.
 macro_rules! with_both {
-    ($($name:ident: $scenario:ident,)*) => {$(
+    ($($(#[$long:meta])? $name:ident: $scenario:ident,)*) => {$(
         mod $name {
             #[test]
+            $(#[$long])?
             fn mariadb() {
                 super::$scenario(super::Kind::mariadb());
             }
@@ -381,7 +383,9 @@ macro_rules! with_both {
 with_both! {
     after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_saved: unattended_cycles,
     the_lost_commits_of_a_stopped_server_are_counted_approved_and_saved: approval,
+    #[ignore = "long"]
     a_replica_is_repointed_if_it_can_be_and_otherwise_gets_a_copy: replicas,
+    #[ignore = "long"]
     a_server_cannot_be_promoted_during_a_copy_and_keeps_its_data_if_the_writer_dies: lost_writer,
     an_agent_that_is_killed_leaves_no_writer_and_loses_no_commit: killed_agent,
 }

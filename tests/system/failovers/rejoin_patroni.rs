@@ -182,6 +182,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
     let mut regions = Regions::start("", ("lost_commits: save", 60));
     regions.move_and_diverge();
@@ -216,6 +217,7 @@ fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
 
 /// Every third move follows a crash. Patroni then begins a timeline in the old region that has the new writer's number.
 #[test]
+#[ignore = "long"]
 fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_or_saved() {
     let mut regions = Regions::start(ON_RETURN, ("lost_commits: save", 60));
     for turn in 0..times(1) as usize {

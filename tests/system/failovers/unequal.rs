@@ -47,6 +47,7 @@ fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported() {
     let [mut fra, ams, second] = postgres::<3>(&["autovacuum = off"]);
     fra.sql(GRANTS);

@@ -129,6 +129,7 @@ fn doctor_names_each_fault_of_dns() {
 }
 
 #[test]
+#[ignore = "long"]
 fn doctor_names_each_fault_of_the_sites() {
     let mut world = installed();
     let unreadable = Fault("files", "file_denied", "db.password");

@@ -12,6 +12,7 @@ fn assert_us_has_taken_over(world: &World) {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_site_moves_the_writer_and_the_clients() {
     let mut world = World::new();
     let fail_over = world.install("lon1", "--name-server lon1=10.77.0.3");

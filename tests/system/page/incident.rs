@@ -80,6 +80,7 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lost_site_and_a_lost_store_are_problems() {
     let mut browser = Browser::start("page-sites");
     let mut etcd = Etcd::start(1);

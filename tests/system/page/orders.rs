@@ -33,6 +33,7 @@ fn wait_for_shop(site: &Site, address: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn two_persons_approve_and_two_credentials_of_one_count_once() {
     let mut browser = Browser::start("page-two");
     let site = Site::start("page-two", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
@@ -120,6 +121,7 @@ fn a_stale_approval_shows_the_new_question() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_phone_drains_releases_and_dials_after_a_preview() {
     let mut browser = Browser::start("page-phone");
     let site = Site::start("page-phone", &[("alice", OPERATOR)], "");

@@ -161,6 +161,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
     let site = start("phone-outlook", "1h", json!({}));
     let mut browser = phone(&site, "alice", "#/services/shop");

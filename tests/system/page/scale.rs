@@ -50,6 +50,7 @@ fn start_with_services(name: &str, regions: &[Region], count: usize) -> Daemon {
 }
 
 #[test]
+#[ignore = "long"]
 fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
     let mut browser = Browser::start("page-twenty");
     let daemon = start_with_services("page-twenty", &TWENTY, 300);
@@ -108,6 +109,7 @@ fn labels_of_regions_in_one_place_do_not_overlap() {
 }
 
 #[test]
+#[ignore = "long"]
 fn ten_thousand_services_transfer_only_what_is_shown() {
     let mut browser = Browser::start("page-large");
     let daemon = start_with_services("page-large", &TWENTY, 10_000);

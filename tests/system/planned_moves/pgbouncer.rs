@@ -44,6 +44,7 @@ fn a_pause_lasts_from_the_first_fence_to_the_dial() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_long_transaction_fails_alone() {
     let (bouncer, Followed { site, .. }) = &start(Setup::default(), "1m");
     std::thread::scope(|scope| {
@@ -125,6 +126,7 @@ fn the_agent_ends_its_own_pauses_and_no_others() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_move_continues_without_a_pause_that_would_not_help() {
     let (bouncer, Followed { site, .. }) = &start(Setup::default(), "1m");
     bouncer.console("SET dns_max_ttl = 15");

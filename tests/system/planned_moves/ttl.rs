@@ -50,6 +50,7 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart() {
     let setup = Setup { stages: &[APPROVE, DEMOTE, PROMOTE, DIAL], ..Setup::default() };
     let Followed { site, fra, .. } = &mut Followed::with_ttl_max(setup, "12s");

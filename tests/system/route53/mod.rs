@@ -82,6 +82,7 @@ async fn ready(op: &Op) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn late_calls_and_refusals() {
     let moto = Moto::start();
     let scratch = Scratch::new("route53");

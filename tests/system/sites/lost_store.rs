@@ -30,6 +30,7 @@ async fn a_restored_snapshot_undoes_no_failover_drain_or_update() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_snapshot_restored_within_one_lease_is_detected() {
     let mut trio = Trio::prepare();
     trio.edit_all("lease: 2s", "lease: 15s");
@@ -116,6 +117,7 @@ async fn an_operator_chooses_the_copy_if_a_site_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn diverged_copies_wait_for_an_operator() {
     let mut trio = Trio::running();
     trio.add(1, "old");

@@ -119,6 +119,7 @@ fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str)
 /// The disks of etcd's members block writes: first repeatedly for a second, then for much longer than a lease. A member
 /// whose disk hangs still renews leases, so only write timeouts reveal the fault.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn with_disks_that_hang() {
     let etcd = Etcd::start_with_disks(MEMBERS);
     let mut world = World::with("sites-disks", etcd, "", MOVE);

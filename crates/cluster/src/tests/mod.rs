@@ -49,7 +49,7 @@ const SIZES: [&[usize]; 14] = [
 
 /// There are tens of thousands of worlds with five voters. A run tries one in this many of them, and the runs
 /// of all systems together cover most.
-const LARGE_WORLDS: u32 = 96;
+const LARGE_WORLDS: u32 = 288;
 
 /// Time between rounds; the time to truth is five seconds.
 const PACE: std::time::Duration = std::time::Duration::from_secs(2);

@@ -34,16 +34,15 @@ fn the_commit_comes_from_git_or_from_the_package() {
             .env("GIT_COMMITTER_DATE", "2026-01-02T12:00:00Z");
         git.current_dir(&root).output().is_ok_and(|output| output.status.success())
     };
-    if git(&["init"]) {
-        assert!(git(&["commit", "--allow-empty", "-m", "one"]) && git(&["pack-refs", "--all"]));
-        let (first, watched) = identify(&root);
-        assert!(first.ends_with(" 2026-01-02"), "{first}");
-        let contents = || watched.iter().map(|file| fs::read(file).unwrap()).collect::<Vec<_>>();
-        let before = contents();
-        assert!(git(&["commit", "--allow-empty", "-m", "two"]));
-        assert_ne!(identify(&root).0, first);
-        assert_ne!(contents(), before, "Cargo would not notice the commit");
-    }
+    assert!(git(&["init"]), "this test needs git");
+    assert!(git(&["commit", "--allow-empty", "-m", "one"]) && git(&["pack-refs", "--all"]));
+    let (first, watched) = identify(&root);
+    assert!(first.ends_with(" 2026-01-02"), "{first}");
+    let contents = || watched.iter().map(|file| fs::read(file).unwrap()).collect::<Vec<_>>();
+    let before = contents();
+    assert!(git(&["commit", "--allow-empty", "-m", "two"]));
+    assert_ne!(identify(&root).0, first);
+    assert_ne!(contents(), before, "Cargo would not notice the commit");
     assert_eq!(identify(&unpacked), ("unknown commit".to_owned(), Vec::new()));
     fs::write(unpacked.join(".cargo_vcs_info.json"), r#"{"git": {"sha1": "0123456789abcdef"}}"#).unwrap();
     assert_eq!(identify(&unpacked), ("01234567".to_owned(), Vec::new()));
