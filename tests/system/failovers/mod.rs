@@ -10,6 +10,7 @@ mod operators;
 mod kept;
 mod local_election;
 mod losses;
+mod many;
 mod notes;
 mod obstacles;
 mod refusals;
