@@ -128,7 +128,8 @@ manual:
 	git ls-files docs config deploy systemd ':(glob)*.md' | xargs cp --parents -t $(BOOK)/src
 	cp docs/book.toml $(BOOK)
 	{ printf '%s\n' '[Pointsman](README.md)'; sed '1d; s|](|](docs/|' docs/SUMMARY.md; \
-	  printf '\n%s\n' '[Architecture](ARCHITECTURE.md)' '[Changelog](CHANGELOG.md)' '[Contents](docs/SUMMARY.md)'; \
+	  printf '\n%s\n' '[Architecture](ARCHITECTURE.md)' '[Changelog](CHANGELOG.md)' \
+	      '[Contributing](CONTRIBUTING.md)' '[Security](SECURITY.md)' '[Contents](docs/SUMMARY.md)'; \
 	} >$(BOOK)/src/SUMMARY.md
 	$(MDBOOK)/bin/mdbook build $(BOOK) --dest-dir $(abspath $(TARGET_DIR))/manual
 
