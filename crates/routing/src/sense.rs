@@ -128,6 +128,11 @@ impl GroupState {
         }
     }
 
+    /// Whether this or an earlier process has seen the group work under its present endpoints.
+    pub fn has_worked(&self) -> bool {
+        self.memory.seen_well()
+    }
+
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
     pub fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
         let news = self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());

@@ -140,7 +140,9 @@ impl Daemon {
             &round,
             now,
         );
-        let clues = self.oversight.writer_clues(config.clusters.name(cluster), self.storage.sites());
+        let has_worked = self.senses.groups[group].has_worked();
+        let clues =
+            self.oversight.writer_clues(config.clusters.name(cluster), has_worked, self.storage.sites());
         let changes = self.senses.round(&config, &round, clues, now);
         self.senses.groups[group].round = Some(round);
         report_changes(&self.setup, &self.senses, &mut self.events, changes);

@@ -45,24 +45,33 @@ impl Oversight {
     }
 
     /// What helps to judge the silence of a cluster's writer. It is empty for a cluster that no workflow moves.
-    pub(crate) fn writer_clues(&self, cluster: &str, sites: Option<&Sites>) -> WriterClues {
-        let clues =
-            self.databases.get(cluster).zip(self.followers.get(cluster)).and_then(|(database, known)| {
-                let servers = || 0..database.scope.op.nodes.len();
-                let writer = servers().find(|at| address(database, *at) == known.writer)?;
-                let region = database.region_of(writer);
-                let in_region = servers().filter(|at| database.region_of(*at) == region).count();
-                Some(WriterClues {
-                    writer: Some(writer),
-                    followers: servers()
-                        .filter(|at| known.standbys.contains(&address(database, *at)))
-                        .collect(),
-                    is_stopped: sites
-                        .is_some_and(|sites| sites.guards_have_stopped(cluster, region, in_region)),
-                    is_managed: database.scope.op.is_managed() || database.scope.op.sentinels.is_some(),
-                    is_doubtful: database.writes_for_other_sites(),
-                })
-            });
-        clues.unwrap_or_default()
+    /// `has_worked`: the configured addresses are known to be right.
+    pub(crate) fn writer_clues(&self, cluster: &str, has_worked: bool, sites: Option<&Sites>) -> WriterClues {
+        let Some(database) = self.databases.get(cluster) else { return WriterClues::default() };
+        let known = self.followers.get(cluster);
+        let servers = || 0..database.scope.op.nodes.len();
+        let writer = match known {
+            Some(known) => servers().find(|at| address(database, *at) == known.writer),
+            // An earlier release has stored no writer.
+            None => only_possible_writer(database).filter(|_| has_worked),
+        };
+        let Some(writer) = writer else { return WriterClues::default() };
+        let region = database.region_of(writer);
+        let in_region = servers().filter(|at| database.region_of(*at) == region).count();
+        let has_followed =
+            |at: &usize| known.is_some_and(|known| known.standbys.contains(&address(database, *at)));
+        WriterClues {
+            writer: Some(writer),
+            followers: servers().filter(has_followed).collect(),
+            is_stopped: sites.is_some_and(|sites| sites.guards_have_stopped(cluster, region, in_region)),
+            is_managed: database.scope.op.is_managed() || database.scope.op.sentinels.is_some(),
+            is_doubtful: database.writes_for_other_sites(),
+        }
     }
+}
+
+/// A silent server, if all others are standbys.
+fn only_possible_writer(database: &Database) -> Option<usize> {
+    let standbys = database.having(NodeRole::Standby).count();
+    database.having(NodeRole::Silent).next().filter(|_| standbys + 1 == database.probed().len())
 }

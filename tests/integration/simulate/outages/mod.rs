@@ -6,7 +6,7 @@ mod installation;
 use std::time::Duration;
 
 use fastrand::Rng;
-use pointsman_decide::{EvenIf, Guard, OrderKind};
+use pointsman_decide::{EvenIf, Guard, OrderKind, Write};
 use pointsman_test_support::seeds;
 use pointsman_workflow::OrderVerb;
 
@@ -19,6 +19,7 @@ const LAYOUTS: [Layout; 3] = [OneSite, ThreeSites, TwoDataCentres];
 const KEY_UNSET: (&str, &str) = ("silent_means: no_quorum", "");
 const KEY_UNKNOWN: (&str, &str) = ("silent_means: no_quorum", "silent_means: unknown");
 const UNATTENDED: (&str, &str) = ("unreachable_writer: ask", "unreachable_writer: promote");
+const FOLLOWERS: &str = "followers/db";
 const GUARD: &str = "guards/db/eu-west/guard/server";
 const GUARD_LEASE: &str = "guards/db/eu-west/lease/server";
 /// The seconds in which a loss is detected and held down.
@@ -169,6 +170,18 @@ fn a_restart_during_the_outage_does_not_hide_it() {
     it.servers[EU] = PoweredOff;
     it.restart(NYC);
     it.is_asked_by("confirm");
+}
+
+#[test]
+fn an_upgrade_during_the_outage_does_not_hide_it() {
+    let mut it = Installation::new(OneSite, &[UNATTENDED]);
+    it.servers[EU] = PoweredOff;
+    it.sites[NYC].kill(true);
+    // Release 3c1bba51 does not store this.
+    assert!(it.sites[NYC].kept.state().contains_key(FOLLOWERS));
+    it.sites[NYC].kept.write(Write { state: vec![(FOLLOWERS.to_owned(), None)], ..Write::default() });
+    it.restart(NYC);
+    it.within(STARTS_WITHIN, |it| it.commits_in(US));
 }
 
 #[test]
