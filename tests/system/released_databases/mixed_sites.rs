@@ -66,7 +66,8 @@ regions:
   ams: {{layers: {{service: [{{http: \"{check}\"}}], quorum: [db]}}}}
 services:
   shop: {{names: [{SHOP}], policy: {{failover: [fra, ams]}}, switched_by: workflow, answers: {{fra: {FRA}, ams: {AMS}}}}}
-workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unreachable], for: 1s}}}}]
+# A released leader cancels a failover that starts before it has seen the loss itself.
+workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unreachable], for: 5s}}}}]
 "
             );
             let site = Daemon::prepare(name);
