@@ -18,6 +18,7 @@ mod inbox;
 mod kubernetes;
 mod load;
 mod lock;
+mod pauses;
 mod prometheus;
 mod report;
 mod rounds;

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use super::cluster;
 use super::holding::{Outcome, Server};
 use super::lock::lock;
+use super::pauses::Pauses;
 
 /// How long a round waits for the linearizable probe and for silent members, once the other members have answered: as
 /// long as those took, within these bounds. A healthy system answers quickly, and the round then has all its evidence;
@@ -29,6 +30,7 @@ pub(super) struct Rounds {
     id: GroupId,
     config: Arc<Config>,
     net: Net,
+    pauses: Pauses,
     linearizable: Arc<Mutex<LinearizableState>>,
     /// Probes that may outlast their round.
     background: Mutex<JoinSet<()>>,
@@ -134,6 +136,7 @@ impl Rounds {
     /// a reload.
     pub(super) fn new(
         net: &Net,
+        pauses: &Pauses,
         config: &Arc<Config>,
         id: GroupId,
         servers: impl Iterator<Item = Option<Arc<Server>>>,
@@ -147,6 +150,7 @@ impl Rounds {
             id,
             config: Arc::clone(config),
             net: net.from(parts(config, id).0.schedule.source),
+            pauses: pauses.clone(),
             linearizable: Arc::new(Mutex::new(state)),
             background: Mutex::default(),
             newest: Mutex::default(),
@@ -223,6 +227,7 @@ impl Rounds {
     fn ask(&self, member: &Arc<Member>) -> impl Future<Output = (usize, NodeView)> + use<> {
         let (member, config, id, net) =
             (Arc::clone(member), Arc::clone(&self.config), self.id, self.net.clone());
+        let stopwatch = self.pauses.start(Clock.mono());
         async move {
             let (position, timeout) = (member.position, parts(&config, id).0.schedule.timeout);
             let probe = |net: Net| {
@@ -233,10 +238,15 @@ impl Rounds {
                 }
             };
             let started = Clock.mono();
-            let view = match &member.server {
+            let mut view = match &member.server {
                 Some(server) => server.probe(Hint::Member(id), net.clone(), probe).await,
                 None => probe(net.clone()).await,
             };
+            if matches!(view, NodeView::Silent(_))
+                && let Some(why) = stopwatch.excuse(timeout, Clock.mono())
+            {
+                view = NodeView::Unmeasured(why);
+            }
             lock(&member.silence).record(&view, started, Clock.mono());
             let (cluster, group) = parts(&config, id);
             if let Some(server) = &member.server
@@ -266,9 +276,7 @@ impl Rounds {
 
     /// Starts the linearizable probe, unless one is in flight.
     fn linearize(&self) {
-        if cluster::linearizable_budget(&parts(&self.config, self.id).0.kind).is_none() {
-            return;
-        }
+        let Some(budget) = cluster::linearizable_budget(&parts(&self.config, self.id).0.kind) else { return };
         let member = {
             let mut state = lock(&self.linearizable);
             if std::mem::replace(&mut state.under_way, true) {
@@ -278,10 +286,16 @@ impl Rounds {
         };
         let (config, id, net) = (Arc::clone(&self.config), self.id, self.net.clone());
         let state = Arc::clone(&self.linearizable);
+        let stopwatch = self.pauses.start(Clock.mono());
         lock(&self.background).spawn(async move {
             let _finally = Finally(|| lock(&state).under_way = false);
             let (cluster, group) = parts(&config, id);
-            let result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
+            let mut result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
+            if result == LinearizableResult::Hung
+                && let Some(why) = stopwatch.excuse(budget, Clock.mono())
+            {
+                result = LinearizableResult::Unmeasured(why);
+            }
             lock(&state).newest = Some(Linearizable { at: Clock.mono(), member, result });
         });
     }

@@ -19,6 +19,7 @@ use tokio::task::{Id, JoinHandle, JoinSet};
 
 use super::habits::Habits;
 use super::holding::Server;
+use super::pauses::{Pauses, Stopwatch};
 use super::rounds::Rounds;
 use super::servers::Servers;
 use super::timetable::{Pace, Phase, Slot, Timetable};
@@ -39,6 +40,8 @@ const ROUND_MAX: Duration = Duration::from_millis(500);
 /// … so a gap of this length means that the process did not run: it or its machine was suspended, or had no
 /// processor time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Replaces [`ROUND_MAX`] while probes are in flight, so that shorter pauses are measured too.
+const BUSY_ROUND_MAX: Duration = Duration::from_millis(100);
 
 /// How long the cleanup on servers may take when the daemon stops.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
@@ -147,6 +150,7 @@ struct Running {
     slots: HashMap<Id, Slot>,
     /// When the timetable was last examined.
     examined_at: Mono,
+    pauses: Pauses,
     in_flight: usize,
     shown: Gauge,
     /// The limit on probes in flight delays a probe that is due. The metric counts each such period once.
@@ -163,6 +167,7 @@ impl Running {
         mut carried: Carried,
     ) -> Self {
         let mut rng = fastrand::Rng::new();
+        let pauses = Pauses::default();
         let servers = Servers::new(config, &reports, carried.habits);
         let checks = config.checks.iter().filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
         let checks = checks.map(|(id, check)| Target {
@@ -174,7 +179,7 @@ impl Running {
             let newest = carried.linearizable.remove(&describe_group(config, id));
             let members = (0..group.members.len()).map(|position| servers.of_member(config, id, position));
             Target {
-                what: TargetKind::Group(id, Rounds::new(net, config, id, members, newest)),
+                what: TargetKind::Group(id, Rounds::new(net, &pauses, config, id, members, newest)),
                 timeout: config.clusters[group.cluster].schedule.timeout,
                 weight: group.members.len(),
             }
@@ -200,6 +205,7 @@ impl Running {
             probing: JoinSet::new(),
             slots: HashMap::new(),
             examined_at: Clock.mono(),
+            pauses,
             in_flight: 0,
             shown: gauge!("pointsman_probes_in_flight"),
             held_up: false,
@@ -219,6 +225,8 @@ impl Running {
                 // The next probe that ends wakes the loop.
                 _ => ROUND_MAX,
             };
+            let wait = wait.min(if self.in_flight > 0 { BUSY_ROUND_MAX } else { ROUND_MAX });
+            self.pauses.run_again_within(wait, Clock.mono());
             tokio::select! {
                 biased;
                 _ = &mut stopped => break,
@@ -229,7 +237,7 @@ impl Running {
                     }
                 }
                 Some(early_probes) = wanted.recv() => self.hasten(early_probes),
-                () = tokio::time::sleep(wait.min(ROUND_MAX)) => {}
+                () = tokio::time::sleep(wait) => {}
             }
         }
         self.probing.shutdown().await;
@@ -294,6 +302,7 @@ impl Running {
         let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
         let (what, timeout) = (what.clone(), *timeout);
         let inbox = self.inbox.clone();
+        let stopwatch = self.pauses.start(now);
         let task = match what {
             // Judge silence as of `now`, when this process was known to be running.
             TargetKind::Check(id, _) if config.checks[id].kind.is_passive() => {
@@ -306,7 +315,7 @@ impl Running {
             }
             TargetKind::Check(id, None) => self.probing.spawn(async move {
                 let sample = checks::check(&net, id, &config.checks[id].kind, timeout).await?;
-                deliver_sample(&reports, sample).await
+                deliver_sample(&reports, unless_paused(sample, &stopwatch, timeout)).await
             }),
             TargetKind::Check(id, Some(server)) => self.probing.spawn(async move {
                 let probe = |net: Net| {
@@ -314,7 +323,7 @@ impl Running {
                     async move { checks::check(&net, id, &config.checks[id].kind, timeout).await }
                 };
                 let sample = server.probe(Hint::Check(id), net, probe).await?;
-                deliver_sample(&reports, sample).await
+                deliver_sample(&reports, unless_paused(sample, &stopwatch, timeout)).await
             }),
             TargetKind::Group(_, rounds) => self.probing.spawn(async move {
                 deliver(&reports, Report::Round(rounds.round().await?)).await;
@@ -368,6 +377,17 @@ impl Running {
         }
         Carried { habits: self.servers.retire(), ..carried }
     }
+}
+
+/// Makes a timeout unknown if a pause of this process explains it.
+fn unless_paused(mut sample: Sample, stopwatch: &Stopwatch, timeout: Duration) -> Sample {
+    if matches!(sample.finding, Finding::Fail(_))
+        && !sample.replied
+        && let Some(why) = stopwatch.excuse(timeout, Clock.mono())
+    {
+        sample.finding = Finding::Unknown(why);
+    }
+    sample
 }
 
 /// Sends a sample, and returns how long its target took to answer, if it did.
