@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, legible_lines, show_span};
+use pointsman_base::{Mono, Timestamp, legible_lines, show_span};
 use pointsman_config::HostPort;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
@@ -102,6 +102,8 @@ pub struct Contact {
     pub replied: bool,
     /// The address that accepted the last connection.
     pub(crate) peer: Option<SocketAddr>,
+    /// When the client certificate of the last TLS session has expired.
+    identity_expired: Option<Timestamp>,
     /// Events of this contact; `None` if they are not recorded.
     notes: Option<Vec<Note>>,
 }
@@ -122,6 +124,7 @@ impl Contact {
             dated: false,
             replied: false,
             peer: None,
+            identity_expired: None,
             notes: None,
         }
     }
@@ -181,6 +184,20 @@ impl Contact {
             }
             _ => format!("no connection within {budget}"),
         })
+    }
+
+    /// Recognises the rejection of an expired client certificate by a server that completes the handshake, and then
+    /// answers with an HTTP status. nginx sends 400, or its own codes 495 and 496.
+    ///
+    /// # Errors
+    /// The status is such a rejection.
+    pub fn check_identity(&self, status: u16) -> Result<(), Failure> {
+        match (status, self.identity_expired) {
+            (400 | 401 | 403 | 495 | 496, Some(at)) => Err(Failure::denied(format!(
+                "status {status}, and our client certificate expired at {at}: renew the file in `cert`"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Waits for `work` until the budget is used up.
@@ -307,6 +324,7 @@ impl Contact {
             None => Failure::of_talk(&error, format!("{peer} (TLS)"), false),
         })?;
         self.phases.secured = Some(self.took());
+        self.identity_expired = trust.identity_expired();
         self.note("TLS", || describe_session(stream.get_ref().1));
         Ok(stream)
     }

@@ -52,12 +52,19 @@ impl TrustFiles {
 pub struct Trust {
     config: Arc<ClientConfig>,
     verifier: Arc<Verifier>,
+    /// The earliest expiry in the chain of the client certificate.
+    identity_ends: Option<Timestamp>,
 }
 
 impl Trust {
     /// The configuration for a TLS handshake.
     pub fn config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.config)
+    }
+
+    /// When the client certificate has expired; `None` if it is valid, or there is none.
+    pub(crate) fn identity_expired(&self) -> Option<Timestamp> {
+        self.identity_ends.filter(|ends| *ends < Clock.now().wall)
     }
 
     /// Whether a server's certificate chain will be valid for `name` at `moment`.
@@ -146,13 +153,14 @@ impl Trust {
             .map_err(|why| why.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier) as Arc<dyn ServerCertVerifier>);
+        let identity_ends = identity.iter().flat_map(|own| &own.cert).filter_map(|it| not_after(it)).min();
         let mut config = match identity {
             None => builder.with_no_client_auth(),
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         };
         // A resumed session shows no certificate, but every check must see the one currently in use.
         config.resumption = Resumption::disabled();
-        Ok(Self { config: Arc::new(config), verifier })
+        Ok(Self { config: Arc::new(config), verifier, identity_ends })
     }
 }
 

@@ -45,6 +45,7 @@ async fn ask(net: &Net, check: &GrpcCheck, contact: &mut Contact) -> Result<Find
         let status = status.map_or("none".to_owned(), |(status, _)| status.to_string());
         format!("status {}, grpc-status {status}, {} bytes", answer.status, answer.body.len())
     });
+    contact.check_identity(exchange.answer.status.as_u16())?;
     contact.replied = match grpc::status(&exchange) {
         Some((code::OK, _)) => serving(&exchange.answer.body).is_some(),
         // Proxies report an application that has not replied with other codes.

@@ -34,6 +34,9 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
             .await
             .map_err(|failure| failure_with_redirects(&redirects_followed, failure))?;
         let is_expected = passes(check, answer.status);
+        if !is_expected {
+            contact.check_identity(answer.status.as_u16())?;
+        }
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
             contact.replied = is_from_application(check, &answer);
             let finding = match judge(check, &answer, contact) {
