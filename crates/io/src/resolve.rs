@@ -3,12 +3,16 @@
 //! `getaddrinfo` blocks a thread for as long as the name servers take. So callers that need the same name
 //! share one lookup, the number of concurrent lookups is limited, and results are cached briefly, so that a
 //! thousand checks of one host do not cause a thousand queries.
+//!
+//! While the resolver fails, the last addresses stay in use. It often fails together with a region, and would otherwise
+//! hide that outage.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dns_lookup::LookupErrorKind;
 use pointsman_base::Mono;
 use tokio::sync::{Semaphore, watch};
 
@@ -17,30 +21,76 @@ use super::{Clock, Deadline, Failure};
 /// Concurrent lookups. Each blocks a thread.
 const LOOKUPS_MAX: usize = 32;
 /// Most names in the cache.
-const NAMES_MAX: usize = 4096;
+const NAMES_MAX: usize = 65_536;
 /// Addresses used of one name; further ones are ignored.
 pub const ADDRESSES_MAX: usize = 8;
 /// How long a result is used without another lookup. Shorter than any sensible TTL.
 const FRESH: Duration = Duration::from_secs(5);
+/// How long a caller waits for a lookup, if there are earlier addresses.
+const REFRESH_WAIT_MAX: Duration = Duration::from_secs(1);
 
-type Found = Result<Arc<[IpAddr]>, String>;
+type Found = Result<Arc<[IpAddr]>, Unresolved>;
 
-/// Resolves names, with a short-lived cache. Clones share it.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Unresolved {
+    /// The resolver has answered. The old addresses may belong to someone else by now.
+    #[error("it has no address")]
+    Gone,
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Resolves names, and remembers their addresses. Clones share the cache.
 #[derive(Clone, Debug)]
 pub struct Resolver {
     state: Arc<Mutex<State>>,
     lookups: Arc<Semaphore>,
+    ask_system: fn(&str) -> Found,
 }
 
 #[derive(Default, Debug)]
 struct State {
     under_way: HashMap<String, watch::Receiver<Option<Found>>>,
-    found: HashMap<String, (Mono, Arc<[IpAddr]>)>,
+    found: HashMap<String, Cached>,
+}
+
+#[derive(Clone, Debug)]
+struct Cached {
+    at: Mono,
+    addresses: Arc<[IpAddr]>,
+    /// A lookup has failed since.
+    has_failed: bool,
+}
+
+impl State {
+    fn record(&mut self, host: &str, found: &Found, now: Mono) {
+        match found {
+            Ok(addresses) => {
+                if self.found.len() >= NAMES_MAX {
+                    self.found.retain(|_, cached| now.since(cached.at) < FRESH);
+                }
+                if self.found.len() < NAMES_MAX {
+                    let cached = Cached { at: now, addresses: Arc::clone(addresses), has_failed: false };
+                    self.found.insert(host.to_owned(), cached);
+                }
+            }
+            Err(Unresolved::Gone) => drop(self.found.remove(host)),
+            Err(Unresolved::Failed(why)) => {
+                if let Some(cached) = self.found.get_mut(host).filter(|cached| !cached.has_failed) {
+                    cached.has_failed = true;
+                    pointsman_log::warn!(
+                        host,
+                        "cannot resolve {host} ({why}): its last addresses stay in use"
+                    );
+                }
+            }
+        }
+    }
 }
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self { state: Arc::default(), lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)) }
+        Self { state: Arc::default(), lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)), ask_system }
     }
 }
 
@@ -59,35 +109,43 @@ impl Resolver {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(address, port)]);
         }
-        let fail = |why: &str| Failure::unmeasured(format!("cannot resolve {host}: {why}"));
-        let found = match self.fresh(host) {
-            Some(found) => found,
-            None => {
-                let mut answer = self.look_up(host);
-                let arrived = deadline.bound(answer.wait_for(Option::is_some)).await;
-                let arrived = arrived.map_err(|_| fail("no answer in time"))?;
-                let arrived = arrived.map_err(|_| fail("the lookup was dropped"))?.clone();
-                arrived.expect("it was waited for").map_err(|why| fail(&why))?
-            }
-        };
+        let found = self.addresses(host, deadline).await;
+        let found = found.map_err(|why| Failure::unmeasured(format!("cannot resolve {host}: {why}")))?;
         Ok(found.iter().map(|address| SocketAddr::new(*address, port)).collect())
+    }
+
+    async fn addresses(&self, host: &str, deadline: Deadline) -> Found {
+        let cached = self.lock().found.get(host).cloned();
+        let wait = match &cached {
+            None => deadline.left(),
+            Some(cached) if Clock.mono().since(cached.at) < FRESH => {
+                return Ok(Arc::clone(&cached.addresses));
+            }
+            Some(cached) if cached.has_failed => Duration::ZERO,
+            // The target must keep most of its time to answer.
+            Some(_) => REFRESH_WAIT_MAX.min(deadline.left() / 10),
+        };
+        let mut answer = self.look_up(host);
+        let arrived = deadline.within(wait).bound(answer.wait_for(Option::is_some)).await;
+        match (arrived.ok().and_then(|it| it.ok()?.clone()), cached) {
+            (None | Some(Err(Unresolved::Failed(_))), Some(cached)) => Ok(cached.addresses),
+            (Some(found), _) => found,
+            (None, None) => Err(Unresolved::Failed("no answer in time".to_owned())),
+        }
     }
 
     /// Puts addresses into the cache as if they had just been found.
     pub fn remember(&self, host: &str, addresses: &[IpAddr]) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.found.insert(host.to_owned(), (Clock.mono(), addresses.into()));
+        self.lock().record(host, &Ok(addresses.into()), Clock.mono());
     }
 
-    fn fresh(&self, host: &str) -> Option<Arc<[IpAddr]>> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (at, found) = state.found.get(host)?;
-        (Clock.mono().since(*at) < FRESH).then(|| Arc::clone(found))
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Joins the lookup of this name that is in progress, or starts one.
     fn look_up(&self, host: &str) -> watch::Receiver<Option<Found>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
         if let Some(answer) = state.under_way.get(host) {
             return answer.clone();
         }
@@ -99,17 +157,9 @@ impl Resolver {
         let (this, host) = (self.clone(), host.to_owned());
         tokio::spawn(async move {
             let found = this.ask(host.clone()).await;
-            let mut state = this.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = this.lock();
             state.under_way.remove(&host);
-            if let Ok(addresses) = &found {
-                let now = Clock.mono();
-                if state.found.len() >= NAMES_MAX {
-                    state.found.retain(|_, (at, _)| now.since(*at) < FRESH);
-                }
-                if state.found.len() < NAMES_MAX {
-                    state.found.insert(host, (now, Arc::clone(addresses)));
-                }
-            }
+            state.record(&host, &found, Clock.mono());
             drop(state);
             sender.send_replace(Some(found));
         });
@@ -117,22 +167,25 @@ impl Resolver {
     }
 
     async fn ask(&self, host: String) -> Found {
-        let _permit = self.lookups.acquire().await.map_err(|_| "shutting down".to_owned())?;
-        let lookup = tokio::task::spawn_blocking(move || {
-            let found = (host.as_str(), 0).to_socket_addrs().map_err(|why| why.to_string())?;
-            let mut addresses: Vec<IpAddr> = Vec::new();
-            for address in found.map(|address| address.ip()) {
-                if !addresses.contains(&address) && addresses.len() < ADDRESSES_MAX {
-                    addresses.push(address);
-                }
-            }
-            match addresses.is_empty() {
-                true => Err("it has no address".to_owned()),
-                false => Ok(Arc::from(addresses)),
-            }
-        });
-        lookup.await.unwrap_or_else(|why| Err(why.to_string()))
+        let _permit = self.lookups.acquire().await.map_err(|why| Unresolved::Failed(why.to_string()))?;
+        let ask_system = self.ask_system;
+        let lookup = tokio::task::spawn_blocking(move || ask_system(&host));
+        lookup.await.unwrap_or_else(|why| Err(Unresolved::Failed(why.to_string())))
     }
+}
+
+fn ask_system(host: &str) -> Found {
+    let found = dns_lookup::lookup_host(host).map_err(|error| match error.kind() {
+        LookupErrorKind::NoName | LookupErrorKind::NoData => Unresolved::Gone,
+        _ => Unresolved::Failed(std::io::Error::from(error).to_string()),
+    })?;
+    let mut addresses: Vec<IpAddr> = Vec::new();
+    for address in found {
+        if !addresses.contains(&address) && addresses.len() < ADDRESSES_MAX {
+            addresses.push(address);
+        }
+    }
+    if addresses.is_empty() { Err(Unresolved::Gone) } else { Ok(addresses.into()) }
 }
 
 #[cfg(test)]
@@ -160,8 +213,31 @@ mod tests {
         assert!(first.same_channel(&second));
         let found = resolver.resolve("localhost", 80, soon()).await.unwrap();
         assert!(found.iter().all(|address| address.ip().is_loopback() && address.port() == 80), "{found:?}");
-        assert!(resolver.fresh("localhost").is_some());
+        assert!(resolver.lock().found.contains_key("localhost"));
         assert!(resolver.state.lock().unwrap().under_way.is_empty());
+    }
+
+    #[tokio::test]
+    async fn the_last_addresses_outlast_a_failing_resolver_but_not_their_name() {
+        const OLD: [u8; 4] = [192, 0, 2, 1];
+        const NEW: [u8; 4] = [192, 0, 2, 2];
+        let ask_system = |host: &str| match host {
+            "moved" => Ok([IpAddr::from(NEW)].into()),
+            "refused" => Err(Unresolved::Failed("refused".to_owned())),
+            "late" => {
+                std::thread::sleep(3 * REFRESH_WAIT_MAX);
+                Err(Unresolved::Gone)
+            }
+            _ => ask_system("no-such-host..invalid"),
+        };
+        let resolver = Resolver { ask_system, ..Resolver::default() };
+        let cases = [("moved", Some(NEW)), ("refused", Some(OLD)), ("late", Some(OLD)), ("gone", None)];
+        cases.iter().for_each(|(host, _)| resolver.remember(host, &[OLD.into()]));
+        tokio::time::sleep(FRESH).await;
+        for (host, expected) in cases {
+            let found = resolver.resolve(host, 80, soon()).await;
+            assert_eq!(found.ok().map(|all| all[0].ip()), expected.map(IpAddr::from), "{host}");
+        }
     }
 
     #[tokio::test]
