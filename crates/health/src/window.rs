@@ -165,6 +165,11 @@ impl Window {
         self.seen
     }
 
+    /// Whether the last conclusion was a failure, even if the target cannot be measured now.
+    pub fn has_failed(&self) -> bool {
+        self.known.or(self.presumed) == Some(false)
+    }
+
     /// Whether recent results may soon change the verdict.
     pub fn may_change_soon(&self) -> bool {
         self.against > 0 || self.unknown > 0

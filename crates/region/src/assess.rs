@@ -1,196 +1,15 @@
-//! The health of a region, from the checks of its layers, bottom-up. The first layer that does not pass is the
-//! reason: a failure in a higher layer is believable only if the lower layers pass.
+//! The health of a region, from the checks of its layers. The lowest layer that fails is the reason.
 
-use std::time::Duration;
+use pointsman_base::{CheckId, Health, Named};
+use pointsman_config::{Layer, LayerChecks, Layers};
+use pointsman_health::Verdict;
 
-use pointsman_base::{CheckId, Health, Mono, Named};
-use pointsman_cluster::{LagHistory, Standing};
-use pointsman_config::{Check, CheckKind, Lag, LagBound, Layer, Layers, Schedule, SilentMeans};
-use pointsman_health::{Finding, Sample, Verdict, Window};
-
-use super::{Fault, Tally};
-
-/// The state of one check: the window of its newest results, and for a cluster also the grade of its standing.
-#[derive(Clone, Debug)]
-pub struct CheckState {
-    window: Window,
-    /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and fail. Set only for
-    /// clusters.
-    grade: Option<Box<Window>>,
-    /// What kind of loss the last failure was.
-    loss: Loss,
-    /// The lag history of a cluster with a `lag` bound.
-    lag_history: LagHistory,
-    /// How many more replies of the application are needed before a failure counts as one by reply.
-    replies_needed: u8,
-    /// The newest conclusive result is a failure.
-    has_just_failed: bool,
-}
-
-/// What a cluster's failure in a region means for a failover.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Loss {
-    /// Another region can take over.
-    Regional,
-    /// The whole group of voters has lost its quorum, not only this region's members.
-    WholeGroup,
-    /// A silent writer may still serve its own region, so an operator must confirm the loss.
-    Presumed,
-}
-
-/// After a failure without a reply, this many replies in a row are needed: an application that replies only now and
-/// then is overloaded or restarting.
-const REPLIES_NEEDED: u8 = 2;
-
-/// The part of a check's state that can change its region's health, excluding descriptions and cluster state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bearing {
-    verdict: Verdict,
-    could_change_in: Duration,
-    wavers: bool,
-    seen: bool,
-    fault: Fault,
-}
-
-impl CheckState {
-    /// The state before the first result.
-    pub fn new(check: &Check) -> Self {
-        let window = Window::new(&check.schedule);
-        let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| Box::new(window.clone()));
-        Self {
-            window,
-            grade,
-            loss: Loss::Regional,
-            lag_history: LagHistory::default(),
-            replies_needed: 0,
-            has_just_failed: false,
-        }
-    }
-
-    /// Presumes a verdict that an earlier process knew, until this process has measured the check.
-    pub fn presume(&mut self, pass: bool) {
-        self.window.presume(pass);
-        if !pass {
-            self.lag_history = LagHistory::behind();
-        }
-    }
-
-    /// Records a probe's result; returns whether the verdict changed.
-    pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
-        match sample.finding {
-            Finding::Fail(_) if !sample.replied => self.replies_needed = REPLIES_NEEDED,
-            Finding::Fail(_) | Finding::Pass(_) => {
-                self.replies_needed = self.replies_needed.saturating_sub(1)
-            }
-            Finding::Unknown(_) | Finding::Hold(_) => return self.window.take(&sample.finding, now),
-        }
-        self.has_just_failed = matches!(sample.finding, Finding::Fail(_));
-        self.window.take(&sample.finding, now)
-    }
-
-    /// How the check fails. A dead region that begins to pass must not count as one that replies with errors, or the
-    /// floor would give it its clients back before its wait and its ramp.
-    pub fn fault(&self) -> Fault {
-        match self.verdict() {
-            Verdict::Pass => Fault::None,
-            Verdict::Fail if self.replies_needed > 0 => Fault::Other,
-            Verdict::Fail if self.has_just_failed => Fault::Reply,
-            Verdict::Fail | Verdict::Unknown => Fault::Unclear,
-        }
-    }
-
-    /// Records the region's standing in a group of voters, and its lag if there is a bound; returns whether the
-    /// verdict or the grade changed.
-    pub fn standing(
-        &mut self,
-        standing: Standing,
-        reason: &str,
-        silent_means: SilentMeans,
-        loss: Loss,
-        lag: Option<(LagBound, Option<Lag>)>,
-        now: Mono,
-    ) -> bool {
-        let description = reason.to_owned();
-        let finding = match standing {
-            Standing::Quorum | Standing::Degraded => Finding::Pass(description),
-            Standing::Recovering => Finding::Hold(description),
-            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => Finding::Fail(description),
-            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => Finding::Fail(description),
-            Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(description),
-        };
-        let finding = match lag {
-            Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
-            None => finding,
-        };
-        let before = self.grade.as_deref().map(Window::verdict);
-        if let Some(grade) = &mut self.grade {
-            match standing {
-                Standing::Quorum => drop(grade.take(&Finding::Pass(reason.to_owned()), now)),
-                Standing::Degraded => drop(grade.take(&Finding::Fail(reason.to_owned()), now)),
-                _ => {}
-            }
-        }
-        // While the region catches up or cannot be measured, the reason of its last failure still holds.
-        if matches!(finding, Finding::Fail(_)) {
-            (self.loss, self.replies_needed) = (loss, REPLIES_NEEDED);
-        }
-        self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
-    }
-
-    /// The verdict on the newest results.
-    pub fn verdict(&self) -> Verdict {
-        self.window.verdict()
-    }
-
-    /// Whether the cluster still has its quorum but cannot afford to lose one more voter.
-    pub fn degraded(&self) -> bool {
-        self.grade.as_ref().is_some_and(|grade| grade.verdict() == Verdict::Fail)
-    }
-
-    /// How soon to probe again, if a few more results would change the verdict; else `None`.
-    pub fn again_in(&self) -> Option<Duration> {
-        let grade = self.grade.as_deref().and_then(Window::again_in);
-        self.window.again_in().into_iter().chain(grade).min()
-    }
-
-    /// The window behind the verdict.
-    pub fn window(&self) -> &Window {
-        &self.window
-    }
-
-    /// The part of the state that can change the region's health.
-    pub fn bearing(&self) -> Bearing {
-        Bearing {
-            verdict: self.verdict(),
-            could_change_in: self.window.could_change_in(),
-            wavers: self.window.may_change_soon(),
-            seen: self.window.seen(),
-            fault: self.fault(),
-        }
-    }
-
-    /// Reason for the verdict, or for the grade if the cluster is degraded.
-    pub fn reason(&self) -> &str {
-        match &self.grade {
-            Some(grade) if self.degraded() && self.verdict() == Verdict::Pass => grade.reason(),
-            _ => self.window.reason(),
-        }
-    }
-
-    /// Keeps the verdict under a new schedule.
-    pub fn rescheduled(self, schedule: &Schedule) -> Self {
-        Self {
-            window: self.window.rescheduled(schedule),
-            grade: self.grade.map(|grade| Box::new(grade.rescheduled(schedule))),
-            ..self
-        }
-    }
-}
+use super::{CheckState, Fault, Loss, Tally};
 
 /// The reason for a region's health. It is logged, counted, journaled and shown.
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Why {
-    /// The first layer that does not pass; none if all do.
+    /// The layer that decides the health; none if all pass.
     pub layer: Option<Layer>,
     /// The check of that layer that caused the result.
     pub check: Option<String>,
@@ -200,9 +19,15 @@ pub struct Why {
     /// A group of voters that spans regions is lost as a whole. No region's role may change because of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster_loss: bool,
-    /// The region fails only by a [`Loss::Presumed`].
+    /// The region fails only by a [`Loss::Presumed`] or a [`Loss::Unproven`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub presumed: bool,
+    /// The loss is presumed because of a [`Loss::Unproven`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unproven: bool,
+    /// The `service` layer fails only because the application replies with errors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replies: bool,
 }
 
 impl std::fmt::Display for Why {
@@ -226,92 +51,124 @@ pub struct Assessment {
 /// Assesses the layers of a region, or those that a service has of its own in a region.
 ///
 /// `reach` comes before `quorum`: if the region cannot be reached, silent voters say nothing about their quorum, so
-/// the region is unreachable. If it is unknown whether it can be reached, its health is unknown, because the failures
-/// above may have the same cause.
+/// the region is unreachable. A layer that cannot be measured makes the region unknown, unless another layer shows that
+/// the region does not serve.
 pub fn assess(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Assessment {
-    let mut degraded = None;
-    for (layer, spec) in layers {
-        let tally = Tally::of(spec, |check| checks[check].verdict());
-        let first = |wanted: Verdict| spec.deciding().find(|id| checks[*id].verdict() == wanted);
-        let why = |id: CheckId| Why {
-            layer: Some(*layer),
-            check: Some(checks.name(id).to_string()),
-            description: checks[id].reason().to_owned(),
-            cluster_loss: false,
-            presumed: false,
+    let votes = || layers.iter().map(|(layer, spec)| Vote { layer: *layer, spec, checks });
+    let Some(lowest) = votes().find(|vote| vote.verdict() != Verdict::Pass) else {
+        let (health, description) = match votes().find_map(Vote::degradation) {
+            Some(why) => return Assessment { health: Health::Degraded, why },
+            None if layers.values().all(|layer| layer.votes.is_empty()) => {
+                (Health::Unknown, "no checks decide")
+            }
+            None => (Health::Healthy, "every layer passes"),
         };
-        // In a vote, the first check that failed is named, with the count.
-        let blame = |id: CheckId| match spec.needs_all() {
-            true => why(id),
-            false => {
-                let Tally { passed, unknown, needed } = tally;
-                let unknown = if unknown > 0 { format!(", {unknown} unknown") } else { String::new() };
-                let why = why(id);
-                let description = format!(
-                    "{} ({passed} of {} pass{unknown}; {needed} needed)",
-                    why.description,
-                    spec.total()
-                );
-                Why { description, ..why }
-            }
-        };
-        match tally.verdict() {
-            Verdict::Pass => {
-                // Degraded if the layer would fail without the clusters that cannot afford one more loss.
-                let firm = Tally::of(spec, |id| match checks[id].degraded() {
-                    true => Verdict::Fail,
-                    false => checks[id].verdict(),
-                });
-                if firm.passed < firm.needed {
-                    let first = spec.deciding().find(|id| checks[*id].degraded());
-                    degraded = degraded.or_else(|| first.map(why));
-                }
-            }
-            Verdict::Unknown => {
-                let id = first(Verdict::Unknown).expect("an unknown layer has an unknown check");
-                return Assessment { health: Health::Unknown, why: blame(id) };
-            }
-            Verdict::Fail => {
-                let id = first(Verdict::Fail).expect("something has failed");
-                let health = match layer {
-                    Layer::Reach | Layer::Service => Health::Unreachable,
-                    Layer::Quorum => Health::NoQuorum,
-                    // The region still serves, but with old data.
-                    Layer::Replication => Health::Degraded,
-                };
-                // If one check is enough to fail the layer, only the first failure counts; in a vote, any group that
-                // is lost as a whole may have tipped it.
-                let lost = match spec.needs_all() {
-                    true => checks[id].loss == Loss::WholeGroup,
-                    false => spec.deciding().any(|id| {
-                        checks[id].verdict() == Verdict::Fail && checks[id].loss == Loss::WholeGroup
-                    }),
-                };
-                let certain = Tally::of(spec, |id| match (checks[id].verdict(), checks[id].loss) {
-                    (Verdict::Fail, Loss::Presumed) => Verdict::Unknown,
-                    (verdict, _) => verdict,
-                });
-                let presumed = certain.verdict() != Verdict::Fail;
-                return Assessment { health, why: Why { cluster_loss: lost, presumed, ..blame(id) } };
-            }
+        return Assessment { health, why: Why { description: description.to_owned(), ..Why::default() } };
+    };
+    // A first result is about to arrive, and decides which health the outage gets.
+    let measured = votes().take_while(|vote| !vote.awaits_first_result());
+    let mut failed = measured.filter(|vote| vote.verdict() == Verdict::Fail);
+    let Some(failed) = failed.find(|vote| vote.layer == lowest.layer || vote.health().is_bad()) else {
+        return Assessment { health: Health::Unknown, why: lowest.blame(Verdict::Unknown) };
+    };
+    let presumed = !failed.fails_by(|it| matches!(it.loss(), Some(Loss::Regional | Loss::WholeGroup)))
+        && !votes()
+            .any(|vote| vote.health().is_bad() && vote.fails_by(|it| it.loss() == Some(Loss::Regional)));
+    let why = Why {
+        cluster_loss: failed.is_cluster_loss(),
+        presumed,
+        unproven: presumed && !failed.fails_by(|it| it.loss().is_some_and(|loss| loss != Loss::Unproven)),
+        replies: failed.layer == Layer::Service && !failed.fails_by(|it| it.fault() == Fault::Other),
+        ..failed.blame(Verdict::Fail)
+    };
+    // A layer that failed before it became unknown must not change the region's health.
+    let cause = if lowest.fails_by(|it| it.window().has_failed()) { lowest } else { failed };
+    Assessment { health: cause.health(), why }
+}
+
+/// One layer, with the states of its checks.
+#[derive(Clone, Copy)]
+struct Vote<'a> {
+    layer: Layer,
+    spec: &'a LayerChecks,
+    checks: &'a Named<CheckId, CheckState>,
+}
+
+impl Vote<'_> {
+    fn tally(self) -> Tally {
+        Tally::of(self.spec, |id| self.checks[id].verdict())
+    }
+
+    fn verdict(self) -> Verdict {
+        self.tally().verdict()
+    }
+
+    /// Whether the failure of these checks alone fails the layer.
+    fn fails_by(self, fails: fn(&CheckState) -> bool) -> bool {
+        let verdict = |id| if fails(&self.checks[id]) { Verdict::Fail } else { Verdict::Pass };
+        Tally::of(self.spec, verdict).verdict() == Verdict::Fail
+    }
+
+    fn awaits_first_result(self) -> bool {
+        self.verdict() == Verdict::Unknown && self.spec.deciding().any(|id| !self.checks[id].window().seen())
+    }
+
+    /// The health of a region in which this layer fails.
+    fn health(self) -> Health {
+        match self.layer {
+            Layer::Reach | Layer::Service => Health::Unreachable,
+            Layer::Quorum => Health::NoQuorum,
+            // The region still serves, but with old data.
+            Layer::Replication => Health::Degraded,
         }
     }
-    match degraded {
-        Some(why) => Assessment { health: Health::Degraded, why },
-        None if layers.values().all(|layer| layer.votes.is_empty()) => Assessment {
-            health: Health::Unknown,
-            why: Why { description: "no checks decide".to_owned(), ..Why::default() },
-        },
-        None => Assessment {
-            health: Health::Healthy,
-            why: Why { description: "every layer passes".to_owned(), ..Why::default() },
-        },
+
+    /// If one check is enough to fail the layer, only the first failure counts. In a vote, any group that is lost as a
+    /// whole may have tipped it.
+    fn is_cluster_loss(self) -> bool {
+        let mut losses = self.spec.deciding().filter_map(|id| self.checks[id].loss());
+        match self.spec.needs_all() {
+            true => losses.next() == Some(Loss::WholeGroup),
+            false => losses.any(|loss| loss == Loss::WholeGroup),
+        }
+    }
+
+    /// Set if the layer passes only with clusters that cannot afford one more loss.
+    fn degradation(self) -> Option<Why> {
+        let first = self.spec.deciding().find(|id| self.checks[*id].degraded())?;
+        self.fails_by(|it| it.degraded() || it.verdict() != Verdict::Pass).then(|| self.why(first))
+    }
+
+    fn why(self, id: CheckId) -> Why {
+        Why {
+            layer: Some(self.layer),
+            check: Some(self.checks.name(id).to_string()),
+            description: self.checks[id].reason().to_owned(),
+            ..Why::default()
+        }
+    }
+
+    /// Names the first check that has the layer's verdict, and in a vote also the count.
+    fn blame(self, verdict: Verdict) -> Why {
+        let first = self.spec.deciding().find(|id| self.checks[*id].verdict() == verdict);
+        let mut why = self.why(first.expect("a layer has its verdict from one of its checks"));
+        if !self.spec.needs_all() {
+            let Tally { passed, unknown, needed } = self.tally();
+            let unknown = if unknown > 0 { format!(", {unknown} unknown") } else { String::new() };
+            why.description +=
+                &format!(" ({passed} of {} pass{unknown}; {needed} needed)", self.spec.total());
+        }
+        why
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use pointsman_config::{HostPort, LayerChecks, TcpCheck};
+    use std::time::Duration;
+
+    use pointsman_base::Mono;
+    use pointsman_config::{Check, CheckKind, HostPort, Schedule, TcpCheck};
+    use pointsman_health::{Finding, Sample};
 
     use super::*;
 
@@ -365,14 +222,18 @@ mod tests {
             message(&[(Reach, "f", 1), (Quorum, "f", 1)]),
             (Health::Unreachable, "reach-0: f seen".to_owned())
         );
-        assert_eq!(
-            message(&[(Reach, "?", 1), (Quorum, "f", 1)]).0,
-            Health::Unknown,
-            "it may be unreachable: not to be told"
-        );
         assert_eq!(message(&[(Reach, "p", 1), (Quorum, "f", 1)]).0, Health::NoQuorum);
         assert_eq!(message(&[(Reach, "p", 1), (Service, "p", 1), (Replication, "f", 1)]).0, Health::Degraded);
         assert_eq!(message(&[(Reach, "", 0)]), (Health::Unknown, "no checks decide".to_owned()));
+    }
+
+    #[test]
+    fn an_unknown_layer_hides_no_outage() {
+        let failure = (Health::NoQuorum, "quorum-0: f seen".to_owned());
+        assert_eq!(health(&[(Service, "?", 1), (Quorum, "f", 1)]), failure);
+        assert_eq!(health(&[(Reach, "?", 1), (Service, "f", 1)]).0, Health::Unreachable);
+        assert_eq!(health(&[(Service, "?", 1), (Quorum, "p", 1)]).0, Health::Unknown);
+        assert_eq!(health(&[(Service, "?", 1), (Replication, "f", 1)]).0, Health::Unknown);
     }
 
     #[test]

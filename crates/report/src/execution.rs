@@ -337,13 +337,7 @@ mod tests {
     #[test]
     fn a_report_begins_with_the_first_failure_and_lists_each_decision() {
         let at = |seconds: i64| Timestamp::from_second(1_800_000_000 + seconds).unwrap();
-        let why = |description: &str| Why {
-            layer: None,
-            check: None,
-            description: description.to_owned(),
-            cluster_loss: false,
-            presumed: false,
-        };
+        let why = |description: &str| Why { description: description.to_owned(), ..Why::default() };
         let verdict = |to: Verdict| Event::Verdict {
             check: "eu/reach/tcp".to_owned(),
             from: Verdict::Unknown,

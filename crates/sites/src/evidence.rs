@@ -93,9 +93,10 @@ pub(super) fn assess(
         };
         let presumed = agreed.count(|it| !it.why.presumed && !it.why.cluster_loss) < needed
             && agreed.count(|it| it.why.presumed) > 0;
+        let unproven = presumed && agreed.count(|it| it.why.unproven) > 0;
         return Assessment {
             health: sighting.health,
-            why: Why { description, presumed, ..sighting.why.clone() },
+            why: Why { description, presumed, unproven, ..sighting.why.clone() },
         };
     }
     let has_voted = |site: &str| lost.0.iter().chain(&well.0).any(|(voter, _)| *voter == site);
