@@ -49,14 +49,15 @@ use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_region::{DrainTarget, Duty, Known, Override};
 use pointsman_routing::{
-    Countdowns, HealthTracker, Moved, Outside, Refusals, ServiceMemory, Setup, Traffic, TrafficConditions,
-    displaced,
+    Countdowns, HealthTracker, Moved, Outside, Probation, Refusals, ServiceMemory, Setup, Traffic,
+    TrafficConditions, displaced,
 };
 use pointsman_sites::Sites;
 use pointsman_stored::{SharedWork, StateKey, Write};
 use pointsman_table::{Image, Table};
 use pointsman_update::Updates;
 use pointsman_workflow::{By, Call, Engine, ExecutionView, Replayed};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Event;
@@ -239,6 +240,8 @@ impl Daemon {
             |group| value(&state, StateKey::Group(group)),
             |place| value(&state, StateKey::Place(place)),
         );
+        let probation = state.get(Probation::KEY).and_then(|it| Probation::deserialize(it).ok());
+        senses.begin_probation(config, &probation.unwrap_or_default(), &setup.changed_checks);
         let overrides = config.regions.ids().filter_map(|region| {
             let region_override: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
             Some((region, region_override))

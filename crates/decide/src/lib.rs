@@ -87,7 +87,7 @@ pub use pointsman_order::{
 pub use pointsman_routing::{
     Absence, Change, Declared, GroupState, HealthTracker, HomeCondition, Moved, Outlook, Outside,
     PlaceCondition, RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, Traffic,
-    TrafficConditions, Unguarded, in_place_of_refused,
+    TrafficConditions, Unguarded, changed_checks, in_place_of_refused,
 };
 pub use pointsman_sites::{
     Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,

@@ -45,6 +45,7 @@ impl SiteReporter<'_> {
             blind: self.situation.senses.self_check.blind().map(|blind| blind.description.clone()),
             regions: regions.collect(),
             databases: self.oversight.reported_roles(),
+            first_passes: self.situation.senses.first_passes(),
             misses_target: self.misses_target(),
             answers: answers.collect(),
             triggers: if sites.leads() { self.trigger_report() } else { BTreeMap::new() },

@@ -4,6 +4,7 @@ mod early_probes;
 mod hint_state;
 mod hints;
 mod pools;
+mod probation;
 mod probe_queue;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use pointsman_region::{
 };
 
 use self::hint_state::Hints;
+pub use self::probation::{Fingerprint, Probation, changed_checks};
 use self::probe_queue::EarlyProbes;
 
 /// What this site has measured, and what follows from it for checks, groups and regions.
@@ -55,6 +57,7 @@ pub struct HealthTracker {
     /// Targets to probe before their next turn.
     again: EarlyProbes,
     hints: Hints,
+    probation: Probation,
     /// The shortest time in which each region's health could change, as of its last assessment.
     spans: Named<RegionId, Duration>,
 }
@@ -185,6 +188,7 @@ impl HealthTracker {
             news: true,
             again: EarlyProbes::default(),
             hints: Hints::new(config),
+            probation: Probation::default(),
             spans: config.regions.map(|_, _| Duration::MAX),
             places: places(config, |service, region| {
                 placed(&place_name(config, service, region))
@@ -275,6 +279,7 @@ impl HealthTracker {
             news: true,
             again: EarlyProbes::default(),
             hints: Hints::new(new),
+            probation: Probation::default(),
             spans: new.regions.map(|_, _| Duration::MAX),
             places: places(new, |service, region| {
                 let before =
@@ -286,6 +291,7 @@ impl HealthTracker {
                 }
             }),
         };
+        senses.begin_probation(new, &self.probation, &changed_checks(old, new));
         senses.presume(new);
         senses.inherit_pools(new, self, old);
         senses

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use pointsman_base::stable_hash;
 use pointsman_base::{
-    Diagnostics, Index as _, SecretRef, ServiceId, SourceSpan, SourceText, Timestamp, rounded_up_span,
-    show_span,
+    CheckId, Diagnostics, Index as _, SecretRef, ServiceId, SourceSpan, SourceText, Timestamp,
+    rounded_up_span, show_span,
 };
 use pointsman_config::{Config, SerialPolicy, Service, ZoneFile};
 use pointsman_declared::{Key, Ledger};
@@ -57,6 +57,8 @@ pub struct Setup {
     pub awaits_keys: std::collections::BTreeSet<Name>,
     /// The changes that the reload guard has reported without refusing them.
     pub unguarded: Unguarded,
+    /// At a start: the [`changed_checks`](crate::changed_checks) since the configuration that was served last.
+    pub changed_checks: BTreeSet<CheckId>,
     /// The files that the setup was read from.
     pub sources: Arc<Sources>,
     /// The Kubernetes objects whose services `config` has.
@@ -172,6 +174,7 @@ impl Setup {
             refused: BTreeMap::new(),
             awaits_keys: Default::default(),
             unguarded: Unguarded::default(),
+            changed_checks: BTreeSet::new(),
             sources: Arc::default(),
             declared: Declared::default(),
             world: Arc::default(),

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Health, RegionId, listed};
 use pointsman_config::Config;
 use pointsman_region::{Assessment, Why};
+use pointsman_routing::Fingerprint;
 
 use crate::Sites;
 use crate::site_report::{Sighting, SiteReport};
@@ -113,6 +114,14 @@ impl Sites {
     /// `None` during a recovery, because a restored store brings back reports from before the outage.
     pub(super) fn current_reports(&self) -> Option<&BTreeMap<String, SiteReport>> {
         self.recovery.is_none().then_some(&self.peers.reports)
+    }
+
+    /// Whether a new or changed check has passed at a connected site.
+    pub fn has_passed(&self, check: Fingerprint) -> bool {
+        self.peers
+            .reports
+            .iter()
+            .any(|(site, report)| *site != self.name && report.first_passes.contains(&check))
     }
 
     /// Judges a region as a target; `None` if no connected site can measure it. A lost region never counts as serving.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Generation, Now};
 use pointsman_config::Config;
+use pointsman_routing::Fingerprint;
 use pointsman_stored::{Changes, Head};
 
 use super::content::{read, text};
@@ -33,6 +34,8 @@ pub struct LocalFacts {
     pub regions: BTreeMap<String, Sighting>,
     /// How it sees each database.
     pub databases: DatabaseRoles,
+    /// New or changed checks that have passed.
+    pub first_passes: Vec<Fingerprint>,
     /// It cannot reach a region that a failover or a fence needs, and another site can.
     pub misses_target: bool,
     /// The regions that it answers for its services, as text.
@@ -74,6 +77,7 @@ impl Sites {
             blind: facts.blind,
             regions: facts.regions,
             databases: facts.databases,
+            first_passes: facts.first_passes,
             answers: facts.answers,
             triggers: facts.triggers,
             held: facts.held,

@@ -6,6 +6,7 @@ use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_config::Mode;
 use pointsman_order::AccessRecord;
 use pointsman_region::{Known, Why};
+use pointsman_routing::Fingerprint;
 use serde::{Deserialize, Serialize};
 
 use super::copy_report::CopyReport;
@@ -33,6 +34,9 @@ pub struct SiteReport {
     /// How it sees each database.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) databases: DatabaseRoles,
+    /// New or changed checks that have passed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) first_passes: Vec<Fingerprint>,
     /// The regions that it answers for its services, as text.
     #[serde(default)]
     pub answers: BTreeMap<String, String>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceSpan, SourceText, listed};
 use pointsman_config::Config;
-use pointsman_decide::{Setup, Sources, TrafficConditions};
+use pointsman_decide::{Setup, Sources, TrafficConditions, changed_checks};
 use pointsman_diff::{Diff, compare_configs, dial_changes};
 use pointsman_io::Clock;
 use pointsman_table::Image;
@@ -244,7 +244,7 @@ impl Loader<'_> {
     /// Loads files under the guard.
     fn load(&self, files: &Files<'_>) -> Result<Changed, Failure> {
         let mut guard = Guard::new(Older::Kept, self.served.as_ref().map(|it| it.guard), self.accepted);
-        let (setup, mut warnings) = serve_with(files, &mut guard).map_err(Failure::Invalid)?;
+        let (mut setup, mut warnings) = serve_with(files, &mut guard).map_err(Failure::Invalid)?;
         if self.served.is_some() && absolute(setup.config.state_directory()) != self.state {
             return Err(self.refuse(format!(
                 "the files no longer name the state directory {}; set `store.embedded.path`, also to move it",
@@ -260,6 +260,8 @@ impl Loader<'_> {
                     if let Some(why) = self.conditions.displaced(&old.config, &setup) {
                         return Err(self.refuse(why));
                     }
+                    let changed = changed_checks(&old.config, &setup.config);
+                    Arc::make_mut(&mut setup).changed_checks = changed;
                     let diff = diff.insert(compare_configs(&old, &setup, &self.conditions));
                     guard.admit_config([&old, &setup], diff, &self.conditions)
                 }

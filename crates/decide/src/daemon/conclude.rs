@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pointsman_base::{Mono, Now, RegionId};
 use pointsman_config::Mode;
 use pointsman_region::{Flip, Known};
-use pointsman_routing::{Moved, place_name, return_triggers};
+use pointsman_routing::{Moved, Probation, place_name, return_triggers};
 use pointsman_sites::Sites;
 use pointsman_stored::{SharedWork, StateKey};
 use pointsman_workflow::{Call, EngineAction, Op};
@@ -115,6 +115,12 @@ impl Daemon {
                 .map_or_else(|| "enough targets respond again".to_owned(), |blind| blind.description.clone());
             let blind = blind.is_some();
             self.events.push(Event::Blind { blind, description });
+        }
+        let (sites, local) = self.storage.sites_and_local();
+        if let Some(probation) =
+            self.senses.review_probation(&|check| sites.is_some_and(|it| it.has_passed(check)))
+        {
+            local.put(Probation::KEY, probation);
         }
         let turns = self.senses.turns(&config, now);
         for flip in turns.regions {
