@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Now, RegionId, ServiceId, listed};
 use pointsman_config::SwitchedBy;
+use pointsman_failover::unfit;
 use pointsman_order::{EvenIf, Guard, OrderKind, command};
 use pointsman_region::Dial;
-use pointsman_routing::trigger::target_objection;
 use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, Retry};
 
 use super::text::describe_shares;
@@ -89,7 +89,7 @@ impl Situation<'_> {
 
     /// Whether a region has failed for this service. A region that is only drained still serves the clients that it
     /// has.
-    fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
+    pub(crate) fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
         self.agreement()
             .fitness_for(service, region)
             .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
@@ -100,7 +100,7 @@ impl Situation<'_> {
     fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
         let place =
             self.agreement().fitness_for(service, region).filter(|place| !place.fit() || place.held)?;
-        target_objection(&self.setup.config, region, &place)
+        Some(unfit(self.setup.config.regions.name(region), &place)?.to_string())
     }
 
     pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, listed};
-use pointsman_config::{CheckKind, LayerChecks, SwitchedBy};
-use pointsman_health::Verdict;
+use pointsman_config::SwitchedBy;
+use pointsman_failover::{Promotion, service_against_move, unfit};
 use pointsman_order::{Guard, Order, OrderKind, Refused, RefusedKind, command};
 use pointsman_region::{OverrideKind, UNKNOWN};
-use pointsman_routing::trigger::target_objection;
-use pointsman_workflow::{Contradiction, DatabaseRole, Op, OrderVerb, Plan, StageState, StageView, Subject};
+use pointsman_workflow::{
+    Contradiction, DatabaseRole, Ends, Op, OrderVerb, Plan, StageState, StageView, Subject,
+};
 
 use super::objection::{Objection, Obstacle};
 use super::situation::Situation;
@@ -204,7 +205,7 @@ impl Situation<'_> {
     pub(super) fn against_gain(&self, service: ServiceId, region: RegionId, now: Now) -> Vec<Objection> {
         let standbys =
             self.clusters_of(service).into_iter().filter_map(|cluster| self.standby(cluster, region));
-        let unfit = self.unfit(region, Some(service), &BTreeSet::new(), now);
+        let unfit = self.unfit(region, Some(service), &[], now);
         unfit.or_else(|| self.short_pool(service, region)).into_iter().chain(standbys).collect()
     }
 
@@ -263,7 +264,9 @@ impl Situation<'_> {
         for name in used.into_iter().filter(|region| *region != plan.deactivate) {
             let Some(region) = config.regions.id(name) else { continue };
             let here = promoted.iter().filter(|(_, there)| *there == name).map(|(cluster, _)| *cluster);
-            objections.extend(self.unfit(region, None, &here.collect(), now));
+            let promotions = self.promotions(here);
+            let unfit = self.unfit(region, None, &promotions, now);
+            objections.extend(unfit.or_else(|| self.against_services(stages, region, &promotions)));
         }
         objections.extend(self.dialled_to_standbys(stages));
         let wrong = plan.contradictions(config).into_iter().filter(|wrong| wrong.harms);
@@ -274,6 +277,29 @@ impl Situation<'_> {
         }));
         objections.dedup();
         objections
+    }
+
+    /// Judges the target by the services' own checks, unless a stage may yet start the services there.
+    fn against_services(
+        &self,
+        stages: &Stages<'_>,
+        target: RegionId,
+        promotions: &[Promotion],
+    ) -> Option<Objection> {
+        let config = &self.setup.config;
+        let plan = stages.plan;
+        let mut ahead = plan.stages.iter().filter(|stage| !stages.over.contains(&stage.name));
+        if config.regions.id(&plan.activate) != Some(target)
+            || ahead.any(|stage| matches!(stage.op.inner(), Op::Capacity(_) | Op::Exec(_) | Op::Http(_)))
+        {
+            return None;
+        }
+        let ends = Ends { activate: target, deactivate: config.regions.id(&plan.deactivate)? };
+        let services = plan.dialled().filter_map(|name| config.services.id(name));
+        let services: Vec<_> = services.map(|id| self.service_health(id, ends, promotions)).collect();
+        let (service, why) = service_against_move(&services)?;
+        let why = format!("{} is not fit to take over: {service} fails there ({why})", plan.activate);
+        Some(Objection::new(Obstacle::Guard(Guard::Unfit), why))
     }
 
     /// Where a plan will send clients: each service that it dials, with the region, if only dials move that service.
@@ -343,13 +369,13 @@ impl Situation<'_> {
         Some(Objection { why, kind: Obstacle::Guard(Guard::Standby) })
     }
 
-    /// Why a region, or a service's place in it, is not fit to take over. Failures that will end when the region's
-    /// server is promoted in the `promoted` clusters do not count.
+    /// Why a region, or a service's place in it, is not fit to take over. Failures that these promotions will end
+    /// do not count.
     fn unfit(
         &self,
         region: RegionId,
         service: Option<ServiceId>,
-        promoted: &BTreeSet<ClusterId>,
+        promotions: &[Promotion],
         now: Now,
     ) -> Option<Objection> {
         let config = &self.setup.config;
@@ -358,7 +384,7 @@ impl Situation<'_> {
             Some(service) => self.agreement().fitness_for(service, region),
             None => self.agreement().fitness(region),
         }?;
-        let why = target_objection(config, region, &eligibility)?;
+        let why = unfit(name, &eligibility)?;
         if let Some(owed) =
             self.engine.obligations(now).find(|owed| owed.region == **name && owed.within.is_none())
         {
@@ -366,7 +392,7 @@ impl Situation<'_> {
             return Some(Objection { why, kind: Obstacle::Owed(owed.id) });
         }
         let ordered = self.traffic.override_of(region).filter(|_| eligibility.drained || eligibility.held);
-        if ordered.is_none() && !promoted.is_empty() && self.fails_only_in(region, promoted) {
+        if ordered.is_none() && self.repair(region, promotions).is_some() {
             return None;
         }
         let place = service.and_then(|service| self.senses.places.get(&(service, region)));
@@ -376,18 +402,5 @@ impl Situation<'_> {
             (None, _) => self.agreement().why(region).to_string(),
         };
         Some(Objection { why: format!("{why} ({details})"), kind: Obstacle::Guard(Guard::Unfit) })
-    }
-
-    /// Whether every check of a region passes, apart from those of these clusters.
-    fn fails_only_in(&self, region: RegionId, clusters: &BTreeSet<ClusterId>) -> bool {
-        let config = &self.setup.config;
-        let is_of_clusters =
-            |check| matches!(&config.checks[check].kind, CheckKind::Cluster(it) if clusters.contains(it));
-        let failing = self.agreement().consensus(region).filter(|it| it.health.is_bad());
-        let blamed = failing.and_then(|it| config.checks.id(it.why.check.as_ref()?));
-        let mut checks = config.regions[region].layers.values().flat_map(LayerChecks::deciding);
-        blamed.is_none_or(is_of_clusters)
-            && checks
-                .all(|check| is_of_clusters(check) || self.senses.checks[check].verdict() == Verdict::Pass)
     }
 }

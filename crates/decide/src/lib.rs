@@ -34,6 +34,7 @@ mod declared;
 mod dials;
 mod drill;
 mod event;
+mod failover;
 mod follow;
 mod forecast;
 mod guard;

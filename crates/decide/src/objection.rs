@@ -1,6 +1,5 @@
 //! Reasons to refuse an order or the start of a workflow.
 
-use pointsman_base::Timestamp;
 use pointsman_order::{Guard, OrderKind};
 use pointsman_workflow::ObligationId;
 
@@ -23,12 +22,6 @@ pub(super) enum Obstacle {
     /// The obligation must be fulfilled first. The daemon does that by fencing the region's database as soon as it
     /// can.
     Owed(ObligationId),
-    /// A trigger must not start the workflow in this state. An operator may.
-    Unattended,
-    /// Like `Unattended`, but only an operator can resolve the state, so operators are notified at once.
-    NeedsOperator,
-    /// The target region was left recently, and a trigger may move back to it at this time.
-    Cooldown(Timestamp),
 }
 
 impl Objection {

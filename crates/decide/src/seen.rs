@@ -32,6 +32,10 @@ impl Nodes {
         Self { databases: kept.collect(), doubtful: BTreeMap::new() }
     }
 
+    pub(super) fn of(&self, cluster: &str) -> Option<&SeenDatabase> {
+        self.databases.get(cluster)
+    }
+
     /// Processes a round of a database over regions; returns what must be stored, and under which key.
     pub(super) fn take(
         &mut self,

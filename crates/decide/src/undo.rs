@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Expiry, Health, Now, ServiceId, listed};
 use pointsman_config::SwitchedBy;
+use pointsman_failover::unfit;
 use pointsman_region::Dial;
-use pointsman_routing::trigger::target_objection;
 use pointsman_workflow::{Act, Call, DialOp, Dialled, Op, Outcome, Plan, Retry, UndoneDial};
 
 use super::Event;
@@ -135,7 +135,7 @@ impl TrafficEditor<'_> {
         }
         before.shares.iter().filter(|(_, share)| **share > 0).find_map(|(name, _)| {
             let region = config.regions.id(name)?;
-            target_objection(config, region, &self.agreement().fitness_for(id, region)?)
+            Some(unfit(config.regions.name(region), &self.agreement().fitness_for(id, region)?)?.to_string())
         })
     }
 }

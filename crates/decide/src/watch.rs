@@ -3,6 +3,7 @@
 
 mod describe;
 mod evaluate;
+mod recoveries;
 mod returns;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub struct Triggers {
     /// For each workflow, the last scheduled order whose refusal the channels were notified of.
     notified_refusals: BTreeMap<String, String>,
     returns: returns::Returns,
+    recoveries: recoveries::Recoveries,
 }
 
 impl Triggers {

@@ -1,4 +1,4 @@
-//! Decides when a workflow starts automatically.
+//! The hold-down of a trigger. The crate `failover` decides whether a workflow that is due may start.
 //!
 //! ```text
 //!   idle ──the region turns──► holding ──hold over──► due ──engine takes it──► ran
@@ -18,9 +18,9 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Mono, RegionId};
-use pointsman_config::{Config, Trigger};
-use pointsman_region::{Agreed, Eligibility, Known, Readiness};
+use pointsman_base::Mono;
+use pointsman_config::Trigger;
+use pointsman_region::{Agreed, Known};
 
 /// The state of a trigger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -125,6 +125,14 @@ impl TriggerState {
         }
     }
 
+    /// Lets the hold-down begin no earlier than at this time.
+    pub fn hold_from(&mut self, at: Mono) {
+        self.hold(at);
+        if let Self::Holding { since, .. } = self {
+            *since = at.max(*since);
+        }
+    }
+
     /// Records that for this turn there is nothing to move out of the region `from`.
     pub fn leave(&mut self, from: &str) {
         if let Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } = *self {
@@ -162,8 +170,8 @@ impl TriggerState {
 
 /// The number of the region's current turn; `None` if the region does not have a health that the trigger waits for.
 ///
-/// A region that never flipped has no turn. One that was bad when first measured starts nothing either (see
-/// [`objection`]), but is shown: its turn is 0, which is never due.
+/// A region that never flipped has no turn. One that was bad when first measured starts nothing either,
+/// but is shown: its turn is 0, which is never due.
 fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     if !trigger.turns.contains(&known.health) {
         return None;
@@ -180,48 +188,10 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     }
 }
 
-/// Why a workflow must not start for this region, as far as the region itself is the reason.
-pub fn objection(config: &Config, trigger: &Trigger, region: Agreed<'_>) -> Option<String> {
-    let known = region.known()?;
-    let flipped = config.regions.name(trigger.region);
-    if !known.armed {
-        return Some(format!("{flipped} was never seen healthy: role changes are not armed for it"));
-    }
-    if known.why.cluster_loss {
-        return Some(format!(
-            "a whole cluster is lost ({}), not just {flipped}: a failover would not fix it",
-            known.why
-        ));
-    }
-    None
-}
-
-/// Why nothing may be moved to a region; `None` if it may. The region must be known to serve now. A degraded region is
-/// acceptable if no healthy one is left.
-pub fn target_objection(config: &Config, target: RegionId, eligibility: &Eligibility) -> Option<String> {
-    if !eligibility.held
-        && (eligibility.fully_fit()
-            || (eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some()))
-    {
-        return None;
-    }
-    let name = config.regions.name(target);
-    let health = eligibility.known.map_or("not measured yet", |health| health.as_str());
-    let why = match eligibility {
-        Eligibility { quarantined: true, .. } => "quarantined".to_owned(),
-        Eligibility { drained: true, .. } => "drained".to_owned(),
-        Eligibility { held: true, .. } => "held out by an operator".to_owned(),
-        Eligibility { unmeasured: true, .. } => format!("unknown, last known {health}"),
-        Eligibility { readiness: Readiness::Unready, .. } => format!("{health}, without ready endpoints"),
-        _ => health.to_owned(),
-    };
-    Some(format!("{name} is not fit to take over: {why}"))
-}
-
 #[cfg(test)]
 mod tests {
-    use pointsman_base::{CheckId, Health, Now, SourceSpan, SourceText, Timestamp};
-    use pointsman_config::{self as config, Environment};
+    use pointsman_base::{CheckId, Health, Now, RegionId, SourceSpan, SourceText, Timestamp};
+    use pointsman_config::{self as config, Config, Environment};
     use pointsman_health::{Finding, Sample};
     use pointsman_region::{Assessment, RegionState, Why};
 
@@ -263,7 +233,7 @@ mod tests {
         }
 
         /// Takes one letter per second for the region's health: `h`ealthy, `d`egraded, `n`o_quorum, `u`nreachable,
-        /// `?` unknown; `U` while its newest results contradict that, `N` if a whole cluster is lost. Returns one
+        /// `?` unknown; `U` while its newest results contradict that. Returns one
         /// letter per second for the trigger: `.` idle, `h`olding, `b`locked, `!` due and started, `r` ran.
         fn run(&mut self, healths: &str) -> String {
             self.run_if(healths, |_| None)
@@ -281,8 +251,7 @@ mod tests {
                     'u' => Health::Unreachable,
                     _ => Health::Unknown,
                 };
-                let cluster_loss = letter == 'N';
-                let why = Why { description: "seen".to_owned(), cluster_loss, ..Why::default() };
+                let why = Why { description: "seen".to_owned(), ..Why::default() };
                 self.region.take(REGION, Assessment { health, why }, self.now);
                 let wavers = letter == 'U';
                 let due =
@@ -343,6 +312,7 @@ mod tests {
         // Nor does it start when the region is bad in another way later: it never served.
         assert_eq!(Bench::new().run("nnuuu"), "hhhhh");
         assert_eq!(Bench::new().run("nnhnnn"), "hh.hh!");
+        assert_eq!(Bench::new().run("ddnnnn"), "..hhhh");
     }
 
     #[test]
@@ -423,56 +393,6 @@ store: {embedded: {path: state}}
             Ok((config, _)) => config,
             Err(diagnostics) => panic!("{}", diagnostics.render(false)),
         }
-    }
-
-    #[test]
-    fn a_region_that_was_never_healthy_is_not_armed() {
-        let config = config();
-        let mut bench = Bench::new();
-        let object = |bench: &Bench| objection(&config, &bench.trigger, Agreed::by_vote(&bench.region));
-        assert_eq!(object(&bench), None, "nothing is known, so that nothing is due either");
-        assert_eq!(bench.run_if("ddnnnn", object), "..hhhh", "never due, so that nothing asks");
-        bench.state.block(object(&bench).unwrap());
-        let TriggerState::Blocked { why, .. } = &bench.state else { panic!("{:?}", bench.state) };
-        assert_eq!(why, "eu-west was never seen healthy: role changes are not armed for it");
-        assert_eq!(Bench::new().run_if("hdnnnn", object), "..hh!r");
-    }
-
-    #[test]
-    fn the_loss_of_a_whole_cluster_moves_no_role() {
-        let config = config();
-        let object = |bench: &Bench| objection(&config, &bench.trigger, Agreed::by_vote(&bench.region));
-        let mut bench = Bench::new();
-        assert_eq!(bench.run_if("hNNNN", object), ".hhbb");
-        let TriggerState::Blocked { why, .. } = &bench.state else { panic!("{:?}", bench.state) };
-        assert!(why.starts_with("a whole cluster is lost (seen), not just eu-west"), "{why}");
-        // Once the other regions are back, the loss is the region's own.
-        assert_eq!(bench.run_if("n", object), "!");
-    }
-
-    #[test]
-    fn the_target_must_be_known_to_serve() {
-        let config = config();
-        let good = Eligibility::HEALTHY;
-        let why = |eligibility: Eligibility| target_objection(&config, RegionId(1), &eligibility);
-        assert_eq!(why(good), None);
-        assert_eq!(
-            why(Eligibility { known: Some(Health::Degraded), ..good }),
-            None,
-            "if no healthy one is left"
-        );
-        assert_eq!(
-            why(Eligibility { known: Some(Health::NoQuorum), forced: true, ..good }),
-            None,
-            "a person vouches"
-        );
-        let not = |description: &str| Some(format!("us-east is not fit to take over: {description}"));
-        assert_eq!(why(Eligibility { known: Some(Health::NoQuorum), ..good }), not("no_quorum"));
-        assert_eq!(why(Eligibility { known: None, ..good }), not("not measured yet"));
-        assert_eq!(why(Eligibility { unmeasured: true, ..good }), not("unknown, last known healthy"));
-        assert_eq!(why(Eligibility { drained: true, ..good }), not("drained"));
-        assert_eq!(why(Eligibility { held: true, ..good }), not("held out by an operator"));
-        assert_eq!(why(Eligibility { quarantined: true, forced: true, ..good }), not("quarantined"));
     }
 
     /// A region may be recovering if the newest results of a failed check pass, or are unknown.

@@ -1,4 +1,4 @@
-//! The stage in which an operator confirms that a silent writer is lost.
+//! The stage in which an operator confirms that a region is lost.
 //!
 //! It is an ordinary `approval`, so a leader site of an earlier release reads the journal and asks too.
 
@@ -11,13 +11,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Plan {
-    /// Adds the stage `confirm`, for which all others wait. `evidence`: why the writer in `region` is presumed lost.
-    pub fn add_confirmation(&mut self, region: &str, evidence: &str) {
-        let question = format!(
-            "The writer in {region} is probably lost ({evidence}), but it may still serve its own region. Nothing has \
-             been changed yet; `silent_means: no_quorum` omits this question. Fail over to {}?",
-            self.activate
-        );
+    /// Adds the stage `confirm`, for which all others wait.
+    pub fn add_confirmation(&mut self, question: String) {
         let policy = StagePolicy {
             timeout: ANSWER_WITHIN,
             attempt_timeout: CALL_TIMEOUT,

@@ -10,6 +10,7 @@ macro_rules! situation {
             readings: &$daemon.readings,
             engine: &$daemon.engine,
             writers: &$daemon.writers,
+            nodes: &$daemon.nodes,
             arming: &$daemon.arming,
             outside: &$daemon.outside,
             storage: &$daemon.storage,

@@ -460,7 +460,7 @@ impl Daemon {
     /// wait.
     fn evaluate_triggers(&mut self, now: Now) -> bool {
         let mut others_wait = false;
-
+        self.triggers.note_recoveries(situation!(self), now.mono);
         for position in 0..self.triggers.all().len() {
             let before = self.triggers.all()[position].state.clone();
 

@@ -2,36 +2,23 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Mono, Now, RegionId, ServiceId};
+use pointsman_failover::{Blocker, Decision, Question, Stay, Wait};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_routing::trigger::{TriggerState, objection};
+use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::trigger_name;
-use pointsman_workflow::{Approach, Cause, Engine, Plan, Receipt, Refusal, Wish};
+use pointsman_workflow::{Approach, Cause, Ends, Engine, Plan, Receipt, Refusal, Wish, Workflow};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
 use crate::admit::Initiator;
 use crate::guard::Stages;
 use crate::notices::Notices;
-use crate::objection::{Objection, Obstacle};
+use crate::objection::Obstacle;
 use crate::planner::Planner;
 use crate::situation::Situation;
 use crate::watch::Triggers;
-
-/// What will happen when a trigger's hold-down is over.
-enum TriggerForecast {
-    /// The workflow starts when it is due.
-    Starts,
-    /// Nothing that the workflow moves is in this region, which it would leave.
-    Left(String),
-    /// The workflow starts at this time. The region that it leaves still serves, so no client suffers until then.
-    Later(Timestamp),
-    /// The region was already failing when the workflow moved things there, and may recover because of that move.
-    Arrived,
-    /// An operator must decide, and gets this text.
-    Asks(String),
-}
 
 /// How long a forecast is reused. Thousands of triggers may wait for one region, and what a forecast depends on
 /// seldom changes.
@@ -86,35 +73,55 @@ impl Triggers {
         {
             return may_start;
         }
-        let forecast = situation.forecast(&self.watches[position], turn, now);
+        let (decision, ends) = match situation.is_open_question(&self.watches[position], turn) {
+            true => self.decide(situation, position, now),
+            false => (Decision::Move, None),
+        };
         let watch = &mut self.watches[position];
-        let may_start = matches!(forecast, TriggerForecast::Starts);
-        watch.last_forecast = Some((turn, now.mono, may_start));
-        watch.not_before = None;
-        let asked = std::mem::replace(&mut watch.asks, matches!(forecast, TriggerForecast::Asks(_)));
+        let asked = std::mem::take(&mut watch.asks);
         let had_arrived =
-            std::mem::replace(&mut watch.has_arrived, matches!(forecast, TriggerForecast::Arrived));
-        match forecast {
-            TriggerForecast::Arrived if had_arrived => {}
-            TriggerForecast::Arrived => {
-                watch.state = TriggerState::Holding { occasion: turn, since: now.mono }
-            }
-            TriggerForecast::Starts => {
+            std::mem::replace(&mut watch.has_arrived, decision == Decision::Wait(Wait::Arrived));
+        watch.not_before = None;
+        let mut may_start = false;
+        match decision {
+            // A blocker is reported when the start fails, because it may end within the hold-down.
+            Decision::Move | Decision::Ask(Question::Confirm { .. }) | Decision::Wait(Wait::Blocked(_)) => {
+                may_start = true;
                 if asked || matches!(watch.state, TriggerState::Left { .. }) {
                     watch.state.hold(now.mono);
                 }
             }
-            TriggerForecast::Left(from) => watch.state.leave(&from),
-            TriggerForecast::Later(at) => {
-                watch.state.hold(now.mono);
-                watch.not_before = Some(at);
+            Decision::Stay(Stay::NothingToMove { source } | Stay::Recovered { region: source, .. }) => {
+                watch.state.leave(source)
             }
-            TriggerForecast::Asks(why) => {
+            Decision::Wait(Wait::Arrived) if had_arrived => {}
+            Decision::Wait(Wait::Arrived) => watch.state.hold_from(now.mono),
+            Decision::Wait(Wait::TargetRecovered(at)) => watch.state.hold_from(at),
+            Decision::Wait(Wait::Cooldown(until)) => {
                 watch.state.hold(now.mono);
-                watch.state.block(why);
+                watch.not_before = Some(until);
+            }
+            Decision::Ask(question) => {
+                let workflow = &situation.setup.workflows[watch.workflow];
+                let advice = ends.map(|ends| situation.advice_to_move(workflow, ends, now));
+                watch.asks = true;
+                watch.state.hold(now.mono);
+                watch.state.block(format!("{question}{}", advice.unwrap_or_default()));
             }
         }
+        watch.last_forecast = Some((turn, now.mono, may_start));
         may_start
+    }
+
+    fn decide<'a>(
+        &self,
+        situation: Situation<'a>,
+        position: usize,
+        now: Now,
+    ) -> (Decision<'a>, Option<Ends>) {
+        let watch = &self.watches[position];
+        let workflow = &situation.setup.workflows[watch.workflow];
+        situation.decide_start(workflow, watch.trigger(situation.setup), &|it| self.recoveries.of(it), now)
     }
 
     /// Notifies the channels that a start is blocked: at once if only an operator can decide, otherwise after
@@ -173,10 +180,10 @@ impl Triggers {
             // The leader starts the workflow, and reports what prevents it.
             return None;
         }
-        if self.watches[position].state.is_of_turn_0()
-            && let Some(why) = objection(&setup.config, trigger, region)
-        {
-            self.watches[position].state.block(why);
+        // This turn is never due, so its blocker is shown at once.
+        if self.watches[position].state.is_of_turn_0() {
+            let region = setup.config.regions.name(trigger.region);
+            self.watches[position].state.block(Blocker::NeverHealthy { region }.to_string());
         }
         let may_start = self.update_forecast(situation, position, due.is_some(), now);
         due.filter(|_| may_start && self.watches[position].starting.is_none())
@@ -254,24 +261,29 @@ impl Triggers {
                 generation,
             });
         }
-        // If the region itself is the reason, it does not matter whether there is a target.
-        let unfit = |why: String| Refusal::Unfit(objection(&setup.config, trigger, region).unwrap_or(why));
-        let fresh =
-            |region| planner.situation.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
-        let ends = planner.situation.ends(workflow, Wish::of(trigger), &fresh).map_err(unfit)?;
-        let mut plan =
-            planner.informed(workflow.plan(&setup.config, ends).map_err(|why| unfit(why.to_string()))?);
-        let objections = planner.situation.admit(&plan, Initiator::Trigger(workflow, trigger, ends), now);
+        let (decision, ends) = self.decide(planner.situation, position, now);
+        if let Decision::Wait(Wait::Blocked(why)) = decision {
+            return Err(Refusal::Unfit(why.to_string()));
+        }
+        let plan = workflow.plan(&setup.config, ends.expect("a trigger without regions is blocked"));
+        let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
+        let objections = planner.situation.admit(&plan, Initiator::Order, now);
+        let is_busy = objections.first().is_some_and(|first| first.kind == Obstacle::Busy);
         // The engine refuses a busy workflow itself, and names the execution that is in the way.
-        if let Some(first) = objections.into_iter().next().filter(|first| first.kind != Obstacle::Busy) {
+        if let Some(first) = objections.into_iter().next().filter(|_| !is_busy) {
             return Err(Refusal::Unfit(first.why));
         }
         let known = region.known().expect("a region that has flipped has a known health");
         if let Some(why) = planner.oversight.reason_to_wait(&setup.config, &plan, known.since, now) {
             return Err(Refusal::Unfit(why));
         }
-        if known.why.presumed {
-            plan.add_confirmation(name, &known.why.description);
+        match decision {
+            Decision::Move => {}
+            Decision::Ask(question @ Question::Confirm { .. }) => plan.add_confirmation(question.to_string()),
+            _ if is_busy => {}
+            Decision::Ask(why) => return Err(Refusal::Unfit(why.to_string())),
+            Decision::Wait(why) => return Err(Refusal::Unfit(why.to_string())),
+            Decision::Stay(why) => return Err(Refusal::Unfit(why.to_string())),
         }
         let cause = Cause::Flip {
             region: name.to_string(),
@@ -284,39 +296,20 @@ impl Triggers {
 }
 
 impl Situation<'_> {
-    fn forecast(&self, watch: &Watch, turn: u64, now: Now) -> TriggerForecast {
-        let (setup, config) = (self.setup, &self.setup.config);
-        let (workflow, trigger) = (&setup.workflows[watch.workflow], watch.trigger(setup));
-        let (region, name) = (self.agreed(trigger.region), config.regions.name(trigger.region));
-        // No question is asked about a workflow that has already started, automatically or by an operator.
-        let ran = self.engine.ran(&workflow.name, name);
-        if turn == 0
-            || ran.is_some_and(|ran| ran >= turn)
-            || !region.was_measured()
-            || objection(config, trigger, region).is_some()
-            || self.engine.runs(&workflow.name)
+    /// Whether a forecast makes sense: not if the workflow has already started, automatically or by an operator.
+    fn is_open_question(&self, watch: &Watch, turn: u64) -> bool {
+        let (workflow, region) = watch.names(self.setup);
+        turn > self.engine.ran(workflow, region).unwrap_or_default()
+            && self.agreed(watch.trigger(self.setup).region).was_measured()
+            && !self.engine.runs(workflow)
             // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
-            || self.storage.store_trouble().is_some()
-        {
-            return TriggerForecast::Starts;
-        }
-        let left = |region| self.left_within(workflow, region, trigger.cooldown, now.wall);
-        let Ok(ends) = self.ends(workflow, Wish::of(trigger), &|region| left(region).is_none()) else {
-            return TriggerForecast::Starts;
-        };
+            && self.storage.store_trouble().is_none()
+    }
+
+    /// The end of a question: the objections to the move, and the command that makes it.
+    fn advice_to_move(&self, workflow: &Workflow, ends: Ends, now: Now) -> String {
+        let config = &self.setup.config;
         let (from, to) = (config.regions.name(ends.deactivate), config.regions.name(ends.activate));
-        if self.still_in(workflow, ends.deactivate).is_some_and(|still| still.is_empty()) {
-            return TriggerForecast::Left(from.to_string());
-        }
-        let arrived = self.left_within(workflow, ends.activate, trigger.hold, now.wall);
-        if arrived.zip(region.known()).is_some_and(|(at, known)| known.since < at) {
-            return TriggerForecast::Arrived;
-        }
-        let why = match self.question_for_operator(workflow, trigger, ends, now) {
-            None => return TriggerForecast::Starts,
-            Some(Objection { kind: Obstacle::Cooldown(until), .. }) => return TriggerForecast::Later(until),
-            Some(objection) => objection.why,
-        };
         let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),
@@ -328,7 +321,7 @@ impl Situation<'_> {
         let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
         let health = self.agreement().health(ends.deactivate);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
-        TriggerForecast::Asks(format!("{why}{}; to move anyway: `{run}`", String::from_iter(against)))
+        format!("{}; to move anyway: `{run}`", String::from_iter(against))
     }
 
     fn describe_health(&self, region: RegionId) -> String {

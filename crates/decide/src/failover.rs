@@ -1,0 +1,115 @@
+//! Collects the facts from which the crate `failover` decides.
+
+use std::time::Duration;
+
+use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
+use pointsman_config::{CheckKind, LayerChecks, Layers, Trigger};
+use pointsman_failover::{
+    Case, Decision, Failure, Progress, Promotion, Proposal, Repair, ServiceHealth, Source, Target, decide,
+};
+use pointsman_region::{RegionState, Why};
+use pointsman_workflow::{DatabaseRole, Ends, Side, Spec, Wish, Workflow};
+
+use crate::situation::Situation;
+
+impl<'a> Situation<'a> {
+    /// Decides for a trigger whose region has flipped, and returns the regions that it has chosen. `recovered`: when a
+    /// region's last outage ended.
+    pub(crate) fn decide_start(
+        &self,
+        workflow: &Workflow,
+        trigger: &'a Trigger,
+        recovered: &dyn Fn(&str) -> Option<Mono>,
+        now: Now,
+    ) -> (Decision<'a>, Option<Ends>) {
+        let regions = &self.setup.config.regions;
+        let is_fresh = |region| self.left_within(workflow, region, trigger.cooldown, now.wall).is_none();
+        let chosen = self.ends(workflow, Wish::of(trigger), &is_fresh);
+        let ends = chosen.clone().map(|Ends { activate, deactivate }| {
+            let source = Source {
+                name: regions.name(deactivate),
+                health: self.agreement().health(deactivate),
+                order: self.traffic.override_of(deactivate),
+                holds: self.still_in(workflow, deactivate),
+            };
+            let target = Target {
+                name: regions.name(activate),
+                eligibility: self.agreement().fitness(activate),
+                repair: self.repair_by(workflow, activate),
+                recovered: recovered(regions.name(activate)),
+                left: self.left_within(workflow, activate, Duration::MAX, now.wall),
+            };
+            (source, target)
+        });
+        let proposal = Proposal { trigger, too_few_voters: self.too_few_voting_sites(trigger.region), ends };
+        (self.decide(trigger.region, Progress::Triggered(Box::new(proposal)), now), chosen.ok())
+    }
+
+    fn decide(&self, region: RegionId, progress: Progress<'a>, now: Now) -> Decision<'a> {
+        decide(&Case {
+            region: self.setup.config.regions.name(region),
+            agreed: self.agreed(region),
+            progress,
+            now,
+        })
+    }
+
+    /// What the promotions of a workflow would repair in a target region that fails.
+    pub(crate) fn repair_by(&self, workflow: &Workflow, target: RegionId) -> Option<Repair> {
+        self.senses.regions[target].known().filter(|known| known.health.is_bad())?;
+        let promoted = workflow.stages.iter().filter_map(|stage| match stage.spec {
+            Spec::Database { cluster, role: DatabaseRole::Writer, region } => {
+                [Side::Activated, Side::Region(target)].contains(&region).then_some(cluster)
+            }
+            _ => None,
+        });
+        self.repair(target, &self.promotions(promoted))
+    }
+
+    pub(crate) fn repair(&self, target: RegionId, promotions: &[Promotion]) -> Option<Repair> {
+        let config = &self.setup.config;
+        let agreed = self.agreement().consensus(target).filter(|it| it.health.is_bad()).map(|it| it.why);
+        self.failure(&config.regions[target].layers, &self.senses.regions[target], agreed)
+            .repair(config, promotions)
+    }
+
+    fn failure(&self, layers: &'a Layers, state: &RegionState, agreed: Option<&'a Why>) -> Failure<'a> {
+        let since = state.known().filter(|known| known.health.is_bad()).map(|known| known.since);
+        Failure { layers, checks: &self.senses.checks, since, agreed }
+    }
+
+    pub(crate) fn promotions(&self, clusters: impl Iterator<Item = ClusterId>) -> Vec<Promotion> {
+        let config = &self.setup.config;
+        let lost = |cluster: ClusterId| {
+            let since = self.nodes.of(config.clusters.name(cluster))?.nobody_since?;
+            let checks =
+                config.regions[self.writer_of(cluster)?].layers.values().flat_map(LayerChecks::deciding);
+            let mut own = checks
+                .filter(|id| matches!(config.checks[*id].kind, CheckKind::Cluster(it) if it == cluster));
+            Some((since, own.find_map(|id| self.senses.checks[id].loss())?))
+        };
+        clusters.map(|cluster| Promotion { cluster, lost: lost(cluster) }).collect()
+    }
+
+    pub(crate) fn service_health(
+        &self,
+        service: ServiceId,
+        ends: Ends,
+        promotions: &[Promotion],
+    ) -> ServiceHealth<'a> {
+        let config = &self.setup.config;
+        let failure_in_target = || {
+            let place =
+                self.senses.places.get(&(service, ends.activate)).filter(|it| it.health().is_bad())?;
+            let layers = config.services[service].layers.get(&ends.activate)?;
+            let is_forced = self.traffic.eligibility_of(ends.activate).is_some_and(|it| it.forced);
+            (!is_forced && self.failure(layers, place, None).repair(config, promotions).is_none())
+                .then(|| place.why())
+        };
+        ServiceHealth {
+            name: config.services.name(service),
+            works_in_source: !self.is_lost(service, ends.deactivate),
+            failure_in_target: failure_in_target(),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Whether the promotions of a move would end the failure of its target.
+
+use pointsman_base::{CheckId, ClusterId, Named, Timestamp};
+use pointsman_config::{CheckKind, Config, Layer, LayerChecks, Layers};
+use pointsman_health::Verdict;
+use pointsman_region::{CheckState, Fault, Loss, Tally, Why};
+
+use crate::Doubt;
+
+/// What a promotion would repair.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Repair {
+    /// Only the checks of the promoted databases do not pass.
+    Database,
+    /// The application has replied with errors since the writer was lost. Holds the doubt about that loss.
+    Application(Option<Doubt>),
+}
+
+/// A database that gets its writer in the target region.
+#[derive(Clone, Copy, Debug)]
+pub struct Promotion {
+    /// The database.
+    pub cluster: ClusterId,
+    /// When a probe first found it without a writer, and how its check fails in the source region.
+    pub lost: Option<(Timestamp, Loss)>,
+}
+
+/// The failure of a target region, or of a service's own checks there.
+#[derive(Clone, Copy, Debug)]
+pub struct Failure<'a> {
+    /// The layers of the region or the service.
+    pub layers: &'a Layers,
+    /// This site's results.
+    pub checks: &'a Named<CheckId, CheckState>,
+    /// Since when this site has seen the failure.
+    pub since: Option<Timestamp>,
+    /// The reason that the sites agree on, if they see the failure.
+    pub agreed: Option<&'a Why>,
+}
+
+impl Failure<'_> {
+    /// `None` if the failure would outlast these promotions.
+    pub fn repair(&self, config: &Config, promotions: &[Promotion]) -> Option<Repair> {
+        let is_promoted = |check: CheckId| match config.checks[check].kind {
+            CheckKind::Cluster(cluster) => promotions.iter().any(|it| it.cluster == cluster),
+            _ => false,
+        };
+        let blamed = self.agreed.and_then(|why| config.checks.id(why.check.as_ref()?));
+        let mut checks = self.layers.values().flat_map(LayerChecks::deciding);
+        if !promotions.is_empty()
+            && blamed.is_none_or(is_promoted)
+            && checks.all(|check| is_promoted(check) || self.checks[check].verdict() == Verdict::Pass)
+        {
+            return Some(Repair::Database);
+        }
+        promotions.iter().filter(|_| self.is_by_replies()).find_map(|it| self.by_lost_writer(config, it))
+    }
+
+    fn is_by_replies(&self) -> bool {
+        // A region whose replication fails still serves.
+        let mut layers = self.layers.iter().filter(|(layer, _)| **layer != Layer::Replication);
+        self.agreed.is_none_or(|why| why.replies)
+            && layers.all(|(layer, votes)| {
+                let verdict = |check: CheckId| match self.checks[check].fault() {
+                    Fault::Reply if *layer == Layer::Service => Verdict::Pass,
+                    _ => self.checks[check].verdict(),
+                };
+                Tally::of(votes, verdict).verdict() == Verdict::Pass
+            })
+    }
+
+    fn by_lost_writer(&self, config: &Config, promotion: &Promotion) -> Option<Repair> {
+        let (found, loss) = promotion.lost?;
+        // The application notices the loss at once, and the database's probe only at the end of its next round.
+        let schedule = config.clusters[promotion.cluster].schedule;
+        let earliest = found.checked_sub(2 * schedule.interval + schedule.timeout).ok()?;
+        let doubt = match loss {
+            Loss::Regional => None,
+            Loss::Presumed => Some(Doubt::SilentWriter),
+            Loss::Unproven => Some(Doubt::UnprovenCheck),
+            Loss::WholeGroup => return None,
+        };
+        (self.since? >= earliest).then_some(Repair::Application(doubt))
+    }
+}

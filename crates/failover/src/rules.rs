@@ -1,0 +1,121 @@
+//! The rules, in their order of precedence.
+
+use std::time::Duration;
+
+use pointsman_base::{Health, Timestamp};
+use pointsman_config::Trigger;
+use pointsman_region::{Known, OverrideKind};
+
+use crate::{
+    Blocker, Case, Decision, Doubt, Progress, Proposal, Question, Repair, Source, Stay, Target, Wait, unfit,
+};
+
+/// Decides whether to fail over.
+pub fn decide<'a>(case: &Case<'a>) -> Decision<'a> {
+    match &case.progress {
+        Progress::Triggered(proposal) => before_start(case, proposal),
+        // The source also passes its checks as a standby, and the clients must then follow the writer.
+        Progress::Started { has_writer_elsewhere: true, .. } => Decision::Move,
+        Progress::Started { cause, .. } => recovery(case, *cause).map_or(Decision::Move, Decision::Stay),
+    }
+}
+
+fn recovery<'a>(case: &Case<'a>, cause: Health) -> Option<Stay<'a>> {
+    let known = case.agreed.known().filter(|_| case.agreed.is_current())?;
+    let has_recovered = match cause {
+        Health::NoQuorum | Health::Unreachable => known.health.serves(),
+        Health::Degraded => known.health == Health::Healthy,
+        Health::Healthy | Health::Unknown => false,
+    };
+    has_recovered.then_some(Stay::Recovered { region: case.region, since: known.since })
+}
+
+fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> Decision<'a> {
+    let Case { region, now, .. } = *case;
+    let blocked = |blocker| Decision::Wait(Wait::Blocked(blocker));
+    let Some(known) = case.agreed.known().filter(|known| known.armed) else {
+        return blocked(Blocker::NeverHealthy { region });
+    };
+    if known.why.cluster_loss {
+        return blocked(Blocker::WholeClusterLost { region, why: &known.why });
+    }
+    let (source, target) = match &proposal.ends {
+        Ok(ends) => ends,
+        Err(why) => return blocked(Blocker::NoTarget(why.clone())),
+    };
+    if source.holds.as_ref().is_some_and(Vec::is_empty) {
+        return Decision::Stay(Stay::NothingToMove { source: source.name });
+    }
+    let trigger = proposal.trigger;
+    if left_within(target, trigger.hold, now.wall).is_some_and(|left| known.since < left) {
+        return Decision::Wait(Wait::Arrived);
+    }
+    // Questions precede the remaining blockers, because waiting would not answer them.
+    if let Some(why) = proposal.too_few_voters.clone() {
+        return Decision::Ask(Question::TooFewVoters { region, health: known.health, why });
+    }
+    if let Some(decision) = drain(trigger, source).or_else(|| cooldown(trigger, source, target, now.wall)) {
+        return decision;
+    }
+    if let Some(order) = source.order.filter(|order| order.kind == OverrideKind::Force) {
+        return blocked(Blocker::KeptInService { source: source.name, order });
+    }
+    // Only an operator may promote a server whose own check fails.
+    let repair = target.repair.filter(|repair| *repair != Repair::Database);
+    let unfit = target.eligibility.and_then(|it| unfit(target.name, &it));
+    if let Some(unfit) = unfit.filter(|unfit| repair.is_none() || !unfit.is_by_health()) {
+        return blocked(Blocker::UnfitTarget(unfit));
+    }
+    if let Some(at) =
+        target.recovered.filter(|at| source.health.is_bad() && now.mono.since(*at) < trigger.hold)
+    {
+        return Decision::Wait(Wait::TargetRecovered(at));
+    }
+    match doubt(known, repair.filter(|_| unfit.is_some())) {
+        Some(doubt) => {
+            Decision::Ask(Question::Confirm { doubt, region, target: target.name, why: &known.why })
+        }
+        None => Decision::Move,
+    }
+}
+
+fn drain<'a>(trigger: &Trigger, source: &Source<'a>) -> Option<Decision<'a>> {
+    let order = source.order.filter(|order| trigger.leaves() && order.kind == OverrideKind::Drain)?;
+    let holds = source.holds.clone();
+    Some(Decision::Ask(Question::Drained { source: source.name, health: source.health, order, holds }))
+}
+
+fn cooldown<'a>(
+    trigger: &Trigger,
+    source: &Source<'a>,
+    target: &Target<'a>,
+    now: Timestamp,
+) -> Option<Decision<'a>> {
+    let left = left_within(target, trigger.cooldown, now)?;
+    let until = left.saturating_add(trigger.cooldown).unwrap_or(left);
+    let health = source.health;
+    Some(match health.is_bad() {
+        true => Decision::Ask(Question::Cooldown {
+            source: source.name,
+            health,
+            target: target.name,
+            left,
+            until,
+        }),
+        false => Decision::Wait(Wait::Cooldown(until)),
+    })
+}
+
+fn left_within(target: &Target<'_>, span: Duration, now: Timestamp) -> Option<Timestamp> {
+    target.left.filter(|left| now.duration_since(*left).unsigned_abs() < span)
+}
+
+/// `repair`: what the target needs in order to be fit.
+fn doubt(known: &Known, repair: Option<Repair>) -> Option<Doubt> {
+    match repair {
+        _ if known.why.unproven => Some(Doubt::UnprovenCheck),
+        _ if known.why.presumed => Some(Doubt::SilentWriter),
+        Some(Repair::Application(doubt)) => doubt,
+        Some(Repair::Database) | None => None,
+    }
+}
