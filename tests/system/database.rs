@@ -81,6 +81,7 @@ pub(crate) fn bare_op(
         writer_log: None,
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
+        lost_writer: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

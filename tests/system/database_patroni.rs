@@ -68,6 +68,7 @@ impl Regions {
             writer_log: None,
             refusing: Vec::new(),
             sighted_writers: Vec::new(),
+            lost_writer: None,
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,

@@ -103,7 +103,7 @@ async fn logins_are_restored_although_a_statement_has_used_up_the_attempts_time(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_remote_agent_is_waited_for_while_it_undoes_a_fence() {
     let timeout = Duration::from_secs(1);
-    let undone = Outcome::NotApplied { reason: "undone".to_owned(), retry: Retry::Backoff, shut: None };
+    let undone = Outcome::not_applied("undone", Retry::Backoff);
     let answer = async move || {
         tokio::time::sleep(timeout * 2).await;
         axum::Json(undone)

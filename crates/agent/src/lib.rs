@@ -31,6 +31,7 @@ pub use remote::{HostAnswer, HostOrder, Order, Worker};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -47,18 +48,31 @@ pub struct Agents {
     guards: Guards,
     host: Option<Arc<DatabaseHost>>,
     pooler: Option<Pooler>,
+    is_withdrawn: Arc<AtomicBool>,
 }
 
 // The futures are boxed: otherwise every crate that awaits one would compile all agents again.
 impl Agents {
     /// Agents that use this network access.
     pub fn new(net: Net) -> Self {
-        Self { net, pulses: database::Pulses::default(), guards: Guards::default(), host: None, pooler: None }
+        Self {
+            net,
+            pulses: database::Pulses::default(),
+            guards: Guards::default(),
+            host: None,
+            pooler: None,
+            is_withdrawn: Arc::default(),
+        }
     }
 
     /// Makes the agents consult these guards before they promote a server.
     pub fn guarded(self, guards: Guards) -> Self {
         Self { guards, ..self }
+    }
+
+    /// Makes a `database` stage yield while this flag is set, unless it has already changed something.
+    pub fn withdrawn_by(self, is_withdrawn: Arc<AtomicBool>) -> Self {
+        Self { is_withdrawn, ..self }
     }
 
     /// Lets the agents change the files and the service of this database server.
@@ -146,7 +160,7 @@ fn applied(detail: impl Into<String>) -> Outcome {
 }
 
 fn not_applied(reason: impl Into<String>, retry: Retry) -> Outcome {
-    Outcome::NotApplied { reason: reason.into(), retry, shut: None }
+    Outcome::not_applied(reason, retry)
 }
 
 fn unknown(reason: impl Into<String>) -> Outcome {

@@ -1,6 +1,8 @@
 //! Agent calls in flight.
 
 use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pointsman_agent::Agents;
@@ -27,6 +29,7 @@ struct UnderWay {
     task: AbortHandle,
     /// Dropping this sender cancels the call.
     cancel_on_drop: Option<oneshot::Sender<()>>,
+    is_withdrawn: Arc<AtomicBool>,
 }
 
 impl Calls {
@@ -56,20 +59,22 @@ impl Calls {
             event = "workflow.call", execution = %call.execution, stage = %call.stage, attempt = call.attempt,
             token = %call.token, "{}/{} {what} (attempt {})", call.execution, call.stage, call.attempt
         );
-        let (agents, task_call) = (self.agents.clone(), call.clone());
+        let is_withdrawn = Arc::default();
+        let agents = self.agents.clone().withdrawn_by(Arc::clone(&is_withdrawn));
+        let task_call = call.clone();
         let (cancel_on_drop, called_off) = oneshot::channel::<()>();
         let task = self.tasks.spawn(async move {
             tokio::select! {
                 outcome = within(task_call.aborted_after(), agents.perform(&task_call)) => outcome,
                 _ = called_off => {
                     let reason = "the wait was broken off".to_owned();
-                    Outcome::NotApplied { reason, retry: Retry::Never, shut: None }
+                    Outcome::not_applied(reason, Retry::Never)
                 }
             }
         });
         self.under_way.insert(
             task.id(),
-            UnderWay { call, began: Clock.mono(), task, cancel_on_drop: Some(cancel_on_drop) },
+            UnderWay { call, began: Clock.mono(), task, cancel_on_drop: Some(cancel_on_drop), is_withdrawn },
         );
     }
 
@@ -77,6 +82,13 @@ impl Calls {
     pub(super) fn call_off(&mut self, is_obsolete: impl Fn(&Call) -> bool) {
         for under_way in self.under_way.values_mut().filter(|under_way| is_obsolete(&under_way.call)) {
             under_way.cancel_on_drop = None;
+        }
+    }
+
+    /// Tells the calls that change roles whether to yield instead of making their first change.
+    pub(super) fn withdraw(&self, is_withdrawn: impl Fn(&Call) -> bool) {
+        for under_way in self.under_way.values().filter(|it| it.call.op.database().is_some()) {
+            under_way.is_withdrawn.store(is_withdrawn(&under_way.call), Ordering::Relaxed);
         }
     }
 

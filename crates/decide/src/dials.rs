@@ -39,7 +39,7 @@ impl TrafficEditor<'_> {
         if op.services().all(dialled) {
             return applied(format!("{services} {are} dialled"));
         }
-        let retry = |reason: String| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+        let retry = |reason: String| Outcome::not_applied(reason, Retry::Backoff);
         if call.act == Act::Observe {
             return retry(format!("{services} {are} dialled to other shares"));
         }
@@ -113,7 +113,7 @@ impl Situation<'_> {
         match (services().any(|service| self.is_lost(service, from)), unfit) {
             (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
             (false, Some(reason)) if !step.dial.even_if_unfit => {
-                Some(Outcome::NotApplied { reason, retry: Retry::Never, shut: None })
+                Some(Outcome::not_applied(reason, Retry::Never))
             }
             _ => None,
         }

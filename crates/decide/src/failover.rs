@@ -1,5 +1,6 @@
 //! Collects the facts from which the crate `failover` decides.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
@@ -8,7 +9,7 @@ use pointsman_failover::{
     Case, Decision, Failure, Progress, Promotion, Proposal, Repair, ServiceHealth, Source, Target, decide,
 };
 use pointsman_region::{RegionState, Why};
-use pointsman_workflow::{DatabaseRole, Ends, Side, Spec, Wish, Workflow};
+use pointsman_workflow::{Call, Cause, DatabaseRole, Ends, Plan, Side, Spec, Wish, Workflow};
 
 use crate::situation::Situation;
 
@@ -43,6 +44,45 @@ impl<'a> Situation<'a> {
         });
         let proposal = Proposal { trigger, too_few_voters: self.too_few_voting_sites(trigger.region), ends };
         (self.decide(trigger.region, Progress::Triggered(Box::new(proposal)), now), chosen.ok())
+    }
+
+    /// Decides again for the executions that have changed nothing yet. Returns those that must end, with the reason.
+    pub(crate) fn reconsider(&self, now: Now) -> BTreeMap<u64, String> {
+        let ended = self.engine.provisional().filter_map(|(number, cause, plan)| {
+            let Cause::Flip { region, health, .. } = cause else { return None };
+            // Thousands of executions may wait while their region stays as it was.
+            let region = self
+                .setup
+                .config
+                .regions
+                .id(region)
+                .filter(|id| self.agreed(*id).last_health() != *health)?;
+            let progress =
+                Progress::Started { cause: *health, has_writer_elsewhere: self.has_writer_elsewhere(plan) };
+            match self.decide(region, progress, now) {
+                Decision::Stay(why) => Some((number, why.to_string())),
+                Decision::Wait(_) | Decision::Ask(_) | Decision::Move => None,
+            }
+        });
+        ended.collect()
+    }
+
+    fn has_writer_elsewhere(&self, plan: &Plan) -> bool {
+        let config = &self.setup.config;
+        let moved = plan.clusters().filter_map(|name| config.clusters.id(name));
+        let used =
+            plan.dialled().filter_map(|name| config.services.id(name)).flat_map(|id| self.clusters_of(id));
+        let mut writers = moved.chain(used).filter_map(|cluster| self.writer_of(cluster));
+        writers.any(|region| **config.regions.name(region) != plan.deactivate)
+    }
+
+    /// The region whose writer a call must not fence if it finds that writer working.
+    pub(crate) fn lost_writer(&self, call: &Call, now: Mono) -> Option<String> {
+        let lost_at = |region: &str| {
+            let known = self.agreed(self.setup.config.regions.id(region)?).known()?;
+            known.health.is_bad().then_some(known.since)
+        };
+        self.engine.lost_writer(call, self.nodes.of(&call.op.database()?.cluster)?, &lost_at, now)
     }
 
     fn decide(&self, region: RegionId, progress: Progress<'a>, now: Now) -> Decision<'a> {

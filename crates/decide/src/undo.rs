@@ -92,7 +92,7 @@ impl TrafficEditor<'_> {
         }
         if call.act == Act::Observe {
             let reason = format!("the dial of {} is not restored yet", listed(&services));
-            return Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+            return Outcome::not_applied(reason, Retry::Backoff);
         }
         let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
         // All are checked before the first one is changed.

@@ -116,7 +116,7 @@ fn applied(detail: impl Into<String>) -> Outcome {
 }
 
 fn not_applied(reason: impl Into<String>, retry: Retry) -> Outcome {
-    Outcome::NotApplied { reason: reason.into(), retry, shut: None }
+    Outcome::not_applied(reason, retry)
 }
 
 fn unknown(reason: impl Into<String>) -> Outcome {

@@ -56,6 +56,7 @@ fn op(regions: &str) -> DatabaseOp {
         writer_log: None,
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
+        lost_writer: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -121,6 +121,16 @@ pub enum Step {
     Follow(ServerId),
 }
 
+impl Step {
+    /// Whether the step leaves the old writer as it is, and makes no other server a writer.
+    pub fn is_preparation(&self) -> bool {
+        matches!(
+            self,
+            Self::AllowWriter | Self::Checkpoint(_) | Self::CatchUp(_) | Self::Replay(_) | Self::Recheck
+        )
+    }
+}
+
 /// What is recorded with a promotion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use pointsman_cluster::{Facts, NodeView};
-use pointsman_promotion::{Absence, Log, Request, Role, Server, Snapshot, State, Stream, Verdict, assess};
-use pointsman_workflow::{Call, DatabaseOp, Outcome, OwedFence, Retry};
+use pointsman_promotion::{
+    Absence, Log, Request, Role, Server, Snapshot, State, Stream, Verdict, assess, reason_to_yield,
+};
+use pointsman_workflow::{Call, DatabaseOp, Effect, Outcome, OwedFence, Retry};
 
 /// The outcome of a call. A plan counts as performed; the script says what the servers are afterwards.
 pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Timestamp) -> Outcome {
     let key = call.idempotency_key();
     let (act, token, approval) = (call.act, call.token, call.approval());
     let request = Request { op, act, key: &key, token, approval, began: now, done: &[], patient: false };
-    let refused = |reason| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+    let refused =
+        |reason| Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None, effect: Effect::None };
     // Under Patroni one server represents its region.
     let is_passive = |position: usize| {
         let is_absent = |other: usize| !matches!(views[other], NodeView::Answered(_));
@@ -27,7 +30,11 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
         .iter()
         .enumerate()
         .map(|(at, view)| if is_passive(at) { Server::Passive } else { server(view, misses_writer) });
-    match assess(&Snapshot::new(servers.collect(), now), &request) {
+    let snapshot = Snapshot::new(servers.collect(), now);
+    if let Some(reason) = reason_to_yield(&snapshot, &request) {
+        return Outcome::yielded(reason);
+    }
+    match assess(&snapshot, &request) {
         Verdict::Go(plan) | Verdict::Already(plan) => {
             let owed = plan.unfenced.iter().map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
             let outputs = plan.loss.map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));

@@ -123,11 +123,7 @@ impl World {
         let end = self.end(call.stage.split("/owed").next().unwrap_or_default());
         let outcome = match end.as_str() {
             "retry" => not_applied("not yet"),
-            "never" => Outcome::NotApplied {
-                reason: "it cannot be done".to_owned(),
-                retry: Retry::Never,
-                shut: None,
-            },
+            "never" => Outcome::not_applied("it cannot be done", Retry::Never),
             "unreachable" => Outcome::Unreachable { reason: "no answer".to_owned(), shut: None },
             "ask" if !call.approved => {
                 Outcome::Ask { question: "may it be done?".to_owned(), hazards: Vec::new(), shut: None }
@@ -192,7 +188,7 @@ pub(crate) fn applied(detail: &str) -> Outcome {
 }
 
 pub(crate) fn not_applied(reason: &str) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None }
+    Outcome::not_applied(reason, Retry::Backoff)
 }
 
 fn raft_view(letters: &str, member: usize, letter: char) -> NodeView {

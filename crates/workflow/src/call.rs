@@ -143,6 +143,9 @@ pub enum Outcome {
         /// Applications that the attempt leaves shut out of their database.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shut: Option<Box<Shut>>,
+        /// How far an attempt to change the roles of a database has come.
+        #[serde(default, skip_serializing_if = "Effect::is_possible")]
+        effect: Effect,
     },
     /// The target is unreachable, and nothing was sent. A stage that can become an obligation is deferred; any other
     /// stage is retried.
@@ -179,9 +182,42 @@ pub enum Outcome {
     },
 }
 
+/// What an unfinished attempt has done to a database. Earlier releases neither write nor read this.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    /// It may have fenced, barred or promoted a server.
+    #[default]
+    Possible,
+    /// It ended before any such step.
+    None,
+    /// It stopped before any such step, because the outage may be over.
+    Yielded,
+}
+
+impl Effect {
+    pub(super) fn is_possible(&self) -> bool {
+        *self == Self::Possible
+    }
+}
+
 impl Outcome {
     /// Every kind of outcome, as a metric label.
     pub const KINDS: [&str; 6] = ["applied", "not_applied", "unreachable", "unknown", "stale", "ask"];
+
+    /// A failure that says nothing about fences.
+    pub fn not_applied(reason: impl Into<String>, retry: Retry) -> Self {
+        Self::NotApplied { reason: reason.into(), retry, shut: None, effect: Effect::Possible }
+    }
+
+    /// The outcome of an attempt that has changed nothing, because the outage may be over.
+    pub fn yielded(reason: String) -> Self {
+        Self::NotApplied { reason, retry: Retry::Backoff, shut: None, effect: Effect::Yielded }
+    }
+
+    pub(super) fn has_yielded(&self) -> bool {
+        matches!(self, Self::NotApplied { effect: Effect::Yielded, .. })
+    }
 
     /// A successful outcome that leaves these obligations. An obligation within the new writer's region is never put
     /// first, because release 0.1 sees only the first obligation.

@@ -39,6 +39,8 @@ pub(super) struct Execution {
     pub ending: Option<Ending>,
     /// The order that the observations justify without an operator. It is not in the journal yet.
     pub automatic_order: Option<AutomaticOrder>,
+    /// Why a provisional execution is no longer needed. It is not in the journal.
+    pub withdrawn: Option<String>,
     /// Why the execution stays open although the reason for its start is gone.
     pub stays_because: Option<String>,
     /// The workflow that this execution keeps from starting, and the region it would start for.
@@ -123,6 +125,7 @@ impl Execution {
             hold: None,
             ending: None,
             automatic_order: None,
+            withdrawn: None,
             stays_because: None,
             blocks: None,
             returned,
@@ -169,7 +172,8 @@ impl Execution {
             next.records.extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
         }
         if next.records.is_empty() {
-            next.records.extend(self.giving_way_record().or_else(|| self.automatic_order_record()));
+            let order = self.giving_way_record().or_else(|| self.withdrawal_record());
+            next.records.extend(order.or_else(|| self.automatic_order_record()));
         }
         if next.records.is_empty() && context.open {
             self.expire(context, &mut next);
@@ -247,7 +251,7 @@ impl Execution {
             } else if !self.is_in_active_part(stage) && act == Act::Apply {
                 // The call was certainly never dispatched: only this process could have dispatched it.
                 let reason = "not started: the execution is ending".to_owned();
-                let outcome = Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None };
+                let outcome = Outcome::not_applied(reason, Retry::Backoff);
                 next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
             }
         }
@@ -308,6 +312,7 @@ impl Execution {
         for stage in &self.stages {
             let act = match &stage.phase {
                 Phase::Waiting | Phase::Backoff { .. } if !context.armed && changes_role(stage) => continue,
+                Phase::Waiting | Phase::Backoff { .. } if self.withdrawn.is_some() => continue,
                 Phase::Waiting if !held && self.may_start(stage) => {
                     if let Some(why) = self.not_needed(stage) {
                         let (of, what, by) = (self.subject(stage), OrderVerb::Skip, By::daemon(&why));

@@ -194,6 +194,7 @@ mod tests {
             writer_log: None,
             refusing: Vec::new(),
             sighted_writers: Vec::new(),
+            lost_writer: None,
             rejoins: Vec::new(),
             poolers: Vec::new(),
             may_commit_alone: false,
@@ -282,7 +283,7 @@ mod tests {
         let seconds = Duration::from_secs;
         let retry = RetryPolicy { jitter: Jitter::None, max_attempts: 3, ..RetryPolicy::DEFAULT };
         let why = || "r".to_owned();
-        let no = |retry| Outcome::NotApplied { reason: why(), retry, shut: None };
+        let no = |retry| Outcome::not_applied(why(), retry);
         let dead = || Outcome::Unreachable { reason: why(), shut: None };
         let unknown = || Outcome::Unknown { reason: why(), shut: None };
         let applied = || Outcome::Applied {
@@ -391,13 +392,13 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut then = |op: &Op, act, outcome: &Outcome| judge_owed(op, act, 20, outcome, &mut rng);
         let reason = || "r".to_owned();
-        let unfenced = Outcome::NotApplied { reason: reason(), retry: Retry::Backoff, shut: None };
+        let unfenced = Outcome::not_applied(reason(), Retry::Backoff);
         assert_eq!(
             then(&database(DatabaseRole::Reader), Act::Observe, &unfenced),
             Then::Again { after: Duration::ZERO }
         );
         let outcomes = [
-            Outcome::NotApplied { reason: reason(), retry: Retry::Never, shut: None },
+            Outcome::not_applied(reason(), Retry::Never),
             Outcome::Unreachable { reason: reason(), shut: None },
             Outcome::Unknown { reason: reason(), shut: None },
             Outcome::Stale { reason: reason() },

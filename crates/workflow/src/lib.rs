@@ -70,7 +70,7 @@ pub use agents::text::Text;
 pub use agents::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 pub use agents::wait::{Until, WaitOp};
 pub use agents::{Op, Spec, recovery};
-pub use call::{Act, Call, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
+pub use call::{Act, Call, Effect, ExecutionId, ObligationId, Outcome, Owed, Retry, Shut, Token};
 pub use cause::{By, Cause, OrderVerb};
 pub use condition::{Condition, End, Only};
 pub use direction::Contradiction;

@@ -26,7 +26,7 @@ use super::{DatabaseOp, DatabaseRole, Op};
 /// How long an old writer must be reachable to count as back.
 const LASTING: Duration = Duration::from_secs(10);
 /// Replaces [`LASTING`] while the region still counts as lost, and leaves time to measure the region's health again.
-const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
+pub(super) const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
 
 impl Execution {
     /// Compares the execution with what the daemon observes.
@@ -101,20 +101,21 @@ impl Execution {
         if self.stages.iter().all(|stage| self.is_as_before(stage, seen, now)) {
             let gone = self.reason_gone(seen, now).or_else(|| self.gives_way(seen));
             if let Some(why) = gone {
-                let made = |stage: &&Stage| {
-                    matches!(&stage.plan.op, Op::Capacity(op) if !op.restores()) && stage.touched
-                };
-                let room =
-                    self.stages.iter().filter(made).map(|stage| {
-                        format!(", and the capacity that `{}` has added stays", stage.plan.name)
-                    });
-                let room: String = room.collect();
-                return Some(AutomaticOrder::Ends(format!(
-                    "{why}; neither a writer nor traffic was moved{room}"
-                )));
+                return Some(AutomaticOrder::Ends(self.describe_early_end(&why)));
             }
         }
         self.confirmed(seen).or_else(|| self.asks_again(seen, now))
+    }
+
+    /// The reason for an end before anything was moved, with what the execution leaves behind.
+    pub fn describe_early_end(&self, why: &str) -> String {
+        let has_scaled =
+            |stage: &&Stage| matches!(&stage.plan.op, Op::Capacity(op) if !op.restores()) && stage.touched;
+        let mut text = format!("{why}; neither a writer nor traffic was moved");
+        for stage in self.stages.iter().filter(has_scaled) {
+            text += &format!(", and the capacity that `{}` has added stays", stage.plan.name);
+        }
+        text
     }
 
     /// Answers the question about a presumed loss once the trigger would have started without it.

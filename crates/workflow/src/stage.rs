@@ -31,6 +31,7 @@ use super::cause::{By, OrderVerb};
 use super::in_flight::InFlight;
 use super::judge::{self, Case, DEFER_AFTER, deferrable};
 use super::outputs::has_fenced;
+use super::reason::LASTING_IN_A_LOST_REGION;
 use super::record::{Answer, Order, Record, Subject, Then};
 use super::ttl_wait::TtlWait;
 use super::{
@@ -135,6 +136,8 @@ pub(super) struct Stage {
     pub promotion: Option<Token>,
     /// Some attempt has changed something, or may have.
     pub touched: bool,
+    /// An attempt has yielded to a writer that was back.
+    pub has_yielded: bool,
     /// The region whose old writer a promotion could not fence.
     pub left_unfenced: Option<String>,
     /// Applications that an attempt has shut out of their database and that were not let in again.
@@ -178,6 +181,7 @@ impl Stage {
             is_promoted: false,
             promotion: None,
             touched: false,
+            has_yielded: false,
             left_unfenced: None,
             shut: None,
             doubtful: false,
@@ -271,6 +275,10 @@ impl Stage {
             return Then::Again { after: Duration::ZERO };
         }
         let elapsed = self.clock.map_or(Duration::ZERO, |clock| now.since(clock));
+        let left = self.plan.policy.timeout.saturating_sub(elapsed);
+        if outcome.has_yielded() {
+            return Then::Again { after: LASTING_IN_A_LOST_REGION.min(left / 2) };
+        }
         let case = Case {
             op: &self.plan.op,
             retry: &self.plan.policy.retry,
@@ -278,7 +286,7 @@ impl Stage {
             tries: self.tries,
             inconclusive_checks: self.inconclusive_checks,
             elapsed,
-            left: self.plan.policy.timeout.saturating_sub(elapsed),
+            left,
             lost,
         };
         let then = judge::judge(&case, outcome, rng);
@@ -409,9 +417,10 @@ impl Stage {
         judge::outcome_text(&answer.outcome).clone_into(&mut self.description);
         let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
         self.contacted |= reached;
-        // An attempt does not count if a restart interrupted it, or if it reached no target and the stage can be
-        // deferred.
-        let free = answer.lost || (!reached && deferrable(&self.plan.op));
+        self.has_yielded |= answer.outcome.has_yielded();
+        // An attempt does not count if a restart interrupted it, if it yielded, or if it reached no target and the stage
+        // can be deferred.
+        let free = answer.lost || answer.outcome.has_yielded() || (!reached && deferrable(&self.plan.op));
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
         }
@@ -436,7 +445,7 @@ impl Stage {
             }
             (Outcome::Applied { .. } | Outcome::Unknown { .. }, _) => true,
             // A server may be fenced although the promotion has not happened.
-            (Outcome::NotApplied { .. }, Op::Database(_)) => true,
+            (Outcome::NotApplied { effect, .. }, Op::Database(_)) => self.touched || effect.is_possible(),
             // A check covers all earlier attempts; an attempt covers only itself.
             (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
             (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,

@@ -88,7 +88,7 @@ fn a_rollover_never_waits_for_an_observer() {
 #[test]
 fn a_late_outcome_counts_only_while_its_attempt_is_open() {
     let applied = Outcome::applied_owing("done".to_owned(), Default::default(), Vec::new());
-    let failed = Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None };
+    let failed = Outcome::not_applied("no", Retry::Never);
     for (seconds_away, decision, outcome, expected) in [
         (1, None, &applied, StageState::Applied),
         (60, None, &applied, StageState::Applied),

@@ -174,11 +174,7 @@ impl Targets {
             owed,
             also_owed: Vec::new(),
         };
-        let not_applied = |reason: &str| Outcome::NotApplied {
-            reason: reason.to_owned(),
-            retry: Retry::Backoff,
-            shut: None,
-        };
+        let not_applied = |reason: &str| Outcome::not_applied(reason, Retry::Backoff);
         match (is_done, call.act) {
             (true, _) => return Some(applied(None)),
             (false, Act::Observe) => return Some(not_applied("it was not done")),

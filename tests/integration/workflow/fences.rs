@@ -106,7 +106,12 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
         settle(&mut run);
         is_shut
     };
-    let failed = |shut| Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut };
+    let failed = |shut| Outcome::NotApplied {
+        reason: "no".to_owned(),
+        retry: Retry::Never,
+        shut,
+        effect: Default::default(),
+    };
     assert!(answer(failed(Some(Box::new(shut.clone())))));
     assert!(answer(Outcome::Unreachable { reason: "no answer".to_owned(), shut: None }));
     assert!(answer(failed(None)));
@@ -131,6 +136,7 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
             reason: "no".to_owned(),
             retry,
             shut: Some(Box::new(shut.clone())),
+            effect: Default::default(),
         };
         run.answer(call, failed(Retry::Never));
         if crashes {

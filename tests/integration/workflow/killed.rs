@@ -130,14 +130,10 @@ fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
     pause(rng);
     if call.act == Act::Observe {
         let done = log.lines().contains(&key);
-        return if done {
-            applied()
-        } else {
-            Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff, shut: None }
-        };
+        return if done { applied() } else { Outcome::not_applied("not there", Retry::Backoff) };
     }
     if rng.u8(..6) == 0 {
-        return Outcome::NotApplied { reason: "not now".into(), retry: Retry::Backoff, shut: None };
+        return Outcome::not_applied("not now", Retry::Backoff);
     }
     log.add(&key);
     pause(rng);

@@ -22,7 +22,7 @@ fn tell(run: &mut Run, stage: &str, outcome: Outcome) {
 }
 
 fn no(reason: &str, retry: Retry) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry, shut: None }
+    Outcome::not_applied(reason, retry)
 }
 
 fn seen(run: &Run, nodes: &[(&str, NodeRole)]) -> Seen {

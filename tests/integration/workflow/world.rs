@@ -51,9 +51,7 @@ impl World {
                 let owed = self.owed.get(&call.idempotency_key()).cloned().flatten();
                 Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed, also_owed: Vec::new() }
             }
-            (Act::Observe, _) => {
-                Outcome::NotApplied { reason: "not there".into(), retry: Retry::Backoff, shut: None }
-            }
+            (Act::Observe, _) => Outcome::not_applied("not there", Retry::Backoff),
             (Act::Apply, Fate::IdleUnknown) => {
                 Outcome::Unknown { reason: "no answer in time".into(), shut: None }
             }
@@ -61,9 +59,7 @@ impl World {
                 self.apply(call);
                 Outcome::Unknown { reason: "no answer in time".into(), shut: None }
             }
-            (Act::Apply, Fate::Refused(retry)) => {
-                Outcome::NotApplied { reason: "not now".into(), retry, shut: None }
-            }
+            (Act::Apply, Fate::Refused(retry)) => Outcome::not_applied("not now", retry),
             (Act::Apply, Fate::Stale) => Outcome::Stale { reason: "someone is ahead".into() },
             (Act::Apply, Fate::Asks) if !call.approved => {
                 Outcome::Ask { question: "may I?".into(), hazards: Vec::new(), shut: None }

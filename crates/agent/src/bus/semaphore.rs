@@ -216,7 +216,7 @@ fn unknown(reason: String) -> Outcome {
 }
 
 fn not_applied(reason: &str) -> Outcome {
-    Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None }
+    Outcome::not_applied(reason, Retry::Backoff)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Performs one attempt: observes, asks the rules, and performs their steps, until there is an outcome.
 
+mod first_step;
 mod provided;
 mod undo;
 
@@ -56,7 +57,7 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
     if task.call.act == Act::Apply && !report.requested && report.fact.is_none() && report.demoted.is_none() {
         poolers::resume(task.net(), &task.op.poolers, task.call.token);
     }
-    attempt.report.unfinished(outcome)
+    attempt.with_effect(attempt.report.unfinished(outcome))
 }
 
 /// The outcome of an attempt that does not continue after this verdict.
@@ -89,6 +90,8 @@ struct Attempt<'a, S> {
     began: Timestamp,
     done: Vec<Step>,
     patient: bool,
+    /// It has begun a step that is no mere preparation.
+    has_acted: bool,
     /// The states of the servers that this attempt has fenced.
     fenced: Vec<(ServerId, State)>,
     took_over: Option<TookOver>,
@@ -109,6 +112,7 @@ impl<'a, S: Server> Attempt<'a, S> {
             began,
             done: Vec::new(),
             patient: true,
+            has_acted: false,
             fenced: Vec::new(),
             took_over: None,
         }
@@ -183,9 +187,12 @@ impl<'a, S: Server> Attempt<'a, S> {
         self.observe(false).await?;
         self.note_earlier_demotion();
         loop {
+            self.yield_if_over()?;
             let (awaited, why) = match promotion::assess(self.survey.snapshot(), &self.request()) {
                 Verdict::Go(plan) | Verdict::Already(plan) => {
                     for step in &plan.steps {
+                        self.yield_if_over()?;
+                        self.has_acted |= !step.is_preparation();
                         self.perform(&plan, step).await?;
                         self.done.push(step.clone());
                     }

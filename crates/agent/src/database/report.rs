@@ -278,8 +278,8 @@ impl<'a> Report<'a> {
         let op = self.task.op;
         if self.task.call.act == Act::Observe {
             return match (outcome, self.fact.is_some()) {
-                (Outcome::NotApplied { reason, retry, .. }, true) => {
-                    Outcome::NotApplied { reason, retry, shut: self.still_shut().map(Box::new) }
+                (Outcome::NotApplied { reason, retry, effect, .. }, true) => {
+                    Outcome::NotApplied { reason, retry, shut: self.still_shut().map(Box::new), effect }
                 }
                 (outcome, _) => outcome,
             };
@@ -316,8 +316,8 @@ impl<'a> Report<'a> {
             more => format!("{}. {}", reason.trim_end_matches(['.', ' ']), more.join(". ")),
         };
         match outcome {
-            Outcome::NotApplied { reason, retry, .. } => {
-                Outcome::NotApplied { reason: add(reason), retry, shut }
+            Outcome::NotApplied { reason, retry, effect, .. } => {
+                Outcome::NotApplied { reason: add(reason), retry, shut, effect }
             }
             Outcome::Unreachable { reason, .. } => Outcome::Unreachable { reason: add(reason), shut },
             Outcome::Unknown { reason, .. } => Outcome::Unknown { reason: add(reason), shut },

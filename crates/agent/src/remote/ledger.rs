@@ -54,9 +54,7 @@ pub(super) fn next(
     under_way: bool,
     now: Option<Timestamp>,
 ) -> Next {
-    let not_applied = |reason: &str| {
-        Next::Answer(Outcome::NotApplied { reason: reason.to_owned(), retry: Retry::Backoff, shut: None })
-    };
+    let not_applied = |reason: &str| Next::Answer(Outcome::not_applied(reason, Retry::Backoff));
     let unknown = |reason: &str| Next::Answer(Outcome::Unknown { reason: reason.to_owned(), shut: None });
     let Some(Entry { token: newest, state, .. }) = known else {
         return match act {
@@ -147,7 +145,7 @@ mod tests {
     }
 
     fn failed() -> Outcome {
-        Outcome::NotApplied { reason: "no".to_owned(), retry: Retry::Never, shut: None }
+        Outcome::not_applied("no", Retry::Never)
     }
 
     fn label(next: &Next) -> &str {

@@ -253,7 +253,7 @@ fn ended() -> Outcome {
 fn ledger_failed(why: &io::Error, act: Act) -> Outcome {
     let reason = format!("the agent cannot use its directory, so it performs no calls: {why}");
     match act {
-        Act::Apply => Outcome::NotApplied { reason, retry: Retry::Backoff, shut: None },
+        Act::Apply => Outcome::not_applied(reason, Retry::Backoff),
         Act::Observe => Outcome::Unknown { reason, shut: None },
     }
 }

@@ -37,6 +37,7 @@ impl Control {
             self.perform(call);
         }
         self.calls.call_off(|call| self.daemon.situation().waits_in_vain(call));
+        self.calls.withdraw(|call| self.daemon.engine().is_withdrawn(call));
         if let Some(probes) = &self.probes {
             probes.probe_early(effects.early_probes);
         }

@@ -220,6 +220,7 @@ impl Daemon {
         if self.storage.sites().is_some_and(|sites| !sites.leads()) {
             return false;
         }
+        self.engine.withdraw(self.situation().reconsider(now));
         let mut again = false;
         for step in self.engine.advance(now, &gate, &mut self.rng) {
             match step {
@@ -237,9 +238,11 @@ impl Daemon {
                     }
                     _ => {
                         let mut call = *call;
+                        let lost_writer = self.situation().lost_writer(&call, now.mono);
                         match call.op.inner_mut() {
                             Op::Database(op) => {
                                 self.positions.inform(op);
+                                op.lost_writer = lost_writer;
                                 op.sighted_writers = self.oversight.sighted_writers(&op.cluster);
                                 op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 self.oversight.add_last_promotion(&self.engine, op);

@@ -224,14 +224,9 @@ impl Surroundings for Damaged {
                 let passed =
                     call.began.and_then(|began| Duration::try_from(now.wall.duration_since(began)).ok());
                 match span.saturating_sub(passed.unwrap_or_default()) {
-                    left if left > call.timeout => (
-                        CALL_TAKES,
-                        Outcome::NotApplied {
-                            reason: "the wait exceeds attempt_timeout".to_owned(),
-                            retry: Retry::Never,
-                            shut: None,
-                        },
-                    ),
+                    left if left > call.timeout => {
+                        (CALL_TAKES, Outcome::not_applied("the wait exceeds attempt_timeout", Retry::Never))
+                    }
                     left => (left, applied("waited")),
                 }
             }

@@ -23,6 +23,7 @@ mod late;
 mod observe;
 mod orders;
 mod poolers;
+mod provisional;
 mod queries;
 mod returns;
 mod terms;

@@ -174,6 +174,7 @@ pub(crate) fn plan(
         writer_log: None,
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
+        lost_writer: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

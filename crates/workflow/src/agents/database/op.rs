@@ -73,6 +73,10 @@ pub struct DatabaseOp {
     /// sets this for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sighted_writers: Vec<(String, Vec<String>)>,
+    /// The region whose writer a trigger takes for lost. If that writer works, the attempt yields before its first
+    /// change. Like `refusing`, this is set for each call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_writer: Option<String>,
     /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
@@ -149,6 +153,7 @@ impl DatabaseOp {
             writer_log: None,
             refusing: Vec::new(),
             sighted_writers: Vec::new(),
+            lost_writer: None,
             rejoins: Vec::new(),
             poolers: Vec::new(),
             ..self.clone()
