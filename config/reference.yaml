@@ -343,6 +343,8 @@ clusters:
         user: pointsman         # with `password`: the login of `restapi.authentication`; default: none
         password: {credential: patroni}
         tls: {ca: tls/patroni-ca.pem}          # as with etcd; default: plain HTTP
+      crashing_writer: alert    # if the writer is down 3 times in 5 min, for 20s in total: alert (default)
+                                # notifies the channels · fail_over also makes its region no_quorum
       unreachable_writer: ask   # if the old writer cannot be reached for fencing: ask (default) waits for
                                 # approval · promote continues, so two servers may be writable for a while. It
                                 # still asks if the loss exceeds the next two limits, or while a standby
@@ -533,6 +535,7 @@ clusters:
       lag: {max: 1000, for: 30s}             # as with postgres, in transactions
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
       silent_means: no_quorum   # as with postgres
+      crashing_writer: alert    # as with postgres
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1000     # how many of its transactions may be lost; default: 1000
       maximum_lag_time_on_failover: 10s # as with postgres
@@ -588,6 +591,7 @@ clusters:
       time_to_truth: 40s        # the cluster is lost after this long without a primary; default: 10s, plus
                                 # the Sentinels' `down_after`
       silent_means: no_quorum   # as with postgres
+      crashing_writer: alert    # as with postgres
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1MiB     # how much of its replication stream may be lost; default: 1MiB
       maximum_lag_time_on_failover: 10s # as with postgres

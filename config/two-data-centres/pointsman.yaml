@@ -35,6 +35,7 @@ clusters:
         us-east: ["host=db2.example.com port=5432 user=pointsman sslmode=prefer"]
       password: {file: db.password}
       silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover
+      crashing_writer: fail_over   # so does a writer that keeps crashing
       unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval
 
 services:

@@ -39,6 +39,7 @@ fn options(password: Option<SecretRef>) -> PostgresOptions {
         identity: None,
         patroni: None,
         unreachable_writer: UnreachableWriter::Ask,
+        crashing_writer: Default::default(),
         maximum_lag: MaximumLag::default(),
         application: Application::default(),
     }

@@ -217,6 +217,7 @@ mod tests {
             identity: None,
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
+            crashing_writer: Default::default(),
             maximum_lag: MaximumLag::default(),
             application: Application::default(),
         };

@@ -63,6 +63,11 @@ impl Memory {
         matches!(&self.family, Family::Writer(history) if history.presumes_loss)
     }
 
+    /// Whether the writer of a database is in a crash loop.
+    pub fn has_crashing_writer(&self) -> bool {
+        matches!(&self.family, Family::Writer(history) if history.crashes.looping().is_some())
+    }
+
     /// What each voter reported in this round, which was judged at `now`.
     pub fn member_reports(
         &self,

@@ -67,6 +67,8 @@ pub enum Problem {
     NoWriter,
     /// No site reaches a writer, but a standby is connected to one. [`assess`] knows only one site, so the daemon adds this.
     UnreachableWriter,
+    /// The writer has been down repeatedly.
+    CrashingWriter,
     /// These servers all accept writes.
     SeveralWriters(Vec<usize>),
     /// This server accepts writes in place of the recorded successor, which is down, fenced or unreachable.

@@ -136,6 +136,11 @@ impl GroupState {
         self.memory.seen_well()
     }
 
+    /// Whether the group is a database whose writer is in a crash loop.
+    pub fn has_crashing_writer(&self) -> bool {
+        self.memory.has_crashing_writer()
+    }
+
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
     pub fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
         let news = self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());

@@ -183,6 +183,7 @@ fn cluster(plan: &Blueprint, database: &Database) -> String {
         out += &if is_postgres { format!("      ca: {ca}\n") } else { format!("      tls: {{ca: {ca}}}\n") };
     }
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover\n";
+    out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
     out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
 }
 

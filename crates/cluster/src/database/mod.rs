@@ -13,6 +13,7 @@
 //! * A writer whose commits wait for missing synchronous standbys accepts no writes: lost, once it has waited
 //!   for the time to truth.
 
+mod crashes;
 mod log;
 mod silence;
 #[cfg(test)]
@@ -26,7 +27,7 @@ pub use silence::WriterClues;
 pub(crate) use silence::WriterHistory;
 
 use pointsman_base::RegionId;
-use pointsman_config::{DatabaseTarget, Endpoint};
+use pointsman_config::{CrashingWriter, DatabaseTarget, Endpoint};
 
 use super::absent::{Absent, first_error, standing_without_answers};
 use super::case::Case;
@@ -126,6 +127,20 @@ pub(super) fn judge(
             (Standing::SplitBrain, description)
         }
     };
+    history.crashes.record(history.writer, is_down(case, history.writer, &answered), case.now);
+    let may_be_replaced_locally = clues.is_managed && has_local_standby(case, history.writer, &answered);
+    if let Some(writer) = history.crashes.looping()
+        && case.cluster.kind.failover().is_some_and(|it| it.crashing_writer == CrashingWriter::FailOver)
+        && matches!(verdict, Standing::Quorum | Standing::Degraded | Standing::Electing | Standing::NoQuorum)
+        && !may_be_replaced_locally
+    {
+        let reason = format!("the writer {} keeps crashing", case.place(writer));
+        let regions = with_lost_writer(case, Some(writer), (Standing::NoQuorum, &reason));
+        // Without a standby in another region, a writer that works part of the time is better than none.
+        if regions.values().any(|(standing, _)| *standing == Standing::Degraded) {
+            return Judgement { verdict: Standing::NoQuorum, reason, evidence, regions };
+        }
+    }
     let regions = match verdict {
         Standing::Quorum | Standing::Degraded if case.group.inside.is_none() => {
             regions(case, writer, (verdict, &reason))
@@ -136,6 +151,17 @@ pub(super) fn judge(
         _ => BTreeMap::new(),
     };
     Judgement { verdict, reason, evidence, regions }
+}
+
+/// Whether the writer's process is down. A firewall can refuse our connections too, but the standbys then keep streaming.
+fn is_down(case: &Case<'_>, writer: Option<usize>, answered: &[Server<'_>]) -> Option<bool> {
+    let mut standbys = answered.iter().filter(|(_, facts)| facts.standby).peekable();
+    let is_heard = standbys.peek().is_some() && standbys.all(|(_, facts)| facts.streaming);
+    match case.round.views.get(writer?)? {
+        NodeView::Refused(_) if !is_heard => Some(true),
+        NodeView::Answered(_) => Some(false),
+        _ => None,
+    }
 }
 
 /// The judgement of a group whose writer answers but commits nothing: it holds for every region.
@@ -267,25 +293,29 @@ fn without_writer(
 ) -> BTreeMap<RegionId, (Standing, String)> {
     let answers = |position: usize| matches!(case.round.views[position], NodeView::Answered(_));
     let gave_up = writer.is_some_and(|position| gave_up(&case.round.views[position]));
-    let gone = match writer {
-        // The last writer has lost the role but answers: the role may be about to move to another server.
-        Some(position) if answers(position) && !gave_up => return BTreeMap::new(),
-        Some(position) => Some(case.group.members[position].region),
-        None => None,
-    };
-    let standby = |position: usize| match &case.round.views[position] {
-        NodeView::Answered(Facts::Database(facts)) => facts.standby,
-        _ => false,
-    };
-    let positions = 0..case.group.members.len();
-    if (positions.clone().all(answers) && !gave_up) || !positions.clone().any(standby) {
-        return BTreeMap::new();
+    // If the last writer has lost the role but answers, the role may be about to move to another server.
+    let may_be_moving =
+        !gave_up && (writer.is_some_and(answers) || (0..case.group.members.len()).all(answers));
+    match may_be_moving || !case.round.views.iter().any(is_standby) {
+        true => BTreeMap::new(),
+        false => with_lost_writer(case, writer, (verdict, reason)),
     }
+}
+
+fn is_standby(view: &NodeView) -> bool {
+    matches!(view, NodeView::Answered(Facts::Database(facts)) if facts.standby)
+}
+
+fn with_lost_writer(
+    case: &Case<'_>,
+    writer: Option<usize>,
+    (verdict, reason): (Standing, &str),
+) -> BTreeMap<RegionId, (Standing, String)> {
+    let gone = writer.map(|position| case.group.members[position].region);
     let mut regions: BTreeMap<RegionId, (Standing, String)> = BTreeMap::new();
-    for position in positions {
-        let member = &case.group.members[position];
+    for (member, view) in case.group.members.iter().zip(&case.round.views) {
         let standing = regions.entry(member.region).or_insert_with(|| (verdict, reason.to_owned()));
-        if standby(position) && gone != Some(member.region) {
+        if is_standby(view) && gone != Some(member.region) {
             let description = format!("{} is a standby and can be promoted; {reason}", member.endpoint);
             *standing = (Standing::Degraded, description);
         }

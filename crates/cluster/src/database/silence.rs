@@ -6,6 +6,7 @@
 use pointsman_base::Mono;
 use pointsman_config::{Group, SilentMeans};
 
+use super::crashes::Crashes;
 use super::{Server, has_local_standby, sender};
 use crate::case::Case;
 
@@ -45,6 +46,7 @@ pub(crate) struct WriterHistory {
     /// The member that was last the writer.
     pub writer: Option<usize>,
     pub silent_since: Option<Mono>,
+    pub crashes: Crashes,
     /// See [`Memory::presumes_loss`](crate::Memory::presumes_loss).
     pub presumes_loss: bool,
 }

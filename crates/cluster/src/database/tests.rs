@@ -38,6 +38,7 @@ impl Bench {
             identity: None,
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
+            crashing_writer: Default::default(),
             maximum_lag: MaximumLag::default(),
             application: Application::default(),
         };

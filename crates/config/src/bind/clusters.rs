@@ -177,6 +177,7 @@ impl Binder<'_> {
             identity: self.client_certificate(own.cert, own.key),
             patroni: own.patroni.map(|rest| self.patroni_rest(rest)),
             unreachable_writer: own.unreachable_writer,
+            crashing_writer: own.crashing_writer,
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),
                 own.maximum_lag_time_on_failover,

@@ -8,8 +8,8 @@ use serde::Deserialize;
 
 use super::Span;
 use crate::model::{
-    CanaryMethod, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism, NatsTls, SilentMeans,
-    UnreachableWriter, WithoutStandby,
+    CanaryMethod, CrashingWriter, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism, NatsTls,
+    SilentMeans, UnreachableWriter, WithoutStandby,
 };
 use crate::read::{Beside, Entries, Placed};
 use crate::yaml::Node;
@@ -187,6 +187,8 @@ pub struct Postgres {
     pub ignore_operator: bool,
     #[serde(default)]
     pub unreachable_writer: UnreachableWriter,
+    #[serde(default)]
+    pub crashing_writer: CrashingWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
     pub without_synchronous_standby: Option<Placed<WithoutStandby>>,
@@ -305,6 +307,8 @@ pub struct Mysql {
     pub tls: Option<Tls>,
     #[serde(default)]
     pub unreachable_writer: UnreachableWriter,
+    #[serde(default)]
+    pub crashing_writer: CrashingWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,
@@ -319,6 +323,8 @@ pub struct Redis {
     pub tls: Option<Tls>,
     #[serde(default)]
     pub unreachable_writer: UnreachableWriter,
+    #[serde(default)]
+    pub crashing_writer: CrashingWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
     pub sentinels: Option<Sentinels>,

@@ -21,6 +21,8 @@ pub enum AlertKind {
     NoWriter,
     /// The sites cannot reach the writer, but a standby is still connected to it.
     UnreachableWriter,
+    /// The writer has been down repeatedly.
+    CrashingWriter,
     /// More than one server accepts writes.
     SeveralWriters,
     /// A server that a promotion has replaced is the only one that is seen to accept writes.
@@ -40,9 +42,10 @@ pub enum AlertKind {
 
 impl AlertKind {
     /// All kinds that this release raises.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoWriter,
         Self::UnreachableWriter,
+        Self::CrashingWriter,
         Self::SeveralWriters,
         Self::ReplacedWriter,
         Self::MisdirectedClients,
@@ -56,6 +59,7 @@ impl AlertKind {
         match self {
             Self::NoWriter => "no_writer",
             Self::UnreachableWriter => "unreachable_writer",
+            Self::CrashingWriter => "crashing_writer",
             Self::SeveralWriters => "several_writers",
             Self::ReplacedWriter => "replaced_writer",
             Self::MisdirectedClients => "misdirected_clients",
@@ -70,6 +74,7 @@ impl AlertKind {
         match problem {
             Problem::NoWriter => Self::NoWriter,
             Problem::UnreachableWriter => Self::UnreachableWriter,
+            Problem::CrashingWriter => Self::CrashingWriter,
             Problem::SeveralWriters(_) => Self::SeveralWriters,
             Problem::ReplacedWriter(_) => Self::ReplacedWriter,
             Problem::MisdirectedClients(_) => Self::MisdirectedClients,

@@ -19,6 +19,9 @@ pub(super) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             "Applications may be unable to connect to `{cluster}`: {}.",
             roles(database, 0..database.probed().len())
         ),
+        Problem::CrashingWriter => {
+            format!("Writes to `{cluster}` fail repeatedly: its writer keeps crashing.")
+        }
         Problem::SeveralWriters(servers) => format!(
             "Writes to `{cluster}` can be lost: it has more than one writer, in {}.",
             names(database, servers.iter().copied())

@@ -75,7 +75,7 @@ impl Planner<'_> {
         // Of several writers the promoted one stays, or else the one that was the writer before.
         let rank = |at: &usize| (promoted.contains(at), Some(region(*at)) == last_writer, Reverse(*at));
         let (to, from, advice) = match problem {
-            Problem::NoWriter => {
+            Problem::NoWriter | Problem::CrashingWriter => {
                 // A replaced server may have accepted writes last, between its return and its fence.
                 let successor = promoted.iter().find(|at| database.probed()[**at].role != NodeRole::Standby);
                 let last_writer = successor.map(|at| region(*at)).or(last_writer);

@@ -174,6 +174,8 @@ impl Oversight {
             AlertKind::MisdirectedClients | AlertKind::ReplacedWriter => OUTAGE_GRACE,
             AlertKind::StrandedStandbys if is_moving() => MOVE_GRACE,
             AlertKind::StrandedStandbys => STRANDED_GRACE,
+            AlertKind::CrashingWriter if is_moving() => MOVE_GRACE,
+            AlertKind::CrashingWriter => OUTAGE_GRACE,
             AlertKind::LoweredDurability => Duration::ZERO,
             AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => UNFENCED_GRACE,
         }
@@ -296,6 +298,10 @@ impl Oversight {
         let mut assessment = assess(&self.known_roles(situation, triggers, database));
         if database.only_standbys_hear_writer() && situation.engine.holder(cluster).is_none() {
             assessment.problems.push(Problem::UnreachableWriter);
+        }
+        let group = situation.servers(database.scope.id);
+        if group.is_some_and(|group| situation.senses.groups[group].has_crashing_writer()) {
+            assessment.problems.push(Problem::CrashingWriter);
         }
         let grace = AlertKind::ALL
             .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));

@@ -166,6 +166,7 @@ fn databases(status: &Status) -> Vec<Problem> {
         let what = match alert.kind {
             AlertKind::NoWriter => "has no writer",
             AlertKind::UnreachableWriter => "has a writer that only its standbys reach",
+            AlertKind::CrashingWriter => "has a writer that keeps crashing",
             AlertKind::SeveralWriters => "has several writers",
             AlertKind::ReplacedWriter => "accepts writes on a replaced server",
             AlertKind::MisdirectedClients => "cannot be written where DNS points",

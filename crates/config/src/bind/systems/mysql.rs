@@ -26,6 +26,7 @@ impl Binder<'_> {
         let options = MysqlOptions {
             login: self.mysql_login(own.user, own.password, own.tls),
             unreachable_writer: own.unreachable_writer,
+            crashing_writer: own.crashing_writer,
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),
                 own.maximum_lag_time_on_failover,

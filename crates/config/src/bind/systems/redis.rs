@@ -24,6 +24,7 @@ impl Binder<'_> {
             login: self.redis_login(spec::RedisLogin { user: own.user, password: own.password }),
             tls: own.tls.map(|tls| self.access(Some(tls))),
             unreachable_writer: own.unreachable_writer,
+            crashing_writer: own.crashing_writer,
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),
                 own.maximum_lag_time_on_failover,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels, UnreachableWriter};
+use super::{
+    Access, CrashingWriter, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels, UnreachableWriter,
+};
 use crate::model::HostPort;
 
 /// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
@@ -18,6 +20,8 @@ pub struct RedisOptions {
     pub tls: Option<Access>,
     /// What a promotion does when the old primary cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
+    /// What happens when the writer keeps crashing.
+    pub crashing_writer: CrashingWriter,
     /// How much of the replication stream a promotion may lose without asking an operator.
     pub maximum_lag: MaximumLag,
     /// The Sentinels that a move stops and starts.

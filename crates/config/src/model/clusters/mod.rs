@@ -136,6 +136,8 @@ pub enum ClusterKind {
 pub struct Failover {
     /// What it does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
+    /// What happens when the writer keeps crashing.
+    pub crashing_writer: CrashingWriter,
     /// How much data may be lost without an operator's approval.
     pub maximum_lag: MaximumLag,
     /// The unit in which the log is measured.
@@ -157,13 +159,25 @@ impl ClusterKind {
 
     /// What a workflow may do when it moves the writer; `None` if no workflow can move it.
     pub fn failover(&self) -> Option<Failover> {
-        let (unreachable_writer, maximum_lag, receiver_timeout) = match self {
-            Self::Postgres(own) => (own.unreachable_writer, own.maximum_lag, "wal_receiver_timeout"),
-            Self::Mysql(own) => (own.unreachable_writer, own.maximum_lag, "slave_net_timeout"),
-            Self::Redis(own) => (own.unreachable_writer, own.maximum_lag, "repl-timeout"),
+        let (unreachable_writer, crashing_writer, maximum_lag, receiver_timeout) = match self {
+            Self::Postgres(own) => {
+                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "wal_receiver_timeout")
+            }
+            Self::Mysql(own) => {
+                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "slave_net_timeout")
+            }
+            Self::Redis(own) => {
+                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "repl-timeout")
+            }
             _ => return None,
         };
-        Some(Failover { unreachable_writer, maximum_lag, unit: self.lag()?, receiver_timeout })
+        Some(Failover {
+            unreachable_writer,
+            crashing_writer,
+            maximum_lag,
+            unit: self.lag()?,
+            receiver_timeout,
+        })
     }
 
     /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer automatically.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, MaximumLag, UnreachableWriter};
+use super::{Access, CrashingWriter, MaximumLag, UnreachableWriter};
 
 /// How to log in to a MySQL or MariaDB server.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +44,8 @@ pub struct MysqlOptions {
     pub login: MysqlLogin,
     /// What a promotion does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
+    /// What happens when the writer keeps crashing.
+    pub crashing_writer: CrashingWriter,
     /// How much a promotion may lose without asking an operator, in transactions.
     pub maximum_lag: MaximumLag,
     /// An application user. A refused write by this user proves that a fence works.

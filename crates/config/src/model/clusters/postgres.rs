@@ -28,6 +28,8 @@ pub struct PostgresOptions {
     pub ignore_operator: bool,
     /// What a promotion does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
+    /// What happens when the writer keeps crashing.
+    pub crashing_writer: CrashingWriter,
     /// How much a promotion may lose without asking an operator.
     pub maximum_lag: MaximumLag,
     /// What a promotion does if no synchronous standby can follow the new writer.
@@ -114,6 +116,17 @@ pub enum UnreachableWriter {
     Ask,
     /// Promotes: the operator who configures this accepts that two nodes may be writable for a while.
     Promote,
+}
+
+/// What happens when a writer keeps crashing, although it returns each time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CrashingWriter {
+    /// Operators are notified.
+    #[default]
+    Alert,
+    /// The writer's region also counts as `no_quorum`.
+    FailOver,
 }
 
 /// What a promotion does if the new writer's commits would wait for a synchronous standby, and none can follow it.
