@@ -66,6 +66,7 @@ use super::anycast::Anycast;
 use super::arming::Arming;
 use super::homes::Homes;
 use super::idempotency::Answers;
+use super::impediments::Impediments;
 use super::load::{Drains, Readings};
 use super::notices::Notices;
 use super::oversight::Oversight;
@@ -157,6 +158,7 @@ pub struct Daemon {
     nodes: Nodes,
     oversight: Oversight,
     notices: Notices,
+    impediments: Impediments,
     arming: Arming,
     anycast: Anycast,
     traffic: Traffic,
@@ -284,6 +286,7 @@ impl Daemon {
         let mut daemon = Self {
             triggers: Triggers::new(&setup),
             positions,
+            impediments: Impediments::default(),
             refusals: Refusals::default(),
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),

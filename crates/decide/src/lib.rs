@@ -40,6 +40,7 @@ mod forecast;
 mod guard;
 mod homes;
 mod idempotency;
+mod impediments;
 mod leave;
 pub mod load;
 mod notices;

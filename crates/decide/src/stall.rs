@@ -190,6 +190,9 @@ impl Triggers {
         {
             return format!("its execution is paused, because the store fails: {why}");
         }
+        if let Some(why) = situation.storage.store_trouble().filter(|_| watch.starting.is_some()) {
+            return format!("its start cannot be stored: {why}");
+        }
         if let Some(view) = situation.run_for_outage(workflow, trigger.region) {
             return format!(
                 "{} has ended ({}), and a trigger starts once per outage",

@@ -22,6 +22,10 @@ const FRAME_OCTETS: usize = 128;
 /// How long after a failed write the next one is tried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// After this time without a result, a write counts as hanging.
+const HANGS_AFTER: Duration = Duration::from_secs(15);
+const HANGS: &str = "a write to the state directory hangs; check its disk";
+
 /// Whether a state key holds the highest table generation or zone serial that may have been published.
 fn is_bound(key: &str) -> bool {
     key == CEILING || key.starts_with(ZONES)
@@ -92,6 +96,8 @@ struct UnderWay {
     settled: Vec<ExecutionView>,
     /// The first round that it does not complete.
     until: u64,
+    began: Mono,
+    hangs: bool,
 }
 
 /// A write that has ended.
@@ -266,7 +272,7 @@ impl Outbox {
             return None;
         }
         if self.held {
-            return self.next_bounds();
+            return self.next_bounds(now);
         }
         if self.is_settled() && !has_more && self.failing.is_none() {
             return None;
@@ -290,6 +296,8 @@ impl Outbox {
             entries: entries.len() as u64,
             settled,
             until: waiting.min().unwrap_or(self.round),
+            began: now,
+            hangs: false,
         });
         if engine.is_some() {
             state.append(&mut self.engine_values);
@@ -298,7 +306,7 @@ impl Outbox {
     }
 
     /// The next write of reserved numbers, while everything else is held back.
-    fn next_bounds(&mut self) -> Option<Write> {
+    fn next_bounds(&mut self, now: Mono) -> Option<Write> {
         let (bounds, rest) = std::mem::take(&mut self.state).into_iter().partition(|(key, _)| is_bound(key));
         self.state = rest;
         let state: Vec<_> = BTreeMap::into_iter(bounds).collect();
@@ -306,7 +314,7 @@ impl Outbox {
             return None;
         }
         // It completes no round, because it holds none of the orders that wait for a write.
-        self.under_way = Some(UnderWay { state: state.clone(), ..UnderWay::default() });
+        self.under_way = Some(UnderWay { state: state.clone(), began: now, ..UnderWay::default() });
         Some(Write { state, ..Write::default() })
     }
 
@@ -344,9 +352,17 @@ impl Outbox {
         self.trouble = why;
     }
 
+    /// Counts the store as failing while a write hangs. A disk has no timeout of its own.
+    pub fn watch_disk(&mut self, now: Mono) {
+        if let Some(write) = &mut self.under_way {
+            write.hangs = now.since(write.began) >= HANGS_AFTER;
+        }
+    }
+
     /// Why the store fails; `None` if it works.
     pub fn failing(&self) -> Option<&str> {
-        self.trouble.as_deref().or(self.failing.as_ref().map(|(why, _)| why.as_str()))
+        let hang = self.under_way.as_ref().filter(|write| write.hangs).map(|_| HANGS);
+        self.trouble.as_deref().or(self.failing.as_ref().map(|(why, _)| why.as_str())).or(hang)
     }
 
     /// When the store is tried again after a failure.

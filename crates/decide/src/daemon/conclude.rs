@@ -28,6 +28,7 @@ impl Daemon {
     /// calls.
     pub fn conclude(&mut self, now: Now) -> Effects {
         let mut effects = Effects::default();
+        self.storage.local_mut().watch_disk(now.mono);
         self.writers.note_promotions(&mut self.storage, now);
         self.flips(now);
         self.tend_sites(now);
@@ -53,6 +54,7 @@ impl Daemon {
             }
         }
         self.triggers.watch_for_stalls(situation!(self), &mut self.notices, &mut self.events, now);
+        self.impediments.review(situation!(self), &mut self.notices, now.mono);
         self.anycast.follow_site_orders(&self.setup, &mut self.storage, &mut self.events, now);
         self.anycast.advise(situation!(self), now);
         self.moved.extend(&moved);

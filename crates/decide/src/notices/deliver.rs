@@ -291,6 +291,7 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
         view.activate,
         decision.describe()
     );
+    text += &cause(view);
     let link = console.map(|console| link(console, &view.id, decision));
     // Each command has a line of its own, so that it can be copied.
     for line in
@@ -300,6 +301,16 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
         text.push_str(line);
     }
     text
+}
+
+/// A line that says why a trigger has started the execution.
+fn cause(view: &ExecutionView) -> String {
+    match &view.cause {
+        Cause::Flip { region, health, why, .. } => {
+            format!("\nIt started because {region} turned {health}: {why}")
+        }
+        Cause::Person(_) => String::new(),
+    }
 }
 
 /// The page of an execution. All of it is after `#`, so a chat program that fetches the link requests only the page.
@@ -315,9 +326,10 @@ fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
 
 fn end(view: &ExecutionView) -> String {
     let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let cause = cause(view);
     let headline = if view.headline.is_empty() { String::new() } else { format!("\n{}", view.headline) };
     format!(
-        "{} (from {} to {}) has ended, {}{why}{headline}",
+        "{} (from {} to {}) has ended, {}{why}{cause}{headline}",
         view.id,
         view.deactivate,
         view.activate,

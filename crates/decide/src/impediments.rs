@@ -1,0 +1,121 @@
+//! Notifies the channels while a failover could not start, so that operators hear of it before the outage.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pointsman_base::{Health, Mono, RegionId};
+use pointsman_config::Mode;
+
+use crate::notices::Notices;
+use crate::situation::Situation;
+
+const NOTIFY_AFTER: Duration = Duration::from_secs(60);
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Impediment {
+    /// This site cannot write to its state directory.
+    Disk,
+    /// The health of this region, which a trigger would leave, is unknown.
+    Unjudged(String),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Since(Mono),
+    Notified,
+}
+
+/// What keeps this site from judging or acting.
+#[derive(Debug, Default)]
+pub(crate) struct Impediments {
+    present: BTreeMap<Impediment, State>,
+    next_review: Mono,
+}
+
+impl Impediments {
+    pub(crate) fn review(&mut self, situation: Situation<'_>, notices: &mut Notices, now: Mono) {
+        if now < self.next_review {
+            return;
+        }
+        self.next_review = now + REVIEW_EVERY;
+        let site = &situation.setup.config.site.name;
+        let mut earlier = std::mem::take(&mut self.present);
+        for (impediment, why) in situation.impediments() {
+            let state = match earlier.remove(&impediment).unwrap_or(State::Since(now)) {
+                State::Since(since) if now.since(since) >= NOTIFY_AFTER => {
+                    notices.notify(
+                        &impediment.incident(site),
+                        "raised",
+                        &impediment.describe(site, &why),
+                        false,
+                    );
+                    State::Notified
+                }
+                state => state,
+            };
+            self.present.insert(impediment, state);
+        }
+        for (ended, _) in earlier.iter().filter(|(_, state)| matches!(state, State::Notified)) {
+            notices.notify(&ended.incident(site), "resolved", &ended.describe_end(site), true);
+        }
+    }
+}
+
+impl Impediment {
+    fn incident(&self, site: &str) -> String {
+        match self {
+            Self::Disk => format!("disk-{site}"),
+            Self::Unjudged(region) => format!("unjudged-{region}-{site}"),
+        }
+    }
+
+    fn describe(&self, site: &str, why: &str) -> String {
+        match self {
+            Self::Disk => format!(
+                "Failovers and orders at {site} are at risk, because it cannot store its state: {why}"
+            ),
+            Self::Unjudged(region) => format!(
+                "An outage of {region} may start no failover, because {site} cannot determine its health: {why}"
+            ),
+        }
+    }
+
+    fn describe_end(&self, site: &str) -> String {
+        match self {
+            Self::Disk => format!("{site} stores its state again."),
+            Self::Unjudged(region) => format!("{site} no longer waits to learn the health of {region}."),
+        }
+    }
+}
+
+impl Situation<'_> {
+    fn impediments(&self) -> Vec<(Impediment, String)> {
+        let config = &self.setup.config;
+        let disk = self.storage.storeless().or(self.storage.local().failing());
+        let mut all = Vec::from_iter(disk.map(|why| (Impediment::Disk, why.to_owned())));
+        // One site's doubt is harmless while the others agree, and only the leader knows whether they do.
+        if self.storage.decides() && config.mode == Mode::Act {
+            for (region, own) in self.senses.regions.iter() {
+                // A loss that this site sees is reported as a stalled failover.
+                if self.agreed(region).is_current()
+                    || own.known_health().is_some_and(Health::is_bad)
+                    || !self.would_leave(region)
+                {
+                    continue;
+                }
+                let why = if own.unknown_since().is_some() { own.why() } else { self.agreed(region).why() };
+                all.push((Impediment::Unjudged(config.regions.name(region).to_string()), why.to_string()));
+            }
+        }
+        all
+    }
+
+    /// Whether the loss of a region would have to start a workflow.
+    fn would_leave(&self, region: RegionId) -> bool {
+        self.setup.workflows.iter().zip(&self.setup.config.workflows).any(|(workflow, use_)| {
+            use_.when.iter().any(|trigger| trigger.region == region && trigger.leaves())
+                && self.still_in(workflow, region).is_none_or(|still| !still.is_empty())
+        })
+    }
+}
