@@ -317,6 +317,13 @@ groups:
           summary: "Standbys of {{ $labels.cluster }} return old data: they do not follow the writer"
           description: "Run `pointsman status` for the servers."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
+      - alert: PointsmanDatabaseWriterCrashing
+        expr: max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes to {{ $labels.cluster }} fail repeatedly: its writer keeps crashing"
+          description: "Run `pointsman status` for the command that moves the writer."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
       - alert: PointsmanDatabaseDurabilityLowered
         expr: max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1
         labels: {severity: warning}

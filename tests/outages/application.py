@@ -40,6 +40,8 @@ def start_web_server(node: Node, health: Health) -> None:
     def respond(path: str, body: bytes) -> bool:
         if path == "/orders":
             return insert(orders, int(body))
+        if path != "/healthz":
+            return False
         match health:
             case Health.WEB:
                 return True

@@ -1,5 +1,6 @@
 """Each fault is a context manager that breaks something, and repairs it on exit."""
 
+import shlex
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -9,6 +10,7 @@ import network
 from commands import in_parallel
 from hosts import Host
 from infrastructure import HOST_TTL, POSTGRESQL_UNIT
+from installation import CONFIGURATION
 from lab import Lab
 from layouts import DATABASES, NETWORK, RESOLVER, WRITER, Place
 
@@ -95,3 +97,38 @@ def leader_without_resolver(lab: Lab) -> Iterator[None]:
         # The addresses of the database servers must expire first.
         time.sleep(HOST_TTL + 10)
         yield
+
+
+@contextmanager
+def repeated(host: Host, begin: str, lasts: float, end: str, rests: float) -> Iterator[None]:
+    """Alternates between two shell commands, for at most ten minutes."""
+    loop = f"while :; do {begin}; sleep {lasts}; {end}; sleep {rests}; done"
+    host.shell(f"systemd-run --unit=fault --property=RuntimeMaxSec=600 sh -c {shlex.quote(loop)}")
+    yield
+    host.shell(f"systemctl stop fault; {end}")
+
+
+def writer_crash_loop(lab: Lab) -> AbstractContextManager[None]:
+    crash = f"systemctl kill --signal=KILL {POSTGRESQL_UNIT}"
+    return repeated(lab.hosts[WRITER], crash, 10, f"systemctl start --no-block {POSTGRESQL_UNIT}", 7)
+
+
+def leader_starved(lab: Lab) -> AbstractContextManager[None]:
+    """As on a host that swaps."""
+    leader = lab.leader()
+    pid = int(leader.shell("systemctl show --value --property=MainPID pointsman"))
+    return repeated(leader, f"kill -STOP {pid}", 0.9, f"kill -CONT {pid}", 0.1)
+
+
+@contextmanager
+def check_mistyped(lab: Lab) -> Iterator[None]:
+    """The first check is that of the writer's region."""
+
+    def edit(old: str, new: str) -> None:
+        for site in lab.sites:
+            site.write(CONFIGURATION, site.read(CONFIGURATION).replace(old, new, 1))
+            site.shell("pointsman reload")
+
+    edit("/healthz", "/helthz")
+    yield
+    edit("/helthz", "/healthz")

@@ -23,7 +23,7 @@ CLAIM_OF_OUTAGE = re.compile(
     rf"(Applications|Clients) cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
 )
 # How a question must begin if the writer may be working.
-WARNING = re.compile(r"asking: The old writer is alive")
+WARNING = re.compile(r"asking: (The old writer is alive|Clients may be unaffected)")
 
 
 class Outcome(StrEnum):

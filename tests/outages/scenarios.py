@@ -83,7 +83,8 @@ SCENARIOS = [
         faults.writer_killed,
         (Outcome.MOVE, None),
         WRITER_REFUSES,
-        layouts=(Layout.THREE_SITES,),
+        layouts=(Layout.ONE_SITE, Layout.THREE_SITES),
+        in_each_layout=True,
         during=faults.leader_without_resolver,
     ),
     Scenario(
@@ -93,10 +94,10 @@ SCENARIOS = [
         WRITER_REFUSES,
         layouts=(Layout.TWO_DATA_CENTRES,),
         health=(Health.ANY_WRITER,),
-        known=(
-            KnownFailure("a target that fails only for lack of a writer is unfit", {Flag.WRONG_OUTCOME, Flag.SLOW}),
-        ),
     ),
+    Scenario("writer-crash-loop", faults.writer_crash_loop, (Outcome.MOVE, None), rf"keeps crashing|{WRITER_REFUSES}"),
+    Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
+    Scenario("daemon-starved", faults.leader_starved, (None, Outcome.STAY), layouts=(Layout.ONE_SITE,)),
     Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
     Scenario("writer-region-cut-off", cut_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
     Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),

@@ -595,6 +595,21 @@ tests:
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
       - {eval_time: 7m, alertname: PointsmanDatabaseUnprotected, exp_alerts: []}
 
+  - name: a crash loop pages
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_alert{cluster="db",kind="crashing_writer"}', values: '0 1 0'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PointsmanDatabaseWriterCrashing
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "Writes to db fail repeatedly: its writer keeps crashing"
+              description: "Run `pointsman status` for the command that moves the writer."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
+      - {eval_time: 2m, alertname: PointsmanDatabaseWriterCrashing, exp_alerts: []}
+
   - name: stranded standbys and lowered durability are warnings
     interval: 1m
     input_series:

@@ -81,6 +81,8 @@ pub struct Site {
     pub clock: i64,
     /// Its embedded store accepts no writes.
     pub disk_full: bool,
+    /// Writes to its embedded store do not end.
+    pub disk_hangs: bool,
     /// Inputs that are queued while the process is paused; `None` if it runs.
     pub paused: Option<Vec<News>>,
     /// Number of the site's current process.
@@ -110,6 +112,7 @@ impl Site {
             delay: Duration::ZERO,
             clock: 0,
             disk_full: false,
+            disk_hangs: false,
             paused: None,
             life: 0,
             out: Out::default(),
@@ -243,6 +246,7 @@ impl Site {
                 self.out.plans.push((mono + TICK, News::Tick));
             }
             News::Wake => {}
+            News::Stored if self.disk_hangs => return self.out.plans.push((mono + TICK, News::Stored)),
             News::Stored => {
                 let Some(write) = self.writing.take() else { return };
                 if self.disk_full {

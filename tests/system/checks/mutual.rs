@@ -96,6 +96,27 @@ async fn a_server_that_demands_a_certificate_gets_it() {
 }
 
 #[tokio::test]
+async fn a_rejection_is_unknown_while_our_certificate_is_expired() {
+    let nginx = Nginx::start();
+    let scratch = Scratch::new("expired");
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let expired = (scratch.path().join("client.pem"), scratch.path().join("client.key"));
+    std::fs::write(&expired.0, parameters.self_signed(&key).unwrap().pem()).unwrap();
+    std::fs::write(&expired.1, key.serialize_pem()).unwrap();
+    let get = |path: &str, identity: &(PathBuf, PathBuf)| {
+        let get = http(&format!("https://localhost:{}{path}", nginx.tls));
+        let ca = Some(nginx.certificates.ca.clone());
+        run(CheckKind::Http(HttpCheck { ca, identity: Some(identity.clone()), ..get }.into()))
+    };
+    // nginx answers this path with 400, as it answers a certificate that it cannot verify.
+    unknown(get("/%00", &expired).await, "our client certificate expired at 2020");
+    fails(get("/%00", &nginx.certificates.client).await, "status 400");
+    fails(get("/no-such-page", &expired).await, "status 404");
+}
+
+#[tokio::test]
 async fn a_server_without_tls_fails_the_check() {
     let nginx = Nginx::start();
     let tls = TcpTls {

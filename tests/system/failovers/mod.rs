@@ -11,6 +11,7 @@ mod kept;
 mod local_election;
 mod losses;
 mod many;
+mod needless;
 mod notes;
 mod obstacles;
 mod refusals;

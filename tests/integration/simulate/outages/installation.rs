@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::Mono;
+use pointsman_config::CheckKind;
 use pointsman_decide::{Daemon, Order, OrderKind, Reply};
 use pointsman_sim::etcd::{LEASE, Store};
 use pointsman_workflow::{Act, Call, DatabaseRole, ExecutionView, Memory, OrderVerb, Outcome, Subject};
@@ -52,6 +53,10 @@ pub enum Host {
 pub struct Installation {
     pub servers: [Server; 2],
     pub web_works: [bool; 2],
+    /// The health endpoints reply with an error while no server accepts writes.
+    pub web_needs_writer: bool,
+    /// Replaces the result of a region's web check at every site.
+    pub web_result: [Option<&'static str>; 2],
     /// The link between the database servers works.
     pub replicates: bool,
     /// The hosts that a site cannot reach.
@@ -61,6 +66,7 @@ pub struct Installation {
     pub store: Store,
     pub sites: Vec<Site>,
     text: String,
+    workflow: String,
     now: Mono,
     /// Inputs by their time and number, each with its site and process.
     queue: BTreeMap<(Mono, u64), (usize, u32, News)>,
@@ -91,13 +97,19 @@ impl Installation {
         let mut this = Self {
             servers: [Server::Writer, Server::Standby],
             web_works: [true; 2],
+            web_needs_writer: false,
+            web_result: [None; 2],
             replicates: true,
             cut: BTreeSet::new(),
             stages_take: ROUND_TRIP,
             pages: Vec::new(),
             store: Store::new(LEASE),
-            sites: (1..).zip(names).map(|(seed, name)| Site::new(name, setup(name, &text), seed)).collect(),
+            sites: (1..)
+                .zip(names)
+                .map(|(seed, name)| Site::new(name, setup(name, &text, WORKFLOW), seed))
+                .collect(),
             text,
+            workflow: WORKFLOW.to_owned(),
             now: Mono(Duration::from_secs(1)),
             queue: BTreeMap::new(),
             planned: 0,
@@ -120,8 +132,15 @@ impl Installation {
     }
 
     pub fn reload(&mut self, site: usize) {
-        self.sites[site].reload(setup(SITES[site], &self.text), self.now);
+        self.sites[site].reload(setup(SITES[site], &self.text, &self.workflow), self.now);
         self.carry_out(site);
+    }
+
+    /// Replaces the first occurrence of a text in the configuration or the workflow, and reloads every site.
+    pub fn edit(&mut self, from: &str, to: &str) {
+        let file = [&mut self.text, &mut self.workflow].into_iter().find(|it| it.contains(from)).expect(from);
+        *file = file.replacen(from, to, 1);
+        (0..self.sites.len()).for_each(|site| self.reload(site));
     }
 
     pub fn pass(&mut self, seconds: u64) {
@@ -229,12 +248,15 @@ impl Installation {
         eyes.group("db", &letters);
         for (id, check) in setup.config.checks.iter() {
             let region = check.region.unwrap().0 as usize;
-            let result = match self.web_works[region] {
+            let lacks_writer = self.web_needs_writer && !self.servers.contains(&Server::Writer);
+            let is_missing = matches!(&check.kind, CheckKind::Http(it) if it.url.path() == "/missing");
+            let result = match self.web_works[region] && !lacks_writer {
                 _ if self.cut.contains(&(site, Host::Web(region))) => "silent: timeout",
+                _ if is_missing => "error: status 404",
                 true => "pass",
                 false => "error: status 503",
             };
-            eyes.check(setup.config.checks.name(id), result);
+            eyes.check(setup.config.checks.name(id), self.web_result[region].unwrap_or(result));
         }
     }
 
@@ -272,7 +294,7 @@ impl Installation {
         }
     }
 
-    /// The real rules decide on a promotion past a writer that does not answer.
+    /// The real rules decide on a promotion past a writer that does not answer, or is taken for lost.
     fn perform(&mut self, site: usize, call: &Call) -> Outcome {
         let Some(op) = call.op.database() else { return self.sites[site].eyes.call(call).unwrap().1 };
         let own = REGIONS.iter().position(|region| *region == op.region).unwrap();
@@ -283,7 +305,8 @@ impl Installation {
         let promotes = op.role == DatabaseRole::Writer;
         let now = self.sites[site].now(self.now);
         let Site { eyes, setup, .. } = &mut self.sites[site];
-        eyes.agent("promote", &[if promotes && !answers[1 - own] { "rules" } else { "applied" }.to_owned()]);
+        let is_ruled = promotes && (!answers[1 - own] || op.lost_writer.is_some());
+        eyes.agent("promote", &[if is_ruled { "rules" } else { "applied" }.to_owned()]);
         let (_, outcome) = eyes.ruled(&setup.config, call, now).or_else(|| eyes.call(call)).unwrap();
         if call.act == Act::Apply && matches!(outcome, Outcome::Applied { .. }) {
             self.servers[own] = if promotes { Server::Writer } else { Server::Fenced };
@@ -295,6 +318,6 @@ impl Installation {
     }
 }
 
-fn setup(site: &str, text: &str) -> std::sync::Arc<pointsman_decide::Setup> {
-    load(site, text, &[format!("name: failover\n{WORKFLOW}")], "gtm.example.com")
+fn setup(site: &str, text: &str, workflow: &str) -> std::sync::Arc<pointsman_decide::Setup> {
+    load(site, text, &[format!("name: failover\n{workflow}")], "gtm.example.com")
 }

@@ -1,6 +1,7 @@
 //! A failover happens when it should, and only then. These tests judge by the servers' true state, by DNS and by pages.
 //! `make outages` plays the same faults on real hosts.
 
+mod grey;
 mod installation;
 
 use std::time::Duration;
@@ -53,6 +54,13 @@ impl Installation {
         self.pass(12);
         self.cut.clear();
         self.pass(12);
+    }
+
+    /// The applications fail first, so the lost writer does not explain their errors.
+    fn lose_both_regions(&mut self) {
+        self.web_works = [false; 2];
+        self.pass(STARTS_WITHIN);
+        self.servers[EU] = Crashed;
     }
 
     fn install_guard(&mut self) {
@@ -159,8 +167,7 @@ fn silent_means_unknown_only_pages() {
 fn a_page_proposes_a_standby_that_only_other_sites_reach() {
     let mut it = Installation::new(ThreeSites, &[]);
     it.cut.insert((NYC, Database(US)));
-    it.web_works = [false; 2];
-    it.servers[EU] = Crashed;
+    it.lose_both_regions();
     it.within(60, |it| it.was_paged("To make us-east the writer"));
 }
 
@@ -212,8 +219,7 @@ fn a_single_site_that_loses_the_writers_region_asks_until_the_link_is_back() {
 fn no_page_advises_leaving_a_region_that_recovers_with_its_promotion() {
     for layout in LAYOUTS {
         let mut it = Installation::new(layout, &[UNATTENDED]);
-        it.servers[EU] = Crashed;
-        it.web_works = [false; 2];
+        it.lose_both_regions();
         it.pass(STARTS_WITHIN);
         it.order(run_failover().overriding(Guard::Unfit));
         it.within(30, |it| it.commits_in(US));
@@ -227,8 +233,7 @@ fn no_page_advises_leaving_a_region_that_recovers_with_its_promotion() {
 #[test]
 fn a_region_that_does_not_recover_with_its_promotion_is_reported() {
     let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
-    it.servers[EU] = Crashed;
-    it.web_works = [false; 2];
+    it.lose_both_regions();
     it.pass(STARTS_WITHIN);
     it.order(run_failover().overriding(Guard::Unfit));
     it.within(30, |it| it.commits_in(US));
@@ -285,8 +290,7 @@ fn the_last_report_of_a_lost_data_centre_does_not_make_the_promotion_ask() {
 #[test]
 fn a_site_leads_although_both_regions_are_lost() {
     let mut it = Installation::new(TwoDataCentres, &[UNATTENDED]);
-    it.servers[EU] = Crashed;
-    it.web_works = [false; 2];
+    it.lose_both_regions();
     it.pass(STARTS_WITHIN);
     it.order(run_failover().overriding(Guard::Unfit));
     it.within(30, |it| it.commits_in(US));
