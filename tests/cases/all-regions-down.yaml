@@ -19,16 +19,17 @@ expect: |
   3m         answers  table 4: storefront = eu-west + us-east for 10s (no region is fit: all_down is serve_all)
   3m5s       answers  table 5: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)
   3m10s      flip     us-east unreachable -> healthy (generation 2): every layer passes
+  3m10s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   3m10s      answers  table 6: storefront = us-east for 10s (no region is in service, so one that waits for failback is used; policy failover)
   3m10s      duty     us-east active -> held
-  3m10s10ms  call     prescale (capacity), attempt 1
-  3m10s10ms  call     promote-database (database), attempt 1
-  3m11s10ms  outcome  prescale: applied, done
-  3m11s10ms  outcome  promote-database: applied, done
-  3m11s20ms  call     demote-database (database), attempt 1
-  3m11s20ms  answers  table 7: petstore = us-east for 5s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
-  3m11s25ms  answers  table 8: petstore = us-east for 10s (dialled by petstore-failover-19-xth3/dial: a workflow's stage)
-  3m12s20ms  outcome  demote-database: applied, done
-  3m12s30ms  over     petstore-failover succeeded
+  3m20s10ms  call     prescale (capacity), attempt 1
+  3m20s10ms  call     promote-database (database), attempt 1
+  3m21s10ms  outcome  prescale: applied, done
+  3m21s10ms  outcome  promote-database: applied, done
+  3m21s20ms  call     demote-database (database), attempt 1
+  3m21s20ms  answers  table 7: petstore = us-east for 5s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
+  3m21s25ms  answers  table 8: petstore = us-east for 10s (dialled by petstore-failover-24-xth3/dial: a workflow's stage)
+  3m22s20ms  outcome  demote-database: applied, done
+  3m22s30ms  over     petstore-failover succeeded
   4m10s      answers  table 8: storefront = us-east for 10s (policy failover)
   4m10s      duty     us-east held -> active

@@ -73,13 +73,14 @@ expect: |
   9m         answers  table 19: storefront = eu-west + us-east for 10s (no region is fit: all_down is serve_all)
   9m5s       answers  table 20: storefront = eu-west + us-east for 5s (no region is fit: all_down is serve_all)
   9m10s      flip     us-east no_quorum -> healthy (generation 2): every layer passes
+  9m10s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   9m10s      answers  table 21: storefront = us-east for 10s (policy failover)
-  9m10s10ms  call     prescale (capacity), attempt 1
-  9m10s10ms  call     promote-database (database), attempt 1
-  9m11s10ms  outcome  prescale: applied, done
-  9m11s10ms  outcome  promote-database: applied, done
-  9m11s20ms  call     demote-database (database), attempt 1
-  9m11s20ms  answers  table 22: petstore = us-east for 5s (dialled by petstore-failover-76-ea5d/dial: a workflow's stage)
-  9m11s25ms  answers  table 23: petstore = us-east for 10s (dialled by petstore-failover-76-ea5d/dial: a workflow's stage)
-  9m12s20ms  outcome  demote-database: applied, done
-  9m12s30ms  over     petstore-failover succeeded
+  9m20s10ms  call     prescale (capacity), attempt 1
+  9m20s10ms  call     promote-database (database), attempt 1
+  9m21s10ms  outcome  prescale: applied, done
+  9m21s10ms  outcome  promote-database: applied, done
+  9m21s20ms  call     demote-database (database), attempt 1
+  9m21s20ms  answers  table 22: petstore = us-east for 5s (dialled by petstore-failover-80-ea5d/dial: a workflow's stage)
+  9m21s25ms  answers  table 23: petstore = us-east for 10s (dialled by petstore-failover-80-ea5d/dial: a workflow's stage)
+  9m22s20ms  outcome  demote-database: applied, done
+  9m22s30ms  over     petstore-failover succeeded

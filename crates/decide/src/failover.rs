@@ -1,5 +1,6 @@
 //! Collects the facts from which the crate `failover` decides.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -48,17 +49,19 @@ impl<'a> Situation<'a> {
 
     /// Decides again for the executions that have changed nothing yet. Returns those that must end, with the reason.
     pub(crate) fn reconsider(&self, now: Now) -> BTreeMap<u64, String> {
+        let triggers = LazyCell::new(|| {
+            let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
+            BTreeMap::from_iter(uses.map(|(workflow, use_)| (workflow.name.as_str(), &use_.when)))
+        });
         let ended = self.engine.provisional().filter_map(|(number, cause, plan)| {
             let Cause::Flip { region, health, .. } = cause else { return None };
-            // Thousands of executions may wait while their region stays as it was.
-            let region = self
-                .setup
-                .config
-                .regions
-                .id(region)
-                .filter(|id| self.agreed(*id).last_health() != *health)?;
+            // Thousands of executions may wait while their region stays down.
+            let region =
+                self.setup.config.regions.id(region).filter(|id| self.agreed(*id).last_health().serves())?;
+            let mut own = triggers.get(plan.workflow.as_str())?.iter();
+            let trigger = own.find(|it| it.region == region && it.turns.contains(health))?;
             let progress =
-                Progress::Started { cause: *health, has_writer_elsewhere: self.has_writer_elsewhere(plan) };
+                Progress::Started { trigger, has_writer_elsewhere: self.has_writer_elsewhere(plan) };
             match self.decide(region, progress, now) {
                 Decision::Stay(why) => Some((number, why.to_string())),
                 Decision::Wait(_) | Decision::Ask(_) | Decision::Move => None,
@@ -82,7 +85,21 @@ impl<'a> Situation<'a> {
             let known = self.agreed(self.setup.config.regions.id(region)?).known()?;
             known.health.is_bad().then_some(known.since)
         };
-        self.engine.lost_writer(call, self.nodes.of(&call.op.database()?.cluster)?, &lost_at, now)
+        let cluster = Some(&call.op.database()?.cluster).filter(|it| !self.is_crashing(it))?;
+        self.engine.lost_writer(call, self.nodes.of(cluster)?, &lost_at, now)
+    }
+
+    /// Whether the writer is in a crash loop. Its return then ends no outage, and is the chance to lose nothing.
+    pub(crate) fn is_crashing(&self, cluster: &str) -> bool {
+        let group = self.setup.config.clusters.id(cluster).and_then(|id| self.servers(id));
+        group.is_some_and(|group| self.senses.groups[group].has_crashing_writer())
+    }
+
+    /// Whether a region fails only because a writer is certainly lost.
+    pub(crate) fn lacks_only_writer(&self, region: RegionId) -> bool {
+        self.senses.regions[region].known().is_some_and(|known| known.why.replies)
+            && self.repair(region, &self.promotions(self.setup.config.clusters.ids()))
+                == Some(Repair::Application(None))
     }
 
     fn decide(&self, region: RegionId, progress: Progress<'a>, now: Now) -> Decision<'a> {
@@ -120,15 +137,18 @@ impl<'a> Situation<'a> {
 
     pub(crate) fn promotions(&self, clusters: impl Iterator<Item = ClusterId>) -> Vec<Promotion> {
         let config = &self.setup.config;
-        let lost = |cluster: ClusterId| {
-            let since = self.nodes.of(config.clusters.name(cluster))?.nobody_since?;
+        let loss = |cluster: ClusterId| {
             let checks =
                 config.regions[self.writer_of(cluster)?].layers.values().flat_map(LayerChecks::deciding);
             let mut own = checks
                 .filter(|id| matches!(config.checks[*id].kind, CheckKind::Cluster(it) if it == cluster));
-            Some((since, own.find_map(|id| self.senses.checks[id].loss())?))
+            own.find_map(|id| self.senses.checks[id].loss())
         };
-        clusters.map(|cluster| Promotion { cluster, lost: lost(cluster) }).collect()
+        let promotion = |cluster| {
+            let lost_at = self.nodes.of(config.clusters.name(cluster)).and_then(|it| it.nobody_since);
+            Promotion { cluster, lost_at, loss: lost_at.and_then(|_| loss(cluster)) }
+        };
+        clusters.map(promotion).collect()
     }
 
     pub(crate) fn service_health(
@@ -143,7 +163,7 @@ impl<'a> Situation<'a> {
                 self.senses.places.get(&(service, ends.activate)).filter(|it| it.health().is_bad())?;
             let layers = config.services[service].layers.get(&ends.activate)?;
             let is_forced = self.traffic.eligibility_of(ends.activate).is_some_and(|it| it.forced);
-            (!is_forced && self.failure(layers, place, None).repair(config, promotions).is_none())
+            (!is_forced && !self.failure(layers, place, None).may_end_with(config, promotions))
                 .then(|| place.why())
         };
         ServiceHealth {

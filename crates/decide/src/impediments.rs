@@ -99,6 +99,7 @@ impl Situation<'_> {
             for (region, own) in self.senses.regions.iter() {
                 // A loss that this site sees is reported as a stalled failover.
                 if self.agreed(region).is_current()
+                    || self.agreement().consensus(region).is_some_and(|it| it.sites >= config.evidence)
                     || own.known_health().is_some_and(Health::is_bad)
                     || !self.would_leave(region)
                 {

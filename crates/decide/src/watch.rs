@@ -107,6 +107,8 @@ pub(super) struct Watch {
     asks: bool,
     /// Its hold-down has begun again, because the workflow has just moved things into the failing region.
     has_arrived: bool,
+    /// The turn whose hold-down has begun again because the target recovered, and when.
+    target_recovered: Option<(u64, Mono)>,
     /// When the cooldown of the region to move to is over; `None` if it has none.
     pub(super) not_before: Option<Timestamp>,
     /// Since when it is blocked; reset once the channels were notified.
@@ -133,6 +135,7 @@ impl Watch {
             last_forecast: None,
             asks: false,
             has_arrived: false,
+            target_recovered: None,
             not_before: None,
             blocked: None,
             notified_as: None,

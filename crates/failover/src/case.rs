@@ -26,8 +26,8 @@ pub enum Progress<'a> {
     Triggered(Box<Proposal<'a>>),
     /// An execution has neither fenced nor moved anything yet.
     Started {
-        /// The health that has started it.
-        cause: Health,
+        /// The trigger that has started it.
+        trigger: &'a Trigger,
         /// A database of the scope has its writer outside the source region.
         has_writer_elsewhere: bool,
     },

@@ -21,8 +21,10 @@ pub enum Repair {
 pub struct Promotion {
     /// The database.
     pub cluster: ClusterId,
-    /// When a probe first found it without a writer, and how its check fails in the source region.
-    pub lost: Option<(Timestamp, Loss)>,
+    /// When a probe first found it without a writer.
+    pub lost_at: Option<Timestamp>,
+    /// How its check fails in the writer's region.
+    pub loss: Option<Loss>,
 }
 
 /// The failure of a target region, or of a service's own checks there.
@@ -53,7 +55,20 @@ impl Failure<'_> {
         {
             return Some(Repair::Database);
         }
-        promotions.iter().filter(|_| self.is_by_replies()).find_map(|it| self.by_lost_writer(config, it))
+        let mut causes = promotions.iter().filter(|it| self.began_with_loss(config, it));
+        let doubt = causes.find_map(|promotion| match promotion.loss? {
+            Loss::Regional => Some(None),
+            Loss::Presumed => Some(Some(Doubt::SilentWriter)),
+            Loss::Unproven => Some(Some(Doubt::UnprovenCheck)),
+            Loss::WholeGroup => None,
+        })?;
+        self.is_by_replies().then_some(Repair::Application(doubt))
+    }
+
+    /// The more lenient rule for a service in a region that serves: its check may also hang while it waits for the writer.
+    pub fn may_end_with(&self, config: &Config, promotions: &[Promotion]) -> bool {
+        promotions.iter().any(|it| self.began_with_loss(config, it))
+            || self.repair(config, promotions).is_some()
     }
 
     fn is_by_replies(&self) -> bool {
@@ -69,17 +84,11 @@ impl Failure<'_> {
             })
     }
 
-    fn by_lost_writer(&self, config: &Config, promotion: &Promotion) -> Option<Repair> {
-        let (found, loss) = promotion.lost?;
+    fn began_with_loss(&self, config: &Config, promotion: &Promotion) -> bool {
         // The application notices the loss at once, and the database's probe only at the end of its next round.
         let schedule = config.clusters[promotion.cluster].schedule;
-        let earliest = found.checked_sub(2 * schedule.interval + schedule.timeout).ok()?;
-        let doubt = match loss {
-            Loss::Regional => None,
-            Loss::Presumed => Some(Doubt::SilentWriter),
-            Loss::Unproven => Some(Doubt::UnprovenCheck),
-            Loss::WholeGroup => return None,
-        };
-        (self.since? >= earliest).then_some(Repair::Application(doubt))
+        let earliest =
+            promotion.lost_at.and_then(|at| at.checked_sub(2 * schedule.interval + schedule.timeout).ok());
+        earliest.is_some() && self.since >= earliest
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::{Health, Timestamp};
+use pointsman_base::Timestamp;
 use pointsman_config::Trigger;
 use pointsman_region::{Known, OverrideKind};
 
@@ -16,17 +16,14 @@ pub fn decide<'a>(case: &Case<'a>) -> Decision<'a> {
         Progress::Triggered(proposal) => before_start(case, proposal),
         // The source also passes its checks as a standby, and the clients must then follow the writer.
         Progress::Started { has_writer_elsewhere: true, .. } => Decision::Move,
-        Progress::Started { cause, .. } => recovery(case, *cause).map_or(Decision::Move, Decision::Stay),
+        Progress::Started { trigger, .. } => recovery(case, trigger).map_or(Decision::Move, Decision::Stay),
     }
 }
 
-fn recovery<'a>(case: &Case<'a>, cause: Health) -> Option<Stay<'a>> {
+/// The health must be one that ends the trigger's turn, or the trigger could not fire for the next outage.
+fn recovery<'a>(case: &Case<'a>, trigger: &Trigger) -> Option<Stay<'a>> {
     let known = case.agreed.known().filter(|_| case.agreed.is_current())?;
-    let has_recovered = match cause {
-        Health::NoQuorum | Health::Unreachable => known.health.serves(),
-        Health::Degraded => known.health == Health::Healthy,
-        Health::Healthy | Health::Unknown => false,
-    };
+    let has_recovered = trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
     has_recovered.then_some(Stay::Recovered { region: case.region, since: known.since })
 }
 

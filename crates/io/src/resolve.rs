@@ -26,7 +26,9 @@ const NAMES_MAX: usize = 65_536;
 pub const ADDRESSES_MAX: usize = 8;
 /// How long a result is used without another lookup. Shorter than any sensible TTL.
 const FRESH: Duration = Duration::from_secs(5);
-/// How long a caller waits for a lookup, if there are earlier addresses.
+/// A name that was not looked up for longer may have moved unnoticed, so its callers wait even for a slow resolver.
+const RECENT: Duration = Duration::from_secs(120);
+/// How long a caller waits for a lookup, if there are recent addresses.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 type Found = Result<Arc<[IpAddr]>, Unresolved>;
@@ -58,8 +60,8 @@ struct State {
 struct Cached {
     at: Mono,
     addresses: Arc<[IpAddr]>,
-    /// A lookup has failed since.
-    has_failed: bool,
+    /// When a lookup has last failed since.
+    failed_at: Option<Mono>,
 }
 
 impl State {
@@ -70,14 +72,15 @@ impl State {
                     self.found.retain(|_, cached| now.since(cached.at) < FRESH);
                 }
                 if self.found.len() < NAMES_MAX {
-                    let cached = Cached { at: now, addresses: Arc::clone(addresses), has_failed: false };
+                    let cached = Cached { at: now, addresses: Arc::clone(addresses), failed_at: None };
                     self.found.insert(host.to_owned(), cached);
                 }
             }
             Err(Unresolved::Gone) => drop(self.found.remove(host)),
             Err(Unresolved::Failed(why)) => {
-                if let Some(cached) = self.found.get_mut(host).filter(|cached| !cached.has_failed) {
-                    cached.has_failed = true;
+                if let Some(cached) = self.found.get_mut(host)
+                    && cached.failed_at.replace(now).is_none()
+                {
                     pointsman_log::warn!(
                         host,
                         "cannot resolve {host} ({why}): its last addresses stay in use"
@@ -121,7 +124,10 @@ impl Resolver {
             Some(cached) if Clock.mono().since(cached.at) < FRESH => {
                 return Ok(Arc::clone(&cached.addresses));
             }
-            Some(cached) if cached.has_failed => Duration::ZERO,
+            Some(cached) if Clock.mono().since(cached.failed_at.unwrap_or(cached.at)) > RECENT => {
+                deadline.left() / 2
+            }
+            Some(cached) if cached.failed_at.is_some() => Duration::ZERO,
             // The target must keep most of its time to answer.
             Some(_) => REFRESH_WAIT_MAX.min(deadline.left() / 10),
         };

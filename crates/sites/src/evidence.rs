@@ -5,7 +5,7 @@
 //! | Is the region lost? ([`assess`]) | the sites outside it | `evidence.sites` of the configured sites |
 //! | Can it take over? ([`Sites::consensus`]) | the connected sites that can measure it | half of them |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Health, RegionId, listed};
 use pointsman_config::Config;
@@ -22,6 +22,8 @@ pub struct Consensus<'a> {
     pub health: Health,
     /// The reason that one of those sites gives.
     pub why: &'a Why,
+    /// How many sites see it so.
+    pub sites: usize,
     /// As many sites see the region failing as serving. It then counts as serving, because a refusal is an outage too.
     pub is_tied: bool,
 }
@@ -116,12 +118,10 @@ impl Sites {
         self.recovery.is_none().then_some(&self.peers.reports)
     }
 
-    /// Whether a new or changed check has passed at a connected site.
-    pub fn has_passed(&self, check: Fingerprint) -> bool {
-        self.peers
-            .reports
-            .iter()
-            .any(|(site, report)| *site != self.name && report.first_passes.contains(&check))
+    /// The new or changed checks that have passed at other connected sites.
+    pub fn first_passes(&self) -> BTreeSet<Fingerprint> {
+        let others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
+        others.flat_map(|(_, report)| &report.first_passes).copied().collect()
     }
 
     /// Judges a region as a target; `None` if no connected site can measure it. A lost region never counts as serving.
@@ -137,6 +137,7 @@ impl Sites {
         Some(Consensus {
             health: *health,
             why,
+            sites: side.0.len(),
             is_tied: health.serves() && failing.0.len() == serving.0.len(),
         })
     }

@@ -12,7 +12,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Plan {
     /// Adds the stage `confirm`, for which all others wait.
-    pub fn add_confirmation(&mut self, question: String) {
+    pub fn add_confirmation(&mut self, question: String, confirms_after: Duration) {
         let policy = StagePolicy {
             timeout: ANSWER_WITHIN,
             attempt_timeout: CALL_TIMEOUT,
@@ -24,6 +24,6 @@ impl Plan {
         self.make_room(0);
         // Not only the first stages, because those can be skipped.
         self.stages.iter_mut().for_each(|stage| stage.needs.push(0));
-        self.stages.insert(0, PlannedStage { confirms_loss: true, ..stage });
+        self.stages.insert(0, PlannedStage { confirms_loss: true, confirms_after, ..stage });
     }
 }

@@ -39,6 +39,8 @@ pub(super) struct Execution {
     pub ending: Option<Ending>,
     /// The order that the observations justify without an operator. It is not in the journal yet.
     pub automatic_order: Option<AutomaticOrder>,
+    /// Since when the loss that has started it needs no confirmation.
+    pub certain_since: Option<Mono>,
     /// Why a provisional execution is no longer needed. It is not in the journal.
     pub withdrawn: Option<String>,
     /// Why the execution stays open although the reason for its start is gone.
@@ -125,6 +127,7 @@ impl Execution {
             hold: None,
             ending: None,
             automatic_order: None,
+            certain_since: None,
             withdrawn: None,
             stays_because: None,
             blocks: None,

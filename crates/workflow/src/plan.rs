@@ -88,6 +88,9 @@ pub struct PlannedStage {
     /// The stage asks whether a presumed loss is real; see [`Plan::add_confirmation`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirms_loss: bool,
+    /// How long the loss must have been certain before the daemon approves that stage itself.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub confirms_after: Duration,
 }
 
 impl PlannedStage {
@@ -102,6 +105,7 @@ impl PlannedStage {
             only: Only::default(),
             awaits_ttls: false,
             confirms_loss: false,
+            confirms_after: Duration::ZERO,
         }
     }
 }

@@ -39,6 +39,7 @@ impl Execution {
             let answers = self.answers_again(&self.stages[position], seen);
             self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
+        self.certain_since = self.is_loss_certain(seen).then(|| self.certain_since.unwrap_or(now));
         self.stays_because = self.stays_because(seen, now);
         let automatic_order = self.automatic_order(seen, now);
         if automatic_order != self.automatic_order {
@@ -104,7 +105,7 @@ impl Execution {
                 return Some(AutomaticOrder::Ends(self.describe_early_end(&why)));
             }
         }
-        self.confirmed(seen).or_else(|| self.asks_again(seen, now))
+        self.confirmed(seen, now).or_else(|| self.asks_again(seen, now))
     }
 
     /// The reason for an end before anything was moved, with what the execution leaves behind.
@@ -118,17 +119,22 @@ impl Execution {
         text
     }
 
+    fn is_loss_certain(&self, seen: &Seen) -> bool {
+        let Cause::Flip { region, health, .. } = &self.cause else { return false };
+        seen.regions.get(region).is_some_and(|it| it.health == *health && !it.wavers && !it.presumed)
+    }
+
     /// Answers the question about a presumed loss once the trigger would have started without it.
-    fn confirmed(&self, seen: &Seen) -> Option<AutomaticOrder> {
-        let Cause::Flip { region: name, health, .. } = &self.cause else { return None };
+    fn confirmed(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
+        let Cause::Flip { region: name, .. } = &self.cause else { return None };
         let asks = |stage: &Stage| {
             stage.plan.confirms_loss && matches!(stage.phase, Phase::Asking { .. }) && !stage.was_declined
         };
         let position = self.stages.iter().position(asks).filter(|_| !self.held())?;
-        seen.regions.get(name).filter(|it| it.health == *health && !it.wavers && !it.presumed)?;
+        self.certain_since.filter(|since| now.since(*since) >= self.stages[position].plan.confirms_after)?;
         seen.regions
             .get(&self.plan.activate)
-            .is_none_or(|target| target.health.serves())
+            .is_none_or(|target| target.health.serves() || target.lacks_only_writer)
             .then(|| AutomaticOrder::Confirmed(position, format!("the loss of {name} is certain now")))
     }
 
@@ -231,7 +237,9 @@ impl Execution {
         let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
         self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
-            (now.since(since) >= LASTING_IN_A_LOST_REGION).then_some(AutomaticOrder::AsksAgain(position, why))
+            let is_crashing = seen.databases.get(&stage.plan.op.database()?.cluster)?.is_crashing;
+            (is_crashing || now.since(since) >= LASTING_IN_A_LOST_REGION)
+                .then_some(AutomaticOrder::AsksAgain(position, why))
         })
     }
 

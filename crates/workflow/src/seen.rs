@@ -31,8 +31,10 @@ pub struct SeenRegion {
     pub episode: Option<u64>,
     /// Whether the newest results contradict its health.
     pub wavers: bool,
-    /// Its loss starts nothing unattended: a silent writer may still work, or a whole cluster is lost.
+    /// Its loss starts nothing unattended: a writer may still work, a check may be mistyped, or a whole cluster is lost.
     pub presumed: bool,
+    /// It fails only because a writer is lost, so it can take over.
+    pub lacks_only_writer: bool,
 }
 
 /// The nodes of a database, by region.
@@ -46,6 +48,9 @@ pub struct SeenDatabase {
     /// When the nodes were last asked.
     #[serde(skip)]
     pub asked: Option<Timestamp>,
+    /// The writer is in a crash loop.
+    #[serde(skip)]
+    pub is_crashing: bool,
 }
 
 /// Observations about one database node.

@@ -100,7 +100,14 @@ fn see(run: &mut Run, health: u8, nodes: u8) {
     let nodes = [("region-a".to_owned(), node(nodes / 4)), ("region-b".to_owned(), node(nodes))];
     let database = SeenDatabase { nodes: nodes.into(), ..SeenDatabase::default() };
     let episode = health.is_bad().then_some(1);
-    let region = SeenRegion { health, since: run.now.wall, episode, wavers: false, presumed: false };
+    let region = SeenRegion {
+        health,
+        since: run.now.wall,
+        episode,
+        wavers: false,
+        presumed: false,
+        lacks_only_writer: false,
+    };
     let seen = Seen {
         regions: [("region-b".to_owned(), region)].into(),
         databases: [("petstore".to_owned(), database.clone()), ("orders".to_owned(), database)].into(),

@@ -23,7 +23,14 @@ fn sight(run: &Run, health: Health, nodes: [NodeRole; 2]) -> Seen {
     let nodes: Vec<_> = regions.clone().into_iter().zip(nodes.map(node)).collect();
     let database = SeenDatabase { nodes: nodes.into_iter().collect(), ..SeenDatabase::default() };
     let episode = (!health.serves()).then_some(1);
-    let region = SeenRegion { health, since: run.now.wall, episode, wavers: false, presumed: false };
+    let region = SeenRegion {
+        health,
+        since: run.now.wall,
+        episode,
+        wavers: false,
+        presumed: false,
+        lacks_only_writer: false,
+    };
     Seen {
         regions: [(regions[1].clone(), region)].into(),
         databases: [("petstore".to_owned(), database)].into(),

@@ -31,7 +31,7 @@ fn seen(run: &Run, nodes: &[(&str, NodeRole)]) -> Seen {
         nodes.iter().map(|(region, role)| ((*region).to_owned(), node(*role))).collect();
     let asked = Some(run.now.after(std::time::Duration::from_secs(1)).wall);
     let nobody_since = nodes.values().all(|node| node.role != NodeRole::Writer).then_some(run.now.wall);
-    let database = SeenDatabase { nodes, nobody_since, asked };
+    let database = SeenDatabase { nodes, nobody_since, asked, is_crashing: false };
     Seen { databases: [("petstore".to_owned(), database)].into(), ..Seen::default() }
 }
 
@@ -129,8 +129,14 @@ stages:
     assert_eq!(shown.headline, "The clients of `petstore` were not moved");
     let seen = |region: &str, health| {
         let service = SeenService { regions: vec![region.to_owned()], dialled_by: None };
-        let region =
-            SeenRegion { health, since: shown.started, episode: None, wavers: false, presumed: false };
+        let region = SeenRegion {
+            health,
+            since: shown.started,
+            episode: None,
+            wavers: false,
+            presumed: false,
+            lacks_only_writer: false,
+        };
         Seen {
             services: [("petstore".to_owned(), service)].into(),
             regions: [("region-b".to_owned(), region)].into(),

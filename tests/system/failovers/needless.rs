@@ -69,8 +69,8 @@ fn timeouts_count_only_while_the_daemon_runs() {
     let mut site = Deployment::new("starved", &["fra", "ams"]);
     site.configure("defaults: {check: {interval: 2500ms, timeout: 2s, fall: 2, rise: 1}}");
     site.start();
-    site.target("fra").set_stalled(true);
-    until("a verdict on the stalled server", Duration::from_secs(90), || {
+    site.target("fra").freeze();
+    until("a verdict on the frozen server", Duration::from_secs(90), || {
         site.daemon.freeze(Duration::from_millis(2600));
         std::thread::sleep(Duration::from_millis(200));
         site.daemon.health("fra") != "healthy"

@@ -1,5 +1,6 @@
 //! Decides once for all inputs since the last conclusion, and reports what happened.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, RegionId};
@@ -119,9 +120,8 @@ impl Daemon {
             self.events.push(Event::Blind { blind, description });
         }
         let (sites, local) = self.storage.sites_and_local();
-        if let Some(probation) =
-            self.senses.review_probation(&|check| sites.is_some_and(|it| it.has_passed(check)))
-        {
+        let passed = LazyCell::new(|| sites.map(Sites::first_passes).unwrap_or_default());
+        if let Some(probation) = self.senses.review_probation(&|check| passed.contains(&check)) {
             local.put(Probation::KEY, probation);
         }
         let turns = self.senses.turns(&config, now);

@@ -299,8 +299,7 @@ impl Oversight {
         if database.only_standbys_hear_writer() && situation.engine.holder(cluster).is_none() {
             assessment.problems.push(Problem::UnreachableWriter);
         }
-        let group = situation.servers(database.scope.id);
-        if group.is_some_and(|group| situation.senses.groups[group].has_crashing_writer()) {
+        if situation.is_crashing(cluster) {
             assessment.problems.push(Problem::CrashingWriter);
         }
         let grace = AlertKind::ALL

@@ -81,7 +81,14 @@ impl Nodes {
             let presumed = why.presumed || why.cluster_loss;
             Some((
                 config.regions.name(id).to_string(),
-                SeenRegion { health, since, episode, wavers: agreed.wavers(), presumed },
+                SeenRegion {
+                    health,
+                    since,
+                    episode,
+                    wavers: agreed.wavers(),
+                    presumed,
+                    lacks_only_writer: situation.lacks_only_writer(id),
+                },
             ))
         });
         let services = services.into_iter().filter_map(|name| {
@@ -92,11 +99,10 @@ impl Nodes {
             let dialled_by = traffic.dial(id).map(|dial| dial.by.clone());
             Some((name.to_owned(), SeenService { regions: regions.collect(), dialled_by }))
         });
-        Seen {
-            regions: regions.collect(),
-            databases: self.probed().map(|(name, database)| (name.clone(), database.clone())).collect(),
-            services: services.collect(),
-        }
+        let databases = self.probed().map(|(name, database)| {
+            (name.clone(), SeenDatabase { is_crashing: situation.is_crashing(name), ..database.clone() })
+        });
+        Seen { regions: regions.collect(), databases: databases.collect(), services: services.collect() }
     }
 
     /// The databases of which this process has probed every node.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, ServiceId};
-use pointsman_failover::{Blocker, Decision, Question, Stay, Wait};
+use pointsman_failover::{Blocker, Decision, Doubt, Question, Stay, Wait};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
@@ -96,7 +96,10 @@ impl Triggers {
             }
             Decision::Wait(Wait::Arrived) if had_arrived => {}
             Decision::Wait(Wait::Arrived) => watch.state.hold_from(now.mono),
-            Decision::Wait(Wait::TargetRecovered(at)) => watch.state.hold_from(at),
+            Decision::Wait(Wait::TargetRecovered(at)) => {
+                watch.target_recovered = Some((turn, at));
+                watch.state.hold_from(at);
+            }
             Decision::Wait(Wait::Cooldown(until)) => {
                 watch.state.hold(now.mono);
                 watch.not_before = Some(until);
@@ -121,7 +124,10 @@ impl Triggers {
     ) -> (Decision<'a>, Option<Ends>) {
         let watch = &self.watches[position];
         let workflow = &situation.setup.workflows[watch.workflow];
-        situation.decide_start(workflow, watch.trigger(situation.setup), &|it| self.recoveries.of(it), now)
+        // Only the first recovery counts, or a flapping target would delay the failover for ever.
+        let first = watch.target_recovered.filter(|(turn, _)| watch.state.turn() == Some(*turn));
+        let recovered = |region: &str| first.map(|(_, at)| at).or_else(|| self.recoveries.of(region));
+        situation.decide_start(workflow, watch.trigger(situation.setup), &recovered, now)
     }
 
     /// Notifies the channels that a start is blocked: at once if only an operator can decide, otherwise after
@@ -279,7 +285,11 @@ impl Triggers {
         }
         match decision {
             Decision::Move => {}
-            Decision::Ask(question @ Question::Confirm { .. }) => plan.add_confirmation(question.to_string()),
+            Decision::Ask(question @ Question::Confirm { doubt, .. }) => {
+                // The failure of another check would be a new outage, which gets its own hold-down.
+                let hold = if doubt == Doubt::UnprovenCheck { trigger.hold } else { Duration::ZERO };
+                plan.add_confirmation(question.to_string(), hold);
+            }
             _ if is_busy => {}
             Decision::Ask(why) => return Err(Refusal::Unfit(why.to_string())),
             Decision::Wait(why) => return Err(Refusal::Unfit(why.to_string())),

@@ -48,13 +48,11 @@ impl Engine {
         now: Mono,
     ) -> Option<String> {
         let execution = self.execution_of(call).filter(|it| it.is_provisional())?;
-        let stage = &execution.stages[execution.position(&call.stage)?];
         let source = &execution.plan.deactivate;
         let node = database.nodes.get(source)?;
-        // A stage that has asked is retried when that time is over, or by an operator.
-        let has_just_returned = node.since > lost_at(source)?
-            && now.since(node.seen) < LASTING_IN_A_LOST_REGION
-            && stage.questions == 0;
+        // A region that recovers layer by layer flips again after its writer is back.
+        let lost_at = lost_at(source)?.min(execution.started);
+        let has_just_returned = node.since > lost_at && now.since(node.seen) < LASTING_IN_A_LOST_REGION;
         // Only once, or a writer that comes and goes would delay the failover for ever.
         let may_yield = !execution.stages.iter().any(|stage| stage.has_yielded);
         (may_yield && (has_just_returned || !node.role.answers())).then(|| source.clone())
@@ -74,18 +72,22 @@ impl Execution {
 
     /// A workflow that only notifies or scales has nothing to reconsider.
     fn is_provisional(&self) -> bool {
-        let has_acted = |stage: &Stage| {
-            let is_opaque = stage.plan.op.database().is_none() && stage.attempts > 0;
-            is_opaque
-                || stage.touched
-                || stage.shut.is_some()
-                || stage.phase == Phase::Settled(Settled::Vouched)
-        };
         matches!(self.cause, Cause::Flip { .. })
             && self.returned.is_none()
             && self.ending.is_none()
             && self.moving_stages().any(|stage| !stage.is_settled())
-            && !self.moving_stages().any(has_acted)
+            && !self.moving_stages().any(|stage| self.may_have_acted(stage))
+    }
+
+    fn may_have_acted(&self, stage: &Stage) -> bool {
+        let Some(op) = stage.plan.op.database() else { return stage.attempts > 0 };
+        match stage.phase {
+            Phase::Settled(Settled::Vouched) | Phase::Fenced => true,
+            // The fence that is owed waits only for a `writer` stage.
+            Phase::Settled(Settled::Deferred) if self.promotion(&op.cluster).is_none() => true,
+            // A question does not say whether a bar was written before it.
+            _ => stage.touched || stage.shut.is_some() || stage.questions > 0,
+        }
     }
 
     /// The order that cancels a withdrawn execution, once no call can change anything.

@@ -115,6 +115,29 @@ fn after_an_outage_of_both_regions_the_source_gets_its_hold_down_again() {
 }
 
 #[test]
+fn a_flapping_target_delays_the_failover_only_once() {
+    let mut it = Installation::new(OneSite, &[("for: 10s", "for: 40s")]);
+    it.web_works[EU] = false;
+    for (works, seconds) in [(false, 10), (true, 25)].repeat(3) {
+        it.web_works[US] = works;
+        it.pass(seconds);
+    }
+    assert!(it.commits_in(US), "{:#?}", it.pages);
+}
+
+#[test]
+fn an_execution_continues_while_its_trigger_also_covers_the_new_health() {
+    let mut it = Installation::new(OneSite, &[("eu-west, turns: [", "eu-west, turns: [degraded, ")]);
+    it.prepend(WAIT);
+    it.web_works[EU] = false;
+    it.starts();
+    it.replicates = false;
+    it.pass(10);
+    it.web_works[EU] = true;
+    it.within(70, |it| it.commits_in(US));
+}
+
+#[test]
 fn a_target_that_lacks_only_a_writer_takes_over() {
     for (layout, fault) in LAYOUTS.into_iter().flat_map(|layout| [(layout, Crashed), (layout, PoweredOff)]) {
         let mut it = Installation::new(layout, &[UNATTENDED]);
@@ -192,9 +215,14 @@ fn a_mistyped_check_asks_until_it_is_corrected() {
 
 #[test]
 fn unchanged_checks_still_count_beside_a_mistyped_one() {
-    let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
+    let mut it =
+        Installation::new(ThreeSites, &[UNATTENDED, ("crashing_writer: fail_over", "time_to_truth: 5s")]);
+    it.web_needs_writer = true;
     it.edit(URL, MISTYPED_URL);
     it.is_asked_by("confirm");
+    it.crash(1);
+    it.pass(STARTS_WITHIN);
+    assert!(it.commits_in(EU), "a restart is shorter than the hold-down");
     it.servers[EU] = Crashed;
     it.within(STARTS_WITHIN, |it| it.commits_in(US));
 }
