@@ -93,7 +93,8 @@ def link_cut(one: Where, other: Where) -> Fault:
 
 @contextmanager
 def leader_without_resolver(lab: Lab) -> Iterator[None]:
-    with network.cut(lab.leader().node.address, RESOLVER.address):
+    """The customer's resolver still reaches the site."""
+    with network.dropped(f"from {lab.leader().node.address} to {RESOLVER.address} dport 53"):
         # The addresses of the database servers must expire first.
         time.sleep(HOST_TTL + 10)
         yield

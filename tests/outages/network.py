@@ -5,7 +5,7 @@ import itertools
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from commands import StepError, run
@@ -72,11 +72,16 @@ def detach(node: Node) -> None:
     ip(f"link delete {node.name}", f"netns delete {node.name}")
 
 
-@contextmanager
-def cut(one: str, *others: str) -> Iterator[None]:
+def cut(one: str, *others: str) -> AbstractContextManager[None]:
     """Drops all packets between an address or network and the others, without an ICMP error."""
     pairs = [pair for other in others for pair in [(one, other), (other, one)]]
-    rules = [f"priority 1 from {source} to {target} blackhole" for source, target in pairs]
+    return dropped(*(f"from {source} to {target}" for source, target in pairs))
+
+
+@contextmanager
+def dropped(*selectors: str) -> Iterator[None]:
+    """Drops the packets that match a selector of `ip rule`."""
+    rules = [f"priority 1 {selector} blackhole" for selector in selectors]
     ip(*(f"rule add {rule}" for rule in rules))
     yield
     ip(*(f"rule delete {rule}" for rule in rules))
