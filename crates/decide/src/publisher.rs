@@ -99,7 +99,7 @@ impl Publisher {
     ) -> Self {
         let stored = state.get(CEILING).and_then(|value| Ceiling::deserialize(value).ok());
         let ceiling = stored.unwrap_or_default().seen_by(epoch);
-        let mut zones = ZoneKeeper::new(state);
+        let mut zones = ZoneKeeper::new(state, epoch);
         zones.take_over(setup, &image, &image, storeless);
         events.extend(zone_numbers(&image).filter_map(|zone| conflict_event(&image, zone)));
         Self {

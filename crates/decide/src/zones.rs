@@ -38,6 +38,8 @@ pub(super) use self::together::SharedVersion;
 
 /// How many serials are reserved with one write.
 const SERIALS_RESERVED: u32 = 64;
+/// Keeps a jump of the serial small, because the epoch also jumps when fencing tokens are adopted.
+const UNSTORED_PROCESSES_MAX: u64 = 1000;
 
 /// The versions of a zone that other servers may have fetched. Kept in the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,6 +52,24 @@ pub(super) struct PublishedVersions {
     /// No server has other records under this serial, nor a newer serial. For counted versions that is certain only
     /// once the process has ended: it may publish more before this is written.
     sealed: bool,
+    /// The process that has reserved the serials; `None` if this site does not count them, or in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    epoch: Option<u64>,
+}
+
+impl PublishedVersions {
+    /// Each process between the one that stored this and the present one may have used serials whose reservation it
+    /// could not store.
+    fn resumed_by(self, epoch: u64) -> Self {
+        let between = self.epoch.map_or(0, |stored| epoch.saturating_sub(stored + 1));
+        let between = between.min(UNSTORED_PROCESSES_MAX) as u32;
+        Self {
+            ceiling: self.ceiling.plus(between * (SERIALS_RESERVED + 1)),
+            sealed: self.sealed && between == 0,
+            epoch: Some(epoch),
+            ..self
+        }
+    }
 }
 
 fn key(zone: &Name) -> String {
@@ -105,6 +125,8 @@ struct Pending {
 pub(super) struct ZoneKeeper {
     zones_by_number: Vec<VersionedZone>,
     keys: Arc<TsigKeys>,
+    /// The number of this process.
+    epoch: u64,
     /// The newest stored versions by state key, also of zones that are gone: the next reload may bring them back.
     kept: BTreeMap<String, PublishedVersions>,
     /// The versions that the sites share, by state key.
@@ -134,11 +156,11 @@ struct Loaded<'l> {
 
 impl ZoneKeeper {
     /// Starts from the versions that an earlier process has stored.
-    pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
-        let parse = |value: &Value| serde_json::from_value(value.clone()).ok();
+    pub(super) fn new(state: &BTreeMap<String, Value>, epoch: u64) -> Self {
+        let parse = |value: &Value| PublishedVersions::deserialize(value).ok();
         let zones = state.range(ZONES.to_owned()..).take_while(|(key, _)| key.starts_with(ZONES));
         let kept = zones.filter_map(|(key, value)| Some((key.clone(), parse(value)?))).collect();
-        Self { kept, ..Self::default() }
+        Self { kept, epoch, ..Self::default() }
     }
 
     /// Applies the zones of a setup. Existing zones keep their versions. `image`: the zones with their updates, which
@@ -213,9 +235,17 @@ impl ZoneKeeper {
         let mut versioned = old.unwrap_or_else(|| {
             let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
             // Another server may have published this serial with other records.
-            let unknown =
-                PublishedVersions { serial: state.serial, ceiling: state.serial, digest: 0, sealed: false };
+            let unknown = PublishedVersions {
+                serial: state.serial,
+                ceiling: state.serial,
+                digest: 0,
+                sealed: false,
+                epoch: None,
+            };
             let mut published = self.kept.get(&key(&zone.name)).copied().unwrap_or(unknown);
+            if count == Count::Here {
+                published = published.resumed_by(self.epoch);
+            }
             published.ceiling =
                 updates.map_or(published.ceiling, |updates| published.ceiling.newest(updates.serial));
             let (state, together) = (Arc::new(state), Together::default());

@@ -42,7 +42,7 @@ const SEEDS: u32 = 2;
 /// Seeds that found defects which have been fixed. They are part of every run.
 const FOUND: &[u64] = &[19, 74, 76, 104, 177, 243, 389, 469, 514];
 /// The same for seeds that need [`trouble::coincidences`].
-const FOUND_BY_COINCIDENCE: &[u64] = &[13_011, 13_108, 13_389];
+const FOUND_BY_COINCIDENCE: &[u64] = &[13_011, 13_108, 13_389, 14_128, 14_332];
 
 /// A seed, and the case that is generated from it.
 struct Case {
@@ -122,19 +122,4 @@ fn a_seed_always_gives_the_same_result() {
     let case = Case::new(7);
     let trace = || case.run(&case.troubles, true).trace;
     assert_eq!(trace(), trace());
-}
-
-/// Once a defect is fixed, move its seed to [`FOUND_BY_COINCIDENCE`].
-mod known_failures {
-    #[test]
-    #[ignore = "known failure"]
-    fn a_single_site_that_restarts_with_a_full_disk_reuses_no_serial() {
-        super::fails(14_128).unwrap_or_else(|why| panic!("{why}"));
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn an_emptied_site_without_peers_takes_no_old_keys_from_a_restored_store() {
-        super::fails(14_332).unwrap_or_else(|why| panic!("{why}"));
-    }
 }

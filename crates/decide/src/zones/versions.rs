@@ -60,7 +60,7 @@ impl VersionedZone {
         let ceiling = if serial.is_newer_than(before.ceiling) { serial } else { before.ceiling };
         if new {
             if (before.serial, before.digest) != (serial, digest) {
-                self.published = PublishedVersions { serial, ceiling, digest, sealed: false };
+                self.published = PublishedVersions { serial, ceiling, digest, sealed: false, epoch: None };
                 let is_stale = before.digest != 0 && !serial.is_newer_than(before.serial);
                 if is_stale && digest != 0 {
                     let problem = Some(stale(serial, before.serial));
@@ -80,8 +80,13 @@ impl VersionedZone {
             takes_updates: state.takes_updates,
             ..ZoneState::new(state.name.clone(), Arc::clone(&state.rules), soa)
         };
-        self.published =
-            PublishedVersions { serial, ceiling, digest, sealed: serial.is_newer_than(before.ceiling) };
+        self.published = PublishedVersions {
+            serial,
+            ceiling,
+            digest,
+            sealed: serial.is_newer_than(before.ceiling),
+            epoch: None,
+        };
         let records = change_counts(&change);
         // A difference starts from the records that all servers have under the old serial (RFC 1995 §4).
         if before.sealed && self.published.sealed {

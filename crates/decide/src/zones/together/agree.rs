@@ -155,7 +155,11 @@ impl VersionedZone {
         }
         let (soa, dynamic) = (self.together.soa.clone(), self.together.dynamic.clone());
         let ceiling = serial.plus(SERIALS_RESERVED);
-        self.publish(PublishedVersions { serial, ceiling, digest, sealed: false }, &soa, dynamic);
+        self.publish(
+            PublishedVersions { serial, ceiling, digest, sealed: false, epoch: None },
+            &soa,
+            dynamic,
+        );
         let records = since.as_ref().and_then(change_counts);
         let from = since.is_some().then_some(old.serial);
         if let Some(change) = since {
