@@ -56,6 +56,16 @@ fn an_execution_ends_if_the_outage_is_over_before_its_first_step() {
 }
 
 #[test]
+fn clients_follow_a_writer_that_has_left_the_recovered_region() {
+    let mut it = Installation::new(OneSite, &[]);
+    it.prepend(WAIT);
+    it.servers[EU] = Crashed;
+    it.starts();
+    it.servers = [Standby, Writer];
+    it.within(70, |it| it.commits_in(US));
+}
+
+#[test]
 fn an_unknown_region_ends_no_execution() {
     let mut it = Installation::new(OneSite, &[]);
     it.prepend(WAIT);
@@ -73,7 +83,11 @@ fn a_recovery_ends_no_execution_that_may_have_changed_something() {
         it.web_works[EU] = false;
         it.starts();
         it.pass(1);
+        // The first call takes effect only at its end.
+        let afterwards = std::mem::replace(&mut it.servers, [Writer, Standby]);
         it.web_works[EU] = true;
+        it.pass(28);
+        it.servers = afterwards;
         it.within(100, |it| it.commits_in(US));
     }
 }
