@@ -71,7 +71,7 @@ async fn read_with_optional_owner(request: Request) -> Result<OrderRequest, Resp
     let read = Json::<Map<String, Value>>::from_request(request, &()).await;
     let Json(mut fields) = read.map_err(|why| problem(why.status(), &why.body_text()))?;
     fields.entry("owner").or_insert_with(|| "".into());
-    serde_json::from_value(fields.into())
+    OrderRequest::deserialize(&Value::from(fields))
         .map_err(|why| problem(StatusCode::UNPROCESSABLE_ENTITY, &format!("the order is not valid: {why}")))
 }
 

@@ -86,7 +86,7 @@ impl Notices {
     /// Starts from the messages that an earlier process has sent.
     pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
         let told = state.iter().filter_map(|(key, value)| {
-            Some((key.strip_prefix(KEY)?.to_owned(), serde_json::from_value(value.clone()).ok()?))
+            Some((key.strip_prefix(KEY)?.to_owned(), SentNotice::deserialize(value).ok()?))
         });
         let reported = state.iter().filter_map(|(key, value)| {
             let incident = key.strip_prefix(ANNOUNCED)?.to_owned();

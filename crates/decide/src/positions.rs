@@ -8,6 +8,7 @@ use pointsman_base::{Mono, Now};
 use pointsman_cluster::{Round, WriterLog};
 use pointsman_config::Config;
 use pointsman_workflow::{DatabaseOp, Plan};
+use serde::Deserialize;
 use serde_json::Value;
 
 use pointsman_stored::Outbox;
@@ -32,7 +33,7 @@ impl Positions {
     /// Starts from the positions that an earlier process has stored.
     pub fn restored(state: &BTreeMap<String, Value>) -> Self {
         let logs = state.iter().filter_map(|(key, value)| {
-            let mut log: WriterLog = serde_json::from_value(value.clone()).ok()?;
+            let mut log = WriterLog::deserialize(value).ok()?;
             log.resume_watch();
             Some((key.strip_prefix(KEY)?.to_owned(), Known { log, kept: None }))
         });

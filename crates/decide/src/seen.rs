@@ -9,6 +9,7 @@ use pointsman_base::{Now, RegionId};
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView, Round};
 use pointsman_config::{Config, SystemFamily};
 use pointsman_workflow::{NodeRole, SeenDatabase, SeenNode};
+use serde::Deserialize;
 use serde_json::Value;
 
 /// Prefix of the state keys that hold the roles of database nodes; the cluster's name follows.
@@ -26,7 +27,7 @@ impl Nodes {
     /// Starts from the roles that an earlier process has stored.
     pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
         let kept = state.iter().filter_map(|(key, value)| {
-            let database: SeenDatabase = serde_json::from_value(value.clone()).ok()?;
+            let database = SeenDatabase::deserialize(value).ok()?;
             Some((key.strip_prefix(KEY)?.to_owned(), database))
         });
         Self { databases: kept.collect(), doubtful: BTreeMap::new() }

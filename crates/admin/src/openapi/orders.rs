@@ -136,7 +136,7 @@ fn struct_variant<T: DeserializeOwned>(tag: &str, fields: &Map<String, Value>) -
     let is_required = |key: &&String| {
         let mut rest = fields.clone();
         rest.remove(*key);
-        serde_json::from_value::<T>(json!({tag: rest})).is_err()
+        T::deserialize(&json!({tag: rest})).is_err()
     };
     let required: Vec<_> = fields.keys().filter(is_required).collect();
     let properties: Map<_, _> = fields.iter().map(|(key, value)| (key.clone(), field(key, value))).collect();
