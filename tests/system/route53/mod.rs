@@ -105,7 +105,7 @@ async fn late_calls_and_refusals() {
     let again = perform(&mine("us"), Act::Apply, 14, "dns").await;
     assert!(again.starts_with("Applied") && again.contains("already"), "{again}");
     let late = perform(&mine("eu"), Act::Apply, 11, "back").await;
-    assert!(late.contains("3.12 move-7-abcd/dns") && late.contains("retry: Backoff"), "{late}");
+    assert!(late.contains("3.12 move-7-abcd/dns") && late.contains("retry: Backoff, shut: None,"), "{late}");
     assert!(perform(&mine("us"), Act::Observe, 12, "dns").await.starts_with("Applied"));
     assert!(perform(&mine("eu"), Act::Observe, 12, "back").await.starts_with("NotApplied"));
     assert_eq!(ready(&mine("eu")).await, "");
@@ -121,7 +121,10 @@ async fn late_calls_and_refusals() {
     ] {
         let op = op(&moto.endpoint, zone, credentials, "eu");
         let refused = perform(&op, Act::Apply, 20, "refused").await;
-        assert!(refused.starts_with("NotApplied") && refused.contains("retry: Never"), "{refused}");
+        assert!(
+            refused.starts_with("NotApplied") && refused.contains("retry: Never, shut: None,"),
+            "{refused}"
+        );
         assert!(refused.contains(description), "{refused}");
         let found = ready(&op).await;
         assert!(found.contains(description), "{found}");

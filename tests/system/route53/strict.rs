@@ -216,21 +216,21 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
     for meanwhile in [weighted("AAAA", "us", 50), newer] {
         zone.lock().unwrap().meanwhile = Some(meanwhile.clone());
         let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-        assert!(late.starts_with("NotApplied") && late.contains("retry: Backoff"), "{late}");
+        assert!(late.starts_with("NotApplied") && late.contains("retry: Backoff, shut: None,"), "{late}");
         assert!(sets().contains(&meanwhile) && sets().len() == after.len());
         assert!(sets().contains(&weighted("A", "us", 100)), "{:#?}", sets());
     }
     let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-    assert!(late.contains("3.40 move-8-efgh/dns") && late.contains("retry: Backoff"), "{late}");
+    assert!(late.contains("3.40 move-8-efgh/dns") && late.contains("retry: Backoff, shut: None,"), "{late}");
 
     let forged = error("SignatureDoesNotMatch", "should have been: x-amz-security-token:session");
     for (status, refusal, expected) in [
-        (400, error("InvalidChangeBatch", "no such type"), "retry: Never"),
-        (400, error("Throttling", "Rate exceeded"), "retry: Backoff"),
-        (400, error("PriorRequestNotComplete", ""), "retry: Backoff"),
-        (503, String::new(), "retry: Backoff"),
-        (403, error("ExpiredToken", ""), "retry: Backoff"),
-        (403, forged, "retry: Never"),
+        (400, error("InvalidChangeBatch", "no such type"), "retry: Never, shut: None,"),
+        (400, error("Throttling", "Rate exceeded"), "retry: Backoff, shut: None,"),
+        (400, error("PriorRequestNotComplete", ""), "retry: Backoff, shut: None,"),
+        (503, String::new(), "retry: Backoff, shut: None,"),
+        (403, error("ExpiredToken", ""), "retry: Backoff, shut: None,"),
+        (403, forged, "retry: Never, shut: None,"),
         (500, error("InternalFailure", "oh"), "InternalFailure: oh\", shut: None }"),
     ] {
         zone.lock().unwrap().refusal = Some((status, refusal.clone()));
