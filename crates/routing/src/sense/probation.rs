@@ -66,6 +66,12 @@ impl HealthTracker {
     /// Puts the `changed` checks on probation, and those that have not passed since an earlier change.
     pub fn begin_probation(&mut self, config: &Config, earlier: &Probation, changed: &BTreeSet<CheckId>) {
         self.probation = Probation { unproven: BTreeMap::new(), ..earlier.clone() };
+        if !earlier.first_passes.is_empty() {
+            // A check that returns to the configuration later must pass again, because its target may be gone by then.
+            let present: BTreeSet<_> = deciding(config).map(|id| fingerprint(config, id)).collect();
+            self.probation.first_passes.retain(|it| present.contains(it));
+            self.probation.is_unsaved |= self.probation.first_passes != earlier.first_passes;
+        }
         if earlier.unproven.is_empty() && changed.is_empty() {
             return;
         }

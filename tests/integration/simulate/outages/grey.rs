@@ -254,6 +254,18 @@ fn one_pass_at_one_site_proves_a_changed_check_for_good() {
 }
 
 #[test]
+fn a_check_that_returns_to_the_configuration_must_pass_again() {
+    let mut it = Installation::new(ThreeSites, &[]);
+    for (from, to) in [(URL, OTHER_URL), (OTHER_URL, URL)] {
+        it.edit(from, to);
+        it.pass(10);
+    }
+    it.web_works[EU] = false;
+    it.edit(URL, OTHER_URL);
+    it.is_asked_by("confirm");
+}
+
+#[test]
 fn a_crash_loop_moves_the_writer_but_two_restarts_do_not() {
     for layout in LAYOUTS {
         let mut it = Installation::new(layout, &[UNATTENDED]);
