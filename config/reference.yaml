@@ -122,6 +122,8 @@ dns:                            # DNS server settings
                                 # default: 0s; at most 5m
   announce_after: 30s           # anycast: after a start, a drain or a fault, the site is a last resort for
                                 # this long; default: 30s; at most 5m
+  missing_name: unknown         # if the name of a check's target has no address: unknown (default) changes
+                                # nothing · fail fails the check while all names of another region resolve
   resolvers: ["127.0.0.1:53"]   # resolve alias targets and DS records, tried in order; at most 3; default
                                 # port: 53; default: those of /etc/resolv.conf
   nsid: fra1                    # returned to queries that request it (RFC 5001); default: none
@@ -362,6 +364,10 @@ clusters:
   invoices-db:
     postgres:                   # without Patroni
       across: {eu-west: ["host=10.1.0.19 user=pointsman"], us-east: ["host=10.2.0.19 user=pointsman"]}
+      heartbeat:                # checks commit on the writer, to find a disk that is full or hangs;
+                                # default: they only read
+        user: pointsman_heartbeat            # required; an ordinary role, also in `application.roles`
+        password: {file: secrets/heartbeat}  # a secret; default: none is sent
       without_synchronous_standby: ask  # if no synchronous standby can follow a new writer: ask (default)
                                 # refuses a planned move, and waits for approval in a failover · commit
                                 # empties synchronous_standby_names until a standby has caught up
@@ -539,6 +545,9 @@ clusters:
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1000     # how many of its transactions may be lost; default: 1000
       maximum_lag_time_on_failover: 10s # as with postgres
+      heartbeat:                # checks commit on the writer, outside the binary log; default: they only read
+        user: pointsman_heartbeat            # required; a user that `read_only` stops
+        password: {file: secrets/heartbeat}  # a secret; default: none is sent
       proof:                    # an application user for test writes, which a fenced writer must refuse and
                                 # the new writer must not; default: no test
         user: shop              # required

@@ -15,6 +15,7 @@ store:
 listen:
   dns: ["0.0.0.0:53"]           # if a local resolver uses port 53, list this machine's addresses
   http: "127.0.0.1:8053"        # status page and metrics, without a login
+dns: {missing_name: fail}       # a check fails if only its region's name has no address
 zones: [{name: gtm.example.com, file: gtm.example.com.zone}]
 
 regions:                        # a region is healthy while all of its layers pass
@@ -36,6 +37,7 @@ clusters:
       password: {file: db.password}
       silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover
       crashing_writer: fail_over   # so does a writer that keeps crashing
+      heartbeat: {user: pointsman_heartbeat, password: {file: db.password}}   # or cannot commit
       unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval
 
 services:

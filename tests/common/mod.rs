@@ -11,6 +11,7 @@ pub mod daemon;
 pub mod database_host;
 pub mod deployment;
 pub mod etcd;
+pub mod faulty_disk;
 pub mod fleet;
 pub mod galera;
 pub mod http;

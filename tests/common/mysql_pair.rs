@@ -174,7 +174,9 @@ impl Server {
         let data = &self.data;
         let certificates = &self.model;
         let mut server = self.kind.program("mariadbd", "mysqld");
-        server.args(["--no-defaults", "--user=root", "--skip-name-resolve"]);
+        server
+            .args(["--no-defaults", "--user=root", "--skip-name-resolve"])
+            .envs(super::faulty_disk::environment(data));
         server.arg(format!("--bind-address={}", self.host.address));
         server.arg(format!("--port={}", self.port)).arg(format!("--server-id={}", self.number));
         server.arg(format!("--datadir={}", data.display()));

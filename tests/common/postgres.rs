@@ -258,7 +258,7 @@ impl Postgres {
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
         let mut server = command(&self.binaries.join("postgres"));
-        server.arg("-D").arg(&self.data);
+        server.arg("-D").arg(&self.data).envs(super::faulty_disk::environment(&self.data));
         let log = self.scratch.path().join(format!("{}.log", self.name));
         self.program = Some(self.host.run(|| Program::start(&mut server, &self.name, &log).may_stop()));
     }

@@ -218,6 +218,7 @@ mod tests {
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
             crashing_writer: Default::default(),
+            heartbeat: None,
             maximum_lag: MaximumLag::default(),
             application: Application::default(),
         };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{HostId, Ring, Shards};
+use super::{HostId, LinearizableResult, Ring, Shards};
 
 /// Facts that one member reported, by family of systems.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -266,6 +266,8 @@ pub struct DatabaseFacts {
     pub fenced: bool,
     /// Its commits wait for synchronous standbys, too few of which are connected.
     pub commits_wait: bool,
+    /// The recent result of a commit by this site.
+    pub heartbeat: Option<LinearizableResult>,
     /// The timeline it is on: grows with every promotion.
     pub timeline: u32,
     /// Writer: the end of its log. Standby: how far it has received the log. In bytes or transactions.

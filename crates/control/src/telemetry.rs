@@ -177,7 +177,11 @@ pub(super) fn describe() {
         "pointsman_roles_armed",
         "1 while the stored state covers the fencing state of all databases. At 0, no database role is changed."
     );
-    describe_gauge!("pointsman_store_healthy", "1 while the journal can be written.");
+    describe_gauge!(
+        "pointsman_state_directory_writable",
+        "Whether writes to this site's state directory succeed."
+    );
+    describe_gauge!("pointsman_store_healthy", "Whether the journal can be written.");
     describe_gauge!(
         "pointsman_config_reload_success",
         "0 if the configuration on disk could not be applied, else 1."

@@ -43,7 +43,7 @@ mod orders;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pointsman_base::{Generation, Mono, Named, Now, RegionId, ServiceId, Timestamp};
+use pointsman_base::{Generation, GroupId, Mono, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_declared::DeclaredView;
 use pointsman_health::EarlyProbe;
 use pointsman_order::{Off, OrderRequest, Reply};
@@ -125,6 +125,8 @@ pub struct Effects {
     pub calls: Vec<Call>,
     /// Targets to probe before their next turn.
     pub early_probes: Vec<EarlyProbe>,
+    /// The members of groups at which to commit a heartbeat.
+    pub heartbeats: Vec<(GroupId, usize)>,
 }
 
 /// What happened since the last aftermath, and what must be written.
@@ -155,6 +157,8 @@ pub struct Daemon {
     drains: Drains,
     positions: Positions,
     refusals: Refusals,
+    /// See [`Effects::heartbeats`].
+    heartbeats: Vec<(GroupId, usize)>,
     nodes: Nodes,
     oversight: Oversight,
     notices: Notices,
@@ -288,6 +292,7 @@ impl Daemon {
             positions,
             impediments: Impediments::default(),
             refusals: Refusals::default(),
+            heartbeats: Vec::new(),
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
             kept_places: kept_places(&senses),
@@ -368,6 +373,7 @@ impl Daemon {
         let image = image.with_updates(self.updates.stored());
         let (old, new) = (Arc::clone(&self.setup.config), Arc::clone(&setup.config));
         park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
+        self.heartbeats.clear();
         let dials = dials_in_force(&self.setup, &self.traffic, &self.parked);
         let parked = &self.parked;
         self.senses = self.senses.reconfigured(

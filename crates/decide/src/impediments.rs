@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, RegionId};
+use pointsman_base::{GroupId, Health, Mono, RegionId};
+use pointsman_cluster::LinearizableResult;
 use pointsman_config::Mode;
 
 use crate::notices::Notices;
@@ -18,6 +19,8 @@ enum Impediment {
     Disk,
     /// The health of this region, which a trigger would leave, is unknown.
     Unjudged(String),
+    /// The heartbeat of this group gives no result.
+    Heartbeat(String),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +70,7 @@ impl Impediment {
         match self {
             Self::Disk => format!("disk-{site}"),
             Self::Unjudged(region) => format!("unjudged-{region}-{site}"),
+            Self::Heartbeat(group) => format!("heartbeat-{group}-{site}"),
         }
     }
 
@@ -78,6 +82,9 @@ impl Impediment {
             Self::Unjudged(region) => format!(
                 "An outage of {region} may start no failover, because {site} cannot determine its health: {why}"
             ),
+            Self::Heartbeat(group) => format!(
+                "A full or hanging disk of `{group}` may start no failover, because {site} cannot commit its heartbeat: {why}"
+            ),
         }
     }
 
@@ -85,6 +92,7 @@ impl Impediment {
         match self {
             Self::Disk => format!("{site} stores its state again."),
             Self::Unjudged(region) => format!("{site} no longer waits to learn the health of {region}."),
+            Self::Heartbeat(group) => format!("{site} no longer waits for a heartbeat of `{group}`."),
         }
     }
 }
@@ -92,7 +100,7 @@ impl Impediment {
 impl Situation<'_> {
     fn impediments(&self) -> Vec<(Impediment, String)> {
         let config = &self.setup.config;
-        let disk = self.storage.storeless().or(self.storage.local().failing());
+        let disk = self.storage.disk_trouble();
         let mut all = Vec::from_iter(disk.map(|why| (Impediment::Disk, why.to_owned())));
         // One site's doubt is harmless while the others agree, and only the leader knows whether they do.
         if self.storage.decides() && config.mode == Mode::Act {
@@ -108,8 +116,22 @@ impl Situation<'_> {
                 let why = if own.unknown_since().is_some() { own.why() } else { self.agreed(region).why() };
                 all.push((Impediment::Unjudged(config.regions.name(region).to_string()), why.to_string()));
             }
+            let heartbeats = config.groups.ids().filter_map(|id| {
+                let why = self.heartbeat_trouble(id)?;
+                Some((Impediment::Heartbeat(config.groups.name(id).to_string()), why))
+            });
+            all.extend(heartbeats);
         }
         all
+    }
+
+    fn heartbeat_trouble(&self, group: GroupId) -> Option<String> {
+        let config = &self.setup.config;
+        config.clusters[config.groups[group].cluster].kind.heartbeat()?;
+        self.obstacle_to_heartbeats().or_else(|| match &self.senses.groups[group].proof.as_ref()?.result {
+            LinearizableResult::Unmeasured(why) => Some(why.clone()),
+            _ => None,
+        })
     }
 
     /// Whether the loss of a region would have to start a workflow.

@@ -37,6 +37,12 @@ impl Nodes {
         self.databases.get(cluster)
     }
 
+    /// Whether an earlier process has stored that the writer does not commit, and this one has not probed it yet.
+    pub(super) fn was_stuck(&self, cluster: &str) -> bool {
+        let restored = self.of(cluster).filter(|database| database.asked.is_none());
+        restored.is_some_and(|database| database.nodes.values().any(|node| node.role == NodeRole::Stuck))
+    }
+
     /// Processes a round of a database over regions; returns what must be stored, and under which key.
     pub(super) fn take(
         &mut self,
@@ -104,9 +110,7 @@ pub(super) fn role(view: &NodeView) -> NodeRole {
         NodeView::Answered(Facts::Database(facts)) => match facts {
             DatabaseFacts { standby: true, .. } => NodeRole::Standby,
             DatabaseFacts { fenced: true, .. } => NodeRole::Fenced,
-            DatabaseFacts { read_only: true, .. } | DatabaseFacts { commits_wait: true, .. } => {
-                NodeRole::Stuck
-            }
+            _ if facts.read_only || facts.commits_wait || facts.cannot_commit() => NodeRole::Stuck,
             _ => NodeRole::Writer,
         },
         NodeView::Refused(_) => NodeRole::Refuses,

@@ -198,6 +198,11 @@ impl Storage {
         if let Some(sites) = &self.sites {
             return sites.trouble();
         }
+        self.disk_trouble()
+    }
+
+    /// Why this site cannot write to its state directory.
+    pub fn disk_trouble(&self) -> Option<&str> {
         self.storeless.as_deref().or(self.outbox.failing())
     }
 

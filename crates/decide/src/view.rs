@@ -90,6 +90,9 @@ pub struct Status {
     /// What the sites' etcd has, while it is behind a site's copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_behind: Option<String>,
+    /// Why a site that shares a store cannot write to its own state directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_trouble: Option<String>,
     /// How much of the shared state this site has; `None` if it shares no store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_state: Option<Knowledge>,

@@ -133,6 +133,7 @@ pub enum Kind {
     NotReady,
     NeedsApproval,
     NotSurvived,
+    NotCovered,
     /// A problem that `status` shows too.
     #[serde(untagged)]
     Problem(ProblemKind),

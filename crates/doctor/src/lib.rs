@@ -6,6 +6,7 @@
 
 pub mod clocks;
 pub mod configuration;
+mod coverage;
 pub mod daemon;
 pub mod dns;
 pub mod etcd;

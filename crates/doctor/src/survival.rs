@@ -9,7 +9,7 @@ use pointsman_decide::{LiveState, Setup};
 use pointsman_sim::predict::{Loss, Prediction, Start, WorkflowState, predict};
 
 use crate::Severity::{Error, Note, Warning};
-use crate::{Finding, Kind};
+use crate::{Finding, Kind, coverage};
 
 /// Why the clients of a service stay in a lost region.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,13 @@ enum Cause<'a> {
 
 /// Loses each region in turn, starting from the daemon's state, or else from a healthy one.
 pub fn of_each_region(setup: &Arc<Setup>, live: Option<&LiveState>, now: Timestamp) -> Vec<Finding> {
-    setup.config.regions.ids().flat_map(|region| of_region(setup, region, live, now)).collect()
+    setup
+        .config
+        .regions
+        .ids()
+        .flat_map(|region| of_region(setup, region, live, now))
+        .chain(coverage::unset_keys(setup))
+        .collect()
 }
 
 fn of_region(setup: &Arc<Setup>, id: RegionId, live: Option<&LiveState>, now: Timestamp) -> Vec<Finding> {

@@ -213,7 +213,7 @@ impl Contact {
     /// # Errors
     /// The name cannot be resolved in time.
     pub async fn resolve(&mut self, net: &Net, host: &str, port: u16) -> Result<Addresses, Failure> {
-        let addresses = net.resolver().resolve(host, port, self.deadline).await?;
+        let addresses = net.resolve(host, port, self.deadline).await?;
         self.phases.resolved = Some(self.took());
         if host.parse::<IpAddr>().is_err() {
             self.note("resolve", || {

@@ -28,6 +28,7 @@ pub mod kubernetes;
 mod meter;
 pub mod mongodb;
 pub mod mysql;
+mod missing_names;
 mod net;
 pub mod postgres;
 pub mod program;

@@ -1,17 +1,20 @@
 //! State that all outgoing connections share.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use pointsman_config::Source;
+use pointsman_base::RegionId;
+use pointsman_config::{MissingName, Source};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::held::{Holder, Offer};
 use super::kubernetes::{Accesses, Throttle};
+use super::missing_names::RegionNames;
 use super::tls::Trusts;
-use super::{Cleanups, Deadline, Failure, Resolver, Tokens, Trust, TrustFiles, Verification};
+use super::{Class, Cleanups, Clock, Deadline, Failure, Resolver, Tokens, Trust, TrustFiles, Verification};
 
 /// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing connections.
-/// Cheap to clone; clones share all but the source and the holder.
+/// Cheap to clone; clones share all but the source, the region and the holder.
 #[derive(Clone, Default, Debug)]
 pub struct Net {
     resolver: Resolver,
@@ -23,6 +26,9 @@ pub struct Net {
     source: Source,
     holder: Option<Holder>,
     turns: Turns,
+    region_names: Option<Arc<Mutex<RegionNames>>>,
+    /// The region that is probed, and what a missing name there counts as.
+    region: Option<(RegionId, Class)>,
 }
 
 /// Programs that checks may run at the same time. Each is a process: with more of them, a check would measure
@@ -48,6 +54,32 @@ impl Net {
     #[must_use]
     pub fn from(&self, source: Source) -> Self {
         Self { source, ..self.clone() }
+    }
+
+    /// A copy for the probes of one configuration.
+    #[must_use]
+    pub fn with_missing_name(&self, meaning: MissingName) -> Self {
+        Self { region_names: (meaning == MissingName::Fail).then(Arc::default), ..self.clone() }
+    }
+
+    /// Sets the region that is probed. With [`MissingName::Fail`], a name that is missing only there has this class.
+    #[must_use]
+    pub fn for_region(self, region: Option<RegionId>, class: Class) -> Self {
+        Self { region: region.map(|region| (region, class)), ..self }
+    }
+
+    pub(crate) async fn resolve(
+        &self,
+        host: &str,
+        port: u16,
+        deadline: Deadline,
+    ) -> Result<Vec<SocketAddr>, Failure> {
+        let classify = |is_missing| {
+            let (names, (region, class)) = self.region_names.as_ref().zip(self.region)?;
+            let mut names = names.lock().unwrap_or_else(PoisonError::into_inner);
+            names.record(region, host, is_missing, Clock.mono()).then_some(class)
+        };
+        self.resolver.resolve_and_classify(host, port, deadline, classify).await
     }
 
     /// A copy for one probe, whose last connection stays open and goes to `holder` if the server agrees.

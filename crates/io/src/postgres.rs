@@ -33,6 +33,15 @@ const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// How long a dropped session may take to close in an orderly way.
 const CLEANUP_MAX: Duration = Duration::from_millis(500);
 
+/// Statements of one transaction that fail if the disk is full, also on a standby. A small commit fits into pages and log
+/// files that exist already, so these write a temporary file of about 50 kB.
+pub const NEEDS_DISK_SPACE: &str = "SET LOCAL work_mem = '64kB'; SET LOCAL temp_tablespaces = ''; SELECT count(*) FROM generate_series(1, 4000)";
+
+/// Quotes a string literal.
+pub fn literal(plain: &str) -> String {
+    format!("'{}'", plain.replace('\'', "''"))
+}
+
 /// A server, and how to log in to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {

@@ -16,7 +16,7 @@ use dns_lookup::LookupErrorKind;
 use pointsman_base::Mono;
 use tokio::sync::{Semaphore, watch};
 
-use super::{Clock, Deadline, Failure};
+use super::{Class, Clock, Deadline, Failure};
 
 /// Concurrent lookups. Each blocks a thread.
 const LOOKUPS_MAX: usize = 32;
@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 65_536;
 /// Addresses used of one name; further ones are ignored.
 pub const ADDRESSES_MAX: usize = 8;
 /// How long a result is used without another lookup. Shorter than any sensible TTL.
-const FRESH: Duration = Duration::from_secs(5);
+pub(crate) const FRESH: Duration = Duration::from_secs(5);
 /// A name that was not looked up for longer may have moved unnoticed, so its callers wait even for a slow resolver.
 const RECENT: Duration = Duration::from_secs(120);
 /// How long a caller waits for a lookup, if there are recent addresses.
@@ -109,11 +109,29 @@ impl Resolver {
         port: u16,
         deadline: Deadline,
     ) -> Result<Vec<SocketAddr>, Failure> {
+        self.resolve_and_classify(host, port, deadline, |_| None).await
+    }
+
+    /// `classify` gets whether the resolver has answered that there is no address, and may blame the target for that.
+    pub(crate) async fn resolve_and_classify(
+        &self,
+        host: &str,
+        port: u16,
+        deadline: Deadline,
+        classify: impl FnOnce(bool) -> Option<Class>,
+    ) -> Result<Vec<SocketAddr>, Failure> {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(address, port)]);
         }
         let found = self.addresses(host, deadline).await;
-        let found = found.map_err(|why| Failure::unmeasured(format!("cannot resolve {host}: {why}")))?;
+        let class = match &found {
+            Err(Unresolved::Failed(_)) => None,
+            answer => classify(answer.is_err()),
+        };
+        let found = found.map_err(|why| Failure {
+            class: class.unwrap_or(Class::Unmeasured),
+            ..Failure::unmeasured(format!("cannot resolve {host}: {why}"))
+        })?;
         Ok(found.iter().map(|address| SocketAddr::new(*address, port)).collect())
     }
 
@@ -197,7 +215,6 @@ fn ask_system(host: &str) -> Found {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Class;
 
     fn soon() -> Deadline {
         Clock.deadline(Duration::from_secs(20))

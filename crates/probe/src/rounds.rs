@@ -7,7 +7,7 @@ use pointsman_base::{GroupId, Mono};
 use pointsman_cluster::{Facts, Linearizable, LinearizableResult, NodeView, Round};
 use pointsman_config::{Cluster, Config, Group};
 use pointsman_health::Hint;
-use pointsman_io::{Clock, Net};
+use pointsman_io::{Class, Clock, Net};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -22,6 +22,8 @@ use super::pauses::Pauses;
 const GRACE: std::ops::RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(250);
 /// Timeouts in a row after which a member is known to be silent. One could be a lost packet, and would count twice.
 const TIMEOUTS_MIN: u32 = 2;
+/// Keeps the early rounds of an outage from committing several times a second.
+const HEARTBEAT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The probes of one group.
 #[derive(Debug)]
@@ -225,8 +227,11 @@ impl Rounds {
 
     /// Probes one member.
     fn ask(&self, member: &Arc<Member>) -> impl Future<Output = (usize, NodeView)> + use<> {
-        let (member, config, id, net) =
-            (Arc::clone(member), Arc::clone(&self.config), self.id, self.net.clone());
+        let (member, config, id) = (Arc::clone(member), Arc::clone(&self.config), self.id);
+        let (cluster, group) = parts(&config, id);
+        // A refusal would say that the writer is dead, but it may still serve the clients that are connected.
+        let class = if cluster.kind.failover().is_some() { Class::Silent } else { Class::Refused };
+        let net = self.net.clone().for_region(Some(group.members[member.position].region), class);
         let stopwatch = self.pauses.start(Clock.mono());
         async move {
             let (position, timeout) = (member.position, parts(&config, id).0.schedule.timeout);
@@ -277,26 +282,54 @@ impl Rounds {
     /// Starts the linearizable probe, unless one is in flight.
     fn linearize(&self) {
         let Some(budget) = cluster::linearizable_budget(&parts(&self.config, self.id).0.kind) else { return };
-        let member = {
-            let mut state = lock(&self.linearizable);
-            if std::mem::replace(&mut state.under_way, true) {
-                return;
-            }
-            state.next(self.members.len())
-        };
         let (config, id, net) = (Arc::clone(&self.config), self.id, self.net.clone());
-        let state = Arc::clone(&self.linearizable);
         let stopwatch = self.pauses.start(Clock.mono());
+        self.start_linearizable(
+            |state| Some(state.next(self.members.len())),
+            move |member| async move {
+                let (cluster, group) = parts(&config, id);
+                let result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
+                let excuse =
+                    stopwatch.excuse(budget, Clock.mono()).filter(|_| result == LinearizableResult::Hung);
+                Some(excuse.map_or(result, LinearizableResult::Unmeasured))
+            },
+        );
+    }
+
+    /// Starts a heartbeat, unless one is in flight or has just ended there.
+    pub(super) fn send_heartbeat(&self, writer: usize) {
+        let (config, id, net) = (Arc::clone(&self.config), self.id, self.net.clone());
+        let pause = HEARTBEAT_PAUSE.min(parts(&config, id).0.schedule.interval / 2);
+        let is_recent = |last: &Linearizable| last.member == writer && Clock.mono().since(last.at) < pause;
+        self.start_linearizable(
+            |state| (!state.newest.as_ref().is_some_and(is_recent)).then_some(writer),
+            move |member| async move {
+                let (cluster, group) = parts(&config, id);
+                cluster::heartbeat::commit(
+                    &net,
+                    cluster,
+                    &group.members.get(member)?.endpoint,
+                    &config.site.name,
+                )
+                .await
+            },
+        );
+    }
+
+    fn start_linearizable<F: Future<Output = Option<LinearizableResult>> + Send + 'static>(
+        &self,
+        choose_member: impl FnOnce(&mut LinearizableState) -> Option<usize>,
+        probe: impl FnOnce(usize) -> F,
+    ) {
+        let mut state = lock(&self.linearizable);
+        let Some(member) = (!state.under_way).then(|| choose_member(&mut state)).flatten() else { return };
+        state.under_way = true;
+        drop(state);
+        let (state, probe) = (Arc::clone(&self.linearizable), probe(member));
         lock(&self.background).spawn(async move {
             let _finally = Finally(|| lock(&state).under_way = false);
-            let (cluster, group) = parts(&config, id);
-            let mut result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
-            if result == LinearizableResult::Hung
-                && let Some(why) = stopwatch.excuse(budget, Clock.mono())
-            {
-                result = LinearizableResult::Unmeasured(why);
-            }
-            lock(&state).newest = Some(Linearizable { at: Clock.mono(), member, result });
+            let result = probe.await;
+            lock(&state).newest = result.map(|result| Linearizable { at: Clock.mono(), member, result });
         });
     }
 }

@@ -12,7 +12,7 @@ use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 use pointsman_cluster::Linearizable;
 use pointsman_config::{CheckKind, Config, LoadSource, PrometheusLoad, Schedule};
 use pointsman_health::{EarlyProbe, Finding, Hint, Sample, Target as Probed};
-use pointsman_io::{Clock, Contact, Net, show};
+use pointsman_io::{Class, Clock, Contact, Net, show};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{Id, JoinHandle, JoinSet};
@@ -52,6 +52,7 @@ pub struct Probes {
     net: Net,
     inbox: Inbox,
     early_probes: mpsc::Sender<Vec<EarlyProbe>>,
+    groups: HashMap<GroupId, Arc<Rounds>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Carried>,
 }
@@ -84,6 +85,15 @@ impl Probes {
         }
     }
 
+    /// Commits a heartbeat at each of these members. The result is part of the group's next round.
+    pub fn send_heartbeats(&self, writers: &[(GroupId, usize)]) {
+        for (group, writer) in writers {
+            if let Some(rounds) = self.groups.get(group) {
+                rounds.send_heartbeat(*writer);
+            }
+        }
+    }
+
     /// Stops all probes. On return, no probe is in flight and servers have released our sessions.
     pub async fn stop(self) {
         let net = self.net.clone();
@@ -101,9 +111,15 @@ impl Probes {
         let (stop, stopped) = oneshot::channel();
         let (early_probes, wanted) = mpsc::channel(EARLY_PROBES_MAX);
         inbox.open(config, &reports, Clock.mono());
-        let running = Running::new(net, inbox, config, reports, carried);
+        let running =
+            Running::new(&net.with_missing_name(config.missing_name), inbox, config, reports, carried);
+        let groups = running.targets.iter().filter_map(|target| match &target.what {
+            TargetKind::Group(id, rounds) => Some((*id, Arc::clone(rounds))),
+            _ => None,
+        });
+        let groups = groups.collect();
         let task = tokio::spawn(running.run(stopped, wanted));
-        (Self { net: net.clone(), inbox: inbox.clone(), early_probes, stop, task }, receiver)
+        (Self { net: net.clone(), inbox: inbox.clone(), early_probes, groups, stop, task }, receiver)
     }
 
     async fn finish(self) -> Carried {
@@ -298,7 +314,8 @@ impl Running {
     fn start(&mut self, slot: Slot, now: Mono) {
         let Target { what, timeout, weight } = &self.targets[slot];
         self.in_flight += weight;
-        let net = self.net.from(schedule(&self.config, what).source);
+        let region = if let TargetKind::Check(id, _) = what { self.config.checks[*id].region } else { None };
+        let net = self.net.from(schedule(&self.config, what).source).for_region(region, Class::Refused);
         let (config, reports) = (Arc::clone(&self.config), self.reports.clone());
         let (what, timeout) = (what.clone(), *timeout);
         let inbox = self.inbox.clone();

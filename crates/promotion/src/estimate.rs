@@ -32,6 +32,8 @@ pub(super) enum Doubt {
     Rewound,
     /// The candidate has no part of the last writer's replication stream, so their offsets cannot be compared.
     OtherStream,
+    /// The writer acknowledges commits that reach neither its disk nor its standbys.
+    Unflushed,
     /// Nothing observed the writer for this long before it was found to be lost.
     Unobserved(Duration),
 }

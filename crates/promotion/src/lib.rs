@@ -60,7 +60,7 @@ pub use overwritten::{NextRecord, log_is_intact};
 pub use ready::readiness;
 pub use record::{Notes, Record, Stage, execution_of};
 pub use request::Request;
-pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream};
+pub use snapshot::{Absence, Concern, Defect, Log, Role, Server, ServerId, Snapshot, State, Stream, Stuck};
 pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};
 pub use verdict::{Admission, Awaited, Commits, How, Plan, Refusal, Step, Verdict};

@@ -77,11 +77,17 @@ fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
 fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<String> {
     let absent = || case.snapshot.absent().filter(|(id, _)| unseen.suspects.contains(id));
     let mut text: Vec<String> = absent()
-        .map(|(id, absence)| format!("{} cannot be reached to be fenced: {}.", case.name(id), absence.why))
+        .map(|(id, absence)| match absence.stuck {
+            Some(_) => format!("{} answers, but cannot be fenced: {}.", case.name(id), absence.why),
+            None => format!("{} cannot be reached to be fenced: {}.", case.name(id), absence.why),
+        })
         .collect();
     let Some((first, _)) = absent().next() else { return text };
     text.push(match unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
         true => format!("Its guard stops it before {new} is promoted."),
+        false if absent().all(|(_, absence)| absence.stuck.is_some()) => {
+            "Stop that server first if you can, because what it commits after a recovery is lost.".to_owned()
+        }
         false => {
             "If it is alive, applications that reach it can write there until it is fenced, and what they \
                   write is lost."
@@ -116,6 +122,10 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
             Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
             Doubt::OtherStream => {
                 format!("{new} has another replication ID than the last writer, as after a restart of either")
+            }
+            Doubt::Unflushed => {
+                "with synchronous_commit = off, the old writer acknowledges commits that it cannot send"
+                    .to_owned()
             }
             Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),
             Doubt::Unobserved(span) => format!(

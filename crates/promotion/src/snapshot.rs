@@ -38,7 +38,7 @@ pub struct Snapshot {
 pub enum Server {
     /// It answers.
     Answers(State),
-    /// It does not answer.
+    /// It does not answer, or is [`Stuck`].
     Absent(Absence),
     /// Patroni manages the region, and another of its servers represents it.
     Passive,
@@ -57,6 +57,37 @@ pub struct Absence {
     pub garbled: bool,
     /// Every server of its region has a guard.
     pub guarded: bool,
+    /// It answers as a writer, but cannot commit, and so cannot be fenced either.
+    pub stuck: Option<Stuck>,
+}
+
+/// Why a writer cannot commit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stuck {
+    /// Its disk is full or fails. Commits that need no space may still succeed.
+    DiskFails,
+    /// Its log does not reach the disk.
+    Hangs,
+    /// The same, but it acknowledges commits before that. No standby gets those.
+    HangsAndAcknowledges,
+}
+
+impl From<Stuck> for Absence {
+    fn from(stuck: Stuck) -> Self {
+        let why = match stuck {
+            Stuck::DiskFails => "it cannot commit, because its disk is full or fails",
+            Stuck::Hangs | Stuck::HangsAndAcknowledges => "it cannot commit, because writes to its log hang",
+        };
+        // It is not down, so `unreachable_writer: promote` does not apply.
+        Self {
+            why: why.to_owned(),
+            down: false,
+            denied: false,
+            garbled: false,
+            guarded: false,
+            stuck: Some(stuck),
+        }
+    }
 }
 
 /// A server's role for applications.

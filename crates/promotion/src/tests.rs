@@ -103,8 +103,14 @@ fn recorded(state: State, stage: Stage, (key, region): (&str, &str), index: u64,
 
 /// `None`: the server is down.
 fn snapshot<const N: usize>(servers: [Option<State>; N]) -> Snapshot {
-    let down =
-        || Absence { why: "refused".to_owned(), down: true, denied: false, garbled: false, guarded: false };
+    let down = || Absence {
+        why: "refused".to_owned(),
+        down: true,
+        denied: false,
+        garbled: false,
+        stuck: None,
+        guarded: false,
+    };
     Snapshot::new(
         servers.map(|state| state.map_or_else(|| Server::Absent(down()), Server::Answers)).into(),
         at(0),

@@ -15,7 +15,7 @@ use pointsman_workflow::{Hazard, Retry};
 use super::describe;
 use super::estimate::{Doubt, Estimate, estimate};
 use super::request::Case;
-use super::snapshot::{Log, Reachable, Role, ServerId, State, Stream};
+use super::snapshot::{Log, Reachable, Role, ServerId, State, Stream, Stuck};
 use super::verdict::{Awaited, Step, Verdict};
 
 /// How long the reply of a writer that is alive may take.
@@ -169,6 +169,10 @@ impl<'a> UnreachableRisks<'a> {
 }
 
 fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
+    // A stuck writer keeps sending messages, which do not show that it works.
+    if case.snapshot.absent().all(|(_, absence)| absence.stuck.is_some()) {
+        return Vec::new();
+    }
     let standbys = case.snapshot.reachable().filter(|(_, state)| case.snapshot.upstream(state).is_none());
     standbys.filter_map(|(id, state)| Some((id, state.stream.as_ref()?))).collect()
 }
@@ -211,6 +215,9 @@ fn loss(
     let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
     if is_contested || has_given_way || (is_usurped && (source.is_some() || estimate.at_least.is_none())) {
         estimate.doubt.get_or_insert(Doubt::Usurped);
+    }
+    if case.snapshot.absent().any(|(_, absence)| absence.stuck == Some(Stuck::HangsAndAcknowledges)) {
+        estimate.doubt.get_or_insert(Doubt::Unflushed);
     }
     // A fence proves nothing about a server that the same move may have promoted.
     let fences =

@@ -72,6 +72,11 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         protection: daemon.oversight().protection(),
         stalls: daemon.triggers().stalls(daemon.situation(), now),
         store_usage: daemon.storage().store_usage(),
+        disk_trouble: daemon
+            .storage()
+            .disk_trouble()
+            .filter(|_| daemon.storage().is_shared())
+            .map(str::to_owned),
         store_behind: daemon.storage().store_summary(now),
         shared_state: daemon.storage().knowledge().cloned(),
         regions,

@@ -1,11 +1,11 @@
-//! Tracks for how long each database server has refused the connections of the checks. A promotion need not try such a
-//! server several times while clients wait.
+//! Tracks for how long each database server has refused connections, been silent, or been unable to commit. A promotion
+//! need not wait for the same evidence again while clients wait.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_cluster::{NodeView, Round};
+use pointsman_cluster::{Facts, NodeView, Round};
 use pointsman_config::{Config, Endpoint, HostPort};
 
 /// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that it replaces.
@@ -17,7 +17,7 @@ const INTERVALS_MAX: u32 = 2;
 #[derive(Clone, Debug, Default)]
 pub struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
 
-/// Consecutive rounds in which a server refused the connection.
+/// Consecutive rounds in which a server has failed.
 #[derive(Clone, Copy, Debug)]
 struct Series {
     began: Mono,
@@ -39,9 +39,9 @@ impl Refusals {
         let servers = self.0.entry(config.clusters.name(group.cluster).to_string()).or_default();
         let earlier = std::mem::take(servers);
         for (member, view) in group.members.iter().zip(&round.views) {
-            let address = match (&member.endpoint, view) {
-                (Endpoint::Postgres(target), NodeView::Refused(_)) => &target.address,
-                (Endpoint::Port(address), NodeView::Refused(_)) => address,
+            let address = match (&member.endpoint, has_failed(view)) {
+                (Endpoint::Postgres(target), true) => &target.address,
+                (Endpoint::Port(address), true) => address,
                 _ => continue,
             };
             let continued = earlier.get(address).filter(|series| now <= series.expires);
@@ -52,11 +52,18 @@ impl Refusals {
         }
     }
 
-    /// The servers of a cluster that have refused every check for its `time_to_truth`, up to now.
+    /// The servers of a cluster that have failed every check for its `time_to_truth`, up to now.
     pub fn lasting(&self, cluster: &str, now: Mono) -> Vec<HostPort> {
         let servers = self.0.get(cluster).into_iter().flatten();
         let lasting = servers.filter(|(_, series)| series.is_lasting && now <= series.expires);
         lasting.map(|(address, _)| address.clone()).collect()
+    }
+}
+
+fn has_failed(view: &NodeView) -> bool {
+    match view {
+        NodeView::Answered(Facts::Database(facts)) => facts.cannot_commit(),
+        view => matches!(view, NodeView::Refused(_) | NodeView::Silent(_)),
     }
 }
 
@@ -67,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes one letter per second for the first server: `r`efused, `s`ilent, `-` no round. The interval is 2 s. Returns
+    /// Takes one letter per second for the first server: `r`efused, `s`ilent, `d`enied, `-` no round. The interval is 2 s. Returns
     /// `!` for each second in which the server's refusals count.
     fn run(time_to_truth: &str, views: &str) -> String {
         let text = format!(
@@ -80,12 +87,16 @@ mod tests {
             Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
         let config = parse(&SourceText::new("c.yaml", text), &around).expect("it is valid").0;
         let mut refusals = Refusals::default();
-        let silent = || NodeView::Silent(String::new());
+        let denied = || NodeView::Denied(String::new());
         let marks = views.chars().zip(100..).map(|(letter, second)| {
             let now = Mono(Duration::from_secs(second));
             if letter != '-' {
-                let view = if letter == 'r' { NodeView::Refused(String::new()) } else { silent() };
-                let views = vec![view, silent()];
+                let view = match letter {
+                    'r' => NodeView::Refused(String::new()),
+                    's' => NodeView::Silent(String::new()),
+                    _ => denied(),
+                };
+                let views = vec![view, denied()];
                 let round = Round::of(GroupId(0), views);
                 refusals.round(&config, &round, now);
             }
@@ -101,14 +112,14 @@ mod tests {
 
     #[test]
     fn refusals_count_once_rounds_have_shown_them_for_the_time_to_truth() {
-        assert_eq!(run("3s", "rrrrr"), "...!!");
+        assert_eq!(run("3s", "rrsss"), "...!!");
         assert_eq!(run("3s", "r-r-r"), "....!");
         assert_eq!(run("1s", "rrr"), "..!");
     }
 
     #[test]
     fn any_other_result_ends_a_series() {
-        assert_eq!(run("3s", "rrrrsrrrr"), "...!....!");
+        assert_eq!(run("3s", "rrrrdrrrr"), "...!....!");
     }
 
     #[test]

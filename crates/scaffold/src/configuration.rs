@@ -120,13 +120,13 @@ fn dns(plan: &Blueprint) -> String {
         scalar(http)
     );
     let mut options = Vec::from_iter(plan.answers.resolver.map(|it| format!("resolvers: [{}]", scalar(it))));
+    options.push("missing_name: fail".to_owned());
     if plan.is_in_pods() {
         options.push("shutdown_delay: 10s".to_owned());
         out += "follow: true                    # applies a changed ConfigMap\n";
     }
-    if !options.is_empty() {
-        out += &format!("dns: {{{}}}\n", options.join(", "));
-    }
+    let dns = format!("dns: {{{}}}", options.join(", "));
+    out += &format!("{dns:<31} # a check fails if only its region's name has no address\n");
     out + &format!("zones: [{{name: {}, file: {}}}]\n", scalar(&plan.zone), scalar(plan.zone_file()))
 }
 
@@ -184,6 +184,11 @@ fn cluster(plan: &Blueprint, database: &Database) -> String {
     }
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover\n";
     out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
+    if database.system != System::Redis {
+        out += &format!(
+            "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or cannot commit\n"
+        );
+    }
     out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
 }
 

@@ -1,4 +1,4 @@
-//! Writes the statements that create Pointsman's database user.
+//! Writes the statements that create Pointsman's database users.
 
 use pointsman_config::HostPort;
 use pointsman_workflow::quoted;
@@ -18,15 +18,31 @@ DO $$ DECLARE app name; BEGIN
 END $$;
 ";
 
+const POSTGRES_HEARTBEAT: &str = "\
+CREATE SCHEMA IF NOT EXISTS pointsman AUTHORIZATION pointsman;
+CREATE TABLE pointsman.heartbeat (written_at timestamptz, site text, transaction_id bigint, PRIMARY KEY (written_at, site));
+ALTER TABLE pointsman.heartbeat OWNER TO pointsman;
+GRANT USAGE ON SCHEMA pointsman TO pointsman_heartbeat;
+GRANT SELECT, INSERT, UPDATE, DELETE ON pointsman.heartbeat TO pointsman_heartbeat;
+";
+
+const MYSQL_HEARTBEAT: &str = "\
+CREATE DATABASE IF NOT EXISTS pointsman;
+CREATE TABLE pointsman.heartbeat (site VARCHAR(190), slot INT, written_at DATETIME(6), PRIMARY KEY (site, slot)) ENGINE = InnoDB;
+GRANT INSERT, UPDATE ON pointsman.heartbeat TO pointsman_heartbeat@'%';
+";
+
 const MYSQL: &str = "\
 GRANT SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN, REPLICATION_SLAVE_ADMIN, REPLICATION CLIENT, RELOAD, PROCESS
   ON *.* TO pointsman@'%';
 GRANT SELECT ON performance_schema.* TO pointsman@'%';
+GRANT SESSION_VARIABLES_ADMIN, REPLICATION CLIENT ON *.* TO pointsman_heartbeat@'%';
 ";
 
 const MARIADB: &str = "\
 GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITOR, RELOAD, PROCESS
   ON *.* TO pointsman@'%';
+GRANT BINLOG ADMIN, BINLOG MONITOR ON *.* TO pointsman_heartbeat@'%';
 ";
 
 const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get +config|set +config|rewrite \
@@ -45,11 +61,15 @@ pub(crate) fn statements(system: System, password: Option<&str>) -> String {
         Some(text) => format!("'{text}'"),
     };
     let mysql = format!(
-        "CREATE USER pointsman@'%' IDENTIFIED BY {password};\nGRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n"
+        "CREATE USER pointsman@'%' IDENTIFIED BY {password};\nGRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n\
+         CREATE USER pointsman_heartbeat@'%' IDENTIFIED BY {password};\n{MYSQL_HEARTBEAT}"
     );
     match system {
         System::Postgres => {
-            format!("CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD {password};\n{POSTGRES}")
+            format!(
+                "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD {password};\n\
+                 CREATE ROLE pointsman_heartbeat LOGIN PASSWORD {password};\n{POSTGRES}{POSTGRES_HEARTBEAT}"
+            )
         }
         System::Mysql => mysql + MYSQL,
         System::Mariadb => mysql + MARIADB,

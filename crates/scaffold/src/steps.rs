@@ -155,10 +155,10 @@ impl Blueprint {
 fn create_user(database: &Database) -> Step {
     let text = match database.system {
         System::Postgres => {
-            "Create the database user. On every server, pg_hba.conf must admit it from all sites."
+            "Create the database users. On every server, pg_hba.conf must admit both from all sites."
         }
         System::Mysql | System::Mariadb => {
-            "Create the database user. Every server needs `read_only = ON` in its option file."
+            "Create the database users. Every server needs `read_only = ON` in its option file."
         }
         System::Redis => {
             "Create the database user on every server. Set REDISCLI_AUTH if they need a password, and run ACL SAVE afterwards if they have an ACL file."

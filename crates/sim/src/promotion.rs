@@ -52,7 +52,14 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
 fn server(view: &NodeView, misses_writer: bool) -> Server {
     let NodeView::Answered(Facts::Database(facts)) = view else {
         let why = "no answer".to_owned();
-        return Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: false });
+        return Server::Absent(Absence {
+            why,
+            down: true,
+            denied: false,
+            garbled: false,
+            stuck: None,
+            guarded: false,
+        });
     };
     let role = match (facts.standby, facts.fenced) {
         (true, _) => Role::Standby,

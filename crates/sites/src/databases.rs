@@ -40,6 +40,12 @@ impl Sites {
         self.cut_off().is_none() && count(guards::RECORDS) >= servers && count(guards::LEASES) == 0
     }
 
+    /// A connected site whose release would count heartbeats as lost commits.
+    pub fn unaware_of_heartbeats(&self) -> Option<&str> {
+        let mut others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
+        others.find(|(_, report)| !report.knows_heartbeats).map(|(site, _)| site.as_str())
+    }
+
     /// The other sites that see a database in a region with such a role.
     pub fn others_seeing(&self, cluster: &str, region: &str, is: fn(NodeRole) -> bool) -> Vec<String> {
         let others = self.roles(cluster, region).filter(|(site, role)| *site != self.name && is(*role));

@@ -86,6 +86,7 @@ impl Sites {
             reads_strict_orders: true,
             reports_keys: true,
             reads_part_drains: true,
+            knows_heartbeats: true,
             access_digest: Some(facts.access_digest),
             unshared_access: self.unshared_access.clone().unwrap_or_default(),
             anycast: Some(facts.anycast),

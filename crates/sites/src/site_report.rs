@@ -61,6 +61,9 @@ pub struct SiteReport {
     /// Whether its release obeys the drains of addresses and of single services.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_part_drains: bool,
+    /// Whether its release leaves heartbeats out of the count of lost commits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) knows_heartbeats: bool,
     /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<Cause>,

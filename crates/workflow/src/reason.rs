@@ -223,7 +223,8 @@ impl Execution {
             return None;
         };
         let asked = stage.waits_since?;
-        let back = |node: &SeenNode| node.role.is_primary() && node.since > asked;
+        let back =
+            |node: &SeenNode| matches!(node.role, NodeRole::Writer | NodeRole::Fenced) && node.since > asked;
         let mut nodes = seen.databases.get(&op.cluster)?.nodes.iter();
         let (region, node) = nodes.find(|(region, node)| **region != op.region && back(node))?;
         let since = moment(node.since);

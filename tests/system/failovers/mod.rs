@@ -6,6 +6,7 @@
 
 mod afterwards;
 mod cloudnative_pg;
+mod disks;
 mod operators;
 mod kept;
 mod local_election;

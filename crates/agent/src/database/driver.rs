@@ -155,6 +155,7 @@ impl<'a, S: Server> Attempt<'a, S> {
             self.report.saw_all &=
                 op.provider.is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
         }
+        self.survey.find_hanging_writers().await;
         self.converge().await
     }
 
@@ -186,14 +187,22 @@ impl<'a, S: Server> Attempt<'a, S> {
         let (stream, settled) = (task.catch_up(), task.deadline.within(SETTLES_WITHIN));
         self.observe(false).await?;
         self.note_earlier_demotion();
-        loop {
+        'assess: loop {
             self.yield_if_over()?;
             let (awaited, why) = match promotion::assess(self.survey.snapshot(), &self.request()) {
                 Verdict::Go(plan) | Verdict::Already(plan) => {
                     for step in &plan.steps {
                         self.yield_if_over()?;
                         self.has_acted |= !step.is_preparation();
-                        self.perform(&plan, step).await?;
+                        let performed = self.perform(&plan, step).await;
+                        if let (Err(Outcome::NotApplied { .. }), Step::Fence { server, .. }) =
+                            (&performed, step)
+                            && self.survey.find_failing_disk(*server).await
+                        {
+                            self.observe(false).await?;
+                            continue 'assess;
+                        }
+                        performed?;
                         self.done.push(step.clone());
                     }
                     if plan.steps.last() == Some(&Step::Recheck) {

@@ -115,7 +115,7 @@ impl<'a> Report<'a> {
         };
         let (old, new) = (self.name(id), &self.task.op.region);
         let way_out = format!(
-            "If {old} cannot be repaired, for example because its disk is full, stop its database server and retry: \
+            "If {old} cannot be repaired, stop its database server and retry: \
              {new} then takes over as from an unreachable writer"
         );
         not_applied(format!("{}. {way_out}", reason.trim_end_matches('.')), *retry)
@@ -232,7 +232,9 @@ impl<'a> Report<'a> {
             let why = absence.map_or("it did not answer", |(_, absence)| &absence.why);
             if self.barred.get(region.as_str()) == Some(&true) {
                 self.output(STOPPED_BY_GUARD, region);
-                text.push(format!("{name} does not answer ({why}), and its guard has stopped it"));
+                let is_stuck = absence.is_some_and(|(_, absence)| absence.stuck.is_some());
+                let fault = if is_stuck { "could not be fenced" } else { "does not answer" };
+                text.push(format!("{name} {fault} ({why}), and its guard has stopped it"));
             } else if op.provider.is_some() && absence.is_none() {
                 text.push(format!("the cluster in {name} has yet to be fenced"));
             } else {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use pointsman_io::{Deadline, Failure};
-use pointsman_promotion::{Counted, Defect, Log, Notes, Profile, Record, State};
+use pointsman_promotion::{Counted, Defect, Log, Notes, Profile, Record, State, Stuck};
 use pointsman_workflow::{DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
@@ -29,6 +29,16 @@ pub(super) trait Server: Sized {
     /// Reads the settings that are compared with those of the other servers.
     async fn profile(&mut self, _task: Task<'_>) -> Result<Profile, NoAnswer> {
         Ok(Profile::default())
+    }
+
+    /// Set if a commit is waiting for the disk at this moment. This writes nothing, so it cannot hang itself.
+    async fn waiting_commit(&mut self, _task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
+        Ok(None)
+    }
+
+    /// After a fence has failed: whether the disk is full or fails.
+    async fn disk_fails(&mut self, _task: Task<'_>) -> bool {
+        false
     }
 
     /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.

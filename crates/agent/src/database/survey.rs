@@ -1,12 +1,14 @@
 //! Holds sessions at all servers of a database, and observes them into a [`Snapshot`].
 
+mod stuck;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_io::{Class, Clock, Failure};
 use pointsman_promotion::{
-    self as promotion, Absence, Concern, Defect, Profile, Role, ServerId, Snapshot, State,
+    self as promotion, Absence, Concern, Defect, Profile, Role, ServerId, Snapshot, State, Stuck,
 };
 use pointsman_workflow::Retry;
 
@@ -43,6 +45,10 @@ struct Slot<S> {
     /// What it reported last.
     seen: Result<State, Failure>,
     pulse: Option<Pulse>,
+    /// It has refused the last login only because it has no free connection.
+    is_crowded: bool,
+    /// Why it cannot commit, and where its log ended then.
+    stuck: Option<(Stuck, u64)>,
 }
 
 impl<'a, S: Server> Survey<'a, S> {
@@ -54,6 +60,8 @@ impl<'a, S: Server> Survey<'a, S> {
             passive: false,
             seen: Err(Failure::unmeasured("it was not asked")),
             pulse: None,
+            is_crowded: false,
+            stuck: None,
         };
         let slots = task.op.nodes.iter().map(closed).collect();
         let mut survey = Self {
@@ -160,10 +168,20 @@ impl<'a, S: Server> Survey<'a, S> {
         absent_regions.extend(self.snapshot.leaderless.iter().map(|(id, _)| &task.op.nodes[*id].region));
         let servers = self.slots.iter().zip(&task.op.nodes).map(|(slot, node)| match &slot.seen {
             _ if slot.passive => promotion::Server::Passive,
-            Ok(state) => promotion::Server::Answers(state.clone()),
+            Ok(state) => match slot.still_stuck() {
+                Some(stuck) => promotion::Server::Absent(stuck.into()),
+                None => promotion::Server::Answers(state.clone()),
+            },
             // Such a region has one writer at most, however many of its servers do not answer.
             Err(_) if by_region && !absent_regions.insert(&node.region) => promotion::Server::Passive,
-            Err(failure) => promotion::Server::Absent(absence(failure)),
+            Err(failure) => promotion::Server::Absent(match slot.still_stuck() {
+                Some(stuck) => stuck.into(),
+                // Commits that hang use up all connections, and no statement can repair that.
+                None if slot.is_crowded && node.region != task.op.region => {
+                    Absence { denied: false, ..absence(failure) }
+                }
+                None => absence(failure),
+            }),
         });
         self.snapshot.servers = servers.collect();
         self.snapshot.at = Clock.now().wall;
@@ -220,7 +238,7 @@ impl<S: Server> Slot<S> {
         // The daemon's checks stand in for the earlier tries. The call cannot succeed without its own region, so more
         // tries there delay no client.
         let node = &task.op.nodes[id];
-        let has_refused = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
+        let has_failed = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
         for tries in 1.. {
             let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
                 Ok(session) => return self.session = Some(session),
@@ -228,9 +246,10 @@ impl<S: Server> Slot<S> {
             };
             let is_certain = match failure.class {
                 Class::Denied | Class::Rubbish => true,
-                Class::Refused => has_refused && tries == 1,
-                Class::Silent | Class::Unmeasured => false,
+                Class::Refused | Class::Silent => has_failed && tries == 1,
+                Class::Unmeasured => false,
             };
+            self.is_crowded = soon && failure.class == Class::Denied;
             let again = soon || (tries < TRIES && !is_certain);
             if !patient || !again || until.sleep(TRY_AGAIN_AFTER).await.is_err() {
                 return self.seen = Err(failure);
@@ -289,6 +308,7 @@ fn absence(failure: &Failure) -> Absence {
         denied: failure.class == Class::Denied,
         garbled: failure.class == Class::Rubbish,
         guarded: false,
+        stuck: None,
     }
 }
 

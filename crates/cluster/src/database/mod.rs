@@ -14,6 +14,7 @@
 //!   for the time to truth.
 
 mod crashes;
+mod heartbeat;
 mod log;
 mod silence;
 #[cfg(test)]
@@ -47,6 +48,7 @@ pub(super) fn judge(
     history.writer = history.writer.or(clues.writer.filter(is_silent));
     history.silent_since = history.writer.filter(is_silent).map(|_| history.silent_since.unwrap_or(case.now));
     history.presumes_loss = false;
+    history.stuck = history.stuck.or(clues.writer.filter(|_| clues.was_stuck));
 
     let answered: Vec<Server<'_>> = case.answers(|facts| match facts {
         Facts::Database(facts) => Some(facts),
@@ -103,6 +105,13 @@ pub(super) fn judge(
                     format!("the commits of {place} wait for synchronous standbys that are not there");
                 let lasting = past.leaderless_for(case.now);
                 return waiting(case.in_time(lasting, description, Standing::NoQuorum), evidence);
+            }
+            if let Some((verdict, reason)) = heartbeat::judge(case, past, history, *one) {
+                let regions = match case.group.inside {
+                    None => with_lost_writer(case, Some(one.0), (verdict, &reason)),
+                    Some(_) => BTreeMap::new(),
+                };
+                return Judgement { regions, ..waiting((verdict, reason), evidence) };
             }
             past.leaderless_since = None;
             if one.1.read_only {

@@ -23,6 +23,8 @@ pub struct WriterClues {
     pub is_doubtful: bool,
     /// Patroni or Sentinels replace a lost writer within its region.
     pub is_managed: bool,
+    /// An earlier process has last seen the writer unable to commit.
+    pub was_stuck: bool,
 }
 
 impl WriterClues {
@@ -47,6 +49,8 @@ pub(crate) struct WriterHistory {
     pub writer: Option<usize>,
     pub silent_since: Option<Mono>,
     pub crashes: Crashes,
+    /// The writer whose last conclusive heartbeat has failed.
+    pub stuck: Option<usize>,
     /// See [`Memory::presumes_loss`](crate::Memory::presumes_loss).
     pub presumes_loss: bool,
 }

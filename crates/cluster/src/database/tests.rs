@@ -39,6 +39,7 @@ impl Bench {
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
             crashing_writer: Default::default(),
+            heartbeat: None,
             maximum_lag: MaximumLag::default(),
             application: Application::default(),
         };

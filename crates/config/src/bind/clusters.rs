@@ -10,7 +10,7 @@ use super::Binder;
 use super::schedule::Holding;
 use crate::model::{
     Access, Application, Check, CheckKind, Cluster, ClusterKind, DatabaseTarget, Endpoint, EtcdOptions,
-    EtcdUser, Group, HostPort, Lag, LagBound, LagUnit, Layer, MaximumLag, Member, PatroniRest,
+    EtcdUser, Group, Heartbeat, HostPort, Lag, LagBound, LagUnit, Layer, MaximumLag, Member, PatroniRest,
     PostgresOptions, PostgresTls, Schedule, SearchDialect, SystemFamily, UnreachableWriter,
 };
 use crate::read::{Beside, Entries, Placed};
@@ -158,6 +158,15 @@ impl Binder<'_> {
                 .error(&key.place, "Patroni manages the synchronous standbys of this cluster")
                 .help("leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`");
         }
+        let roles = &own.application.roles;
+        if let Some(Placed { value: spec::Proof { user, .. }, place }) = &own.heartbeat
+            && !roles.is_empty()
+            && !roles.iter().any(|role| role.value == *user)
+        {
+            self.diagnostics
+                .error(place, "a fence would not stop the heartbeat")
+                .help(format!("add `{user}` to `application.roles`"));
+        }
         let elects_locally = own
             .patroni
             .as_ref()
@@ -178,6 +187,7 @@ impl Binder<'_> {
             patroni: own.patroni.map(|rest| self.patroni_rest(rest)),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
+            heartbeat: own.heartbeat.map(|login| self.heartbeat(login.value)),
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),
                 own.maximum_lag_time_on_failover,
@@ -194,6 +204,10 @@ impl Binder<'_> {
         };
         let truth = if options.provider.is_some() { PROVIDER_TIME_TO_TRUTH } else { POSTGRES_TIME_TO_TRUTH };
         self.declare(name, ClusterKind::Postgres(options), truth, frame, place, Self::postgres_target);
+    }
+
+    pub(super) fn heartbeat(&mut self, spec::Proof { user, password }: spec::Proof) -> Heartbeat {
+        Heartbeat { user, password: password.map(|secret| self.secret(secret)) }
     }
 
     fn patroni_rest(&mut self, rest: spec::PatroniRest) -> PatroniRest {

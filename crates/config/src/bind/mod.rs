@@ -288,6 +288,7 @@ impl<'a> Binder<'a> {
             dns,
             dns_options,
             resolvers,
+            missing_name: file.dns.missing_name,
             exposed: std::mem::take(&mut self.exposed),
             zones,
             keys,

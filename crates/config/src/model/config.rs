@@ -40,6 +40,8 @@ pub struct Config {
     pub dns_options: DnsOptions,
     /// The resolvers for alias targets, in order; empty means the system's resolvers.
     pub resolvers: Vec<SocketAddr>,
+    /// What it means if the name of a check's target has no address.
+    pub missing_name: crate::MissingName,
     /// Alias targets that are Kubernetes objects, by their placeholder names.
     pub exposed: BTreeMap<Name, Exposed>,
     /// The zones, with their master files.

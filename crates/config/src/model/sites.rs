@@ -37,3 +37,14 @@ pub struct SelfCheck {
     /// How many of them must pass; with fewer the site may be blind.
     pub at_least: u32,
 }
+
+/// What it means if the resolver answers that the name of a check's target has no address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MissingName {
+    /// The check is unknown.
+    #[default]
+    Unknown,
+    /// The check fails while all names of another region resolve.
+    Fail,
+}

@@ -192,6 +192,7 @@ pub struct Postgres {
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
     pub without_synchronous_standby: Option<Placed<WithoutStandby>>,
+    pub heartbeat: Option<Placed<Proof>>,
     #[serde(default)]
     pub application: Application,
 }
@@ -313,6 +314,7 @@ pub struct Mysql {
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,
     pub replication: Option<Proof>,
+    pub heartbeat: Option<Placed<Proof>>,
 }
 
 #[derive(Deserialize, Debug)]

@@ -57,6 +57,7 @@ pub struct Dns {
     pub shutdown_delay: Option<Placed<Span>>,
     pub announce_after: Option<Placed<Span>>,
     pub resolvers: Vec<Placed<String>>,
+    pub missing_name: crate::MissingName,
     pub nsid: Option<Placed<String>>,
     pub chaos: Chaos,
     pub cookies: Cookies,

@@ -40,6 +40,7 @@ impl Control {
         self.calls.withdraw(|call| self.daemon.engine().is_withdrawn(call));
         if let Some(probes) = &self.probes {
             probes.probe_early(effects.early_probes);
+            probes.send_heartbeats(&effects.heartbeats);
         }
         if self.server.is_some() {
             self.feed.publish(&self.daemon);

@@ -37,6 +37,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     gauge!("pointsman_table_generation").set(daemon.generation().0 as f64);
     gauge!("pointsman_automation_enabled").set(bit(daemon.situation().automation().enabled));
     gauge!("pointsman_roles_armed").set(bit(daemon.arming().disarmed().is_none()));
+    gauge!("pointsman_state_directory_writable").set(bit(daemon.storage().disk_trouble().is_none()));
     gauge!("pointsman_store_healthy").set(bit(daemon.storage().store_trouble().is_none()));
     if let Some(ends) = running.certificate_ends {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);

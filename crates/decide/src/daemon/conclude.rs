@@ -28,7 +28,7 @@ impl Daemon {
     /// wait for the table, and then calls [`Daemon::aftermath`]. The head of `daemon.rs` gives the whole order of
     /// calls.
     pub fn conclude(&mut self, now: Now) -> Effects {
-        let mut effects = Effects::default();
+        let mut effects = Effects { heartbeats: std::mem::take(&mut self.heartbeats), ..Effects::default() };
         self.storage.local_mut().watch_disk(now.mono);
         self.writers.note_promotions(&mut self.storage, now);
         self.flips(now);

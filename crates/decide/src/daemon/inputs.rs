@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::Now;
-use pointsman_cluster::Round;
+use pointsman_cluster::{Round, WriterClues};
 use pointsman_declared::DeclaredView;
 use pointsman_health::{Hint, LoadSample, Reading, Sample};
 use pointsman_order::Refused;
@@ -120,10 +120,17 @@ impl Daemon {
     }
 
     /// Processes one round of a group of voters.
-    pub fn round(&mut self, round: Round, now: Now) {
+    pub fn round(&mut self, mut round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
         let (group, began) = (round.group, now.mono - round.took);
         let cluster = config.groups[group].cluster;
+        let name = config.clusters.name(cluster);
+        if let Some(writer) = round.apply_heartbeat(&config.clusters[cluster], now.mono)
+            && self.oversight.allows_heartbeat(self.situation(), name, writer)
+        {
+            self.heartbeats.push((group, writer));
+        }
+        let was_stuck = self.nodes.was_stuck(name);
         self.positions.round(&config, &round, now);
         self.refusals.round(&config, &round, now.mono);
         // A blind site would wrongly record all nodes as unreachable.
@@ -142,7 +149,7 @@ impl Daemon {
         );
         let has_worked = self.senses.groups[group].has_worked();
         let clues =
-            self.oversight.writer_clues(config.clusters.name(cluster), has_worked, self.storage.sites());
+            WriterClues { was_stuck, ..self.oversight.writer_clues(name, has_worked, self.storage.sites()) };
         let changes = self.senses.round(&config, &round, clues, now);
         self.senses.groups[group].round = Some(round);
         report_changes(&self.setup, &self.senses, &mut self.events, changes);

@@ -1,5 +1,6 @@
 //! The texts of alerts and events about databases. Each starts with the impact on clients.
 
+use pointsman_cluster::NodeView;
 use pointsman_workflow::{NodeRole, Promotion};
 
 use super::database::Database;
@@ -102,9 +103,12 @@ fn names(database: &Database, servers: impl Iterator<Item = usize>) -> String {
 
 fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> String {
     let each = servers.into_iter().map(|server| {
+        if let Some(NodeView::Denied(why)) = database.replication().views.get(server) {
+            return format!("{} rejects the check ({why})", database.name_of(server));
+        }
         let role = match database.probed()[server].role {
             NodeRole::Writer => "accepts writes",
-            NodeRole::Stuck => "is a primary that does not commit",
+            NodeRole::Stuck => "is a primary that cannot commit",
             NodeRole::Fenced => "is fenced",
             NodeRole::Standby => "is a standby",
             NodeRole::Refuses => "refuses connections",

@@ -85,6 +85,13 @@ impl Oversight {
         }
     }
 
+    /// Whether this site may commit a heartbeat at a server. It must know that no promotion has replaced the server.
+    pub(crate) fn allows_heartbeat(&self, situation: Situation<'_>, cluster: &str, server: usize) -> bool {
+        let node = self.databases.get(cluster).and_then(|database| database.scope.op.nodes.get(server));
+        situation.obstacle_to_heartbeats().is_none()
+            && !node.is_some_and(|node| situation.engine.owes_fence(cluster, node))
+    }
+
     /// Adds the token of its cluster's last promotion to an operation.
     pub(crate) fn add_last_promotion(&self, engine: &Engine, op: &mut DatabaseOp) {
         op.promoted = self.history.last(engine, &op.cluster).and_then(|last| last.token);
@@ -345,6 +352,15 @@ impl Oversight {
 }
 
 impl Situation<'_> {
+    /// Why this site commits no heartbeats.
+    pub(crate) fn obstacle_to_heartbeats(&self) -> Option<String> {
+        let sites = self.sites?;
+        if sites.cut_off().is_some() || self.storage.lacks_orders() {
+            return Some("this site lacks the current shared state".to_owned());
+        }
+        sites.unaware_of_heartbeats().map(|site| format!("the site {site} must be upgraded first"))
+    }
+
     /// Where DNS sends the clients that must be able to write.
     fn routes(&self, database: &Database) -> Vec<Route> {
         let config = &self.setup.config;

@@ -144,6 +144,7 @@ impl<'a> Inventory<'a> {
             dns,
             dns_options,
             resolvers,
+            missing_name,
             keys,
             geo,
             alertmanagers,
@@ -202,7 +203,11 @@ impl<'a> Inventory<'a> {
             ("tls", vec![hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
             (
                 "dns",
-                vec![hidden("options", (dns, dns_options, cookie_secrets)), hidden("resolvers", resolvers)],
+                vec![
+                    hidden("options", (dns, dns_options, cookie_secrets)),
+                    hidden("resolvers", resolvers),
+                    hidden("missing_name", missing_name),
+                ],
             ),
             ("keys", vec![hidden("TSIG keys", keys)]),
             ("geo", vec![hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),

@@ -12,6 +12,7 @@ mod consul;
 mod etcd;
 mod galera;
 mod hashicorp;
+pub(super) mod heartbeat;
 mod kafka;
 mod mongodb;
 mod mysql;

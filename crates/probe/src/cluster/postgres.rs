@@ -78,13 +78,8 @@ pub(super) async fn status(
     asked.map(Facts::Database).map_err(|error| error.failure)
 }
 
-async fn ask(
-    net: &Net,
-    options: &PostgresOptions,
-    target: &DatabaseTarget,
-    contact: &mut Contact,
-) -> Result<DatabaseFacts, SqlFailure> {
-    let login = Login {
+pub(super) fn login<'a>(options: &'a PostgresOptions, target: &'a DatabaseTarget) -> Login<'a> {
+    Login {
         address: &target.address,
         pinned: None,
         user: &target.user,
@@ -94,8 +89,16 @@ async fn ask(
         identity: options.identity.as_ref(),
         password: options.password.as_ref(),
         application_name: "pointsman watch",
-    };
-    let session = Session::open(contact, net, &login).await?;
+    }
+}
+
+async fn ask(
+    net: &Net,
+    options: &PostgresOptions,
+    target: &DatabaseTarget,
+    contact: &mut Contact,
+) -> Result<DatabaseFacts, SqlFailure> {
+    let session = Session::open(contact, net, &login(options, target)).await?;
     let roles = &options.application.roles;
     let row = match session.row(STATUS_QUERY, &[roles], contact.deadline()).await {
         // The server was promoted while the query ran, so repeat it.

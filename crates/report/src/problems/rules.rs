@@ -144,6 +144,9 @@ fn store(status: &Status) -> Vec<Problem> {
             ..lacking.because(format!("{gap}{advice}")).affecting_clients(true)
         });
     }
+    if let Some(why) = &status.disk_trouble {
+        found.push(problem(Warning, "this site cannot write to its state directory").because(why));
+    }
     if status.store_behind.is_some() {
         found.push(problem(Critical, "etcd has lost shared state"));
     }

@@ -40,7 +40,14 @@ impl Cluster {
 
     pub fn absent(&self) -> Server {
         let why = "no answer".to_owned();
-        Server::Absent(Absence { why, down: true, denied: false, garbled: false, guarded: self.has_guards })
+        Server::Absent(Absence {
+            why,
+            down: true,
+            denied: false,
+            garbled: false,
+            stuck: None,
+            guarded: self.has_guards,
+        })
     }
 
     /// A standby's stream. `connection` is `None` before the first message.

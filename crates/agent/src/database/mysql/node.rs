@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_cluster::GtidSet;
 use pointsman_config::PostgresTls;
 use pointsman_io::mysql::{
-    Login, MysqlFailure, NamedRow, Product, Row, ServerRole, ServerState, Session, quoted,
+    DISK_FAILS, Login, MysqlFailure, NamedRow, Product, Row, ServerRole, ServerState, Session, quoted,
 };
 use pointsman_io::{Contact, Failure, Phases, TrustFiles};
 use pointsman_promotion::Record;
@@ -30,6 +30,8 @@ pub(in crate::database) struct Node {
     pub(super) fenced_at: Option<GtidSet>,
     /// This session has asked the replica to connect.
     pub(super) nudged: bool,
+    /// A statement of this session has failed because of the disk.
+    pub(super) disk_fails: bool,
     session: Session,
     phases: Phases,
 }
@@ -64,7 +66,16 @@ impl Node {
             session.query(&contact, &channel).await?;
         }
         let phases = contact.phases;
-        Ok(Self { spec: spec.clone(), state, record: None, fenced_at: None, nudged: false, session, phases })
+        Ok(Self {
+            spec: spec.clone(),
+            state,
+            record: None,
+            fenced_at: None,
+            nudged: false,
+            disk_fails: false,
+            session,
+            phases,
+        })
     }
 
     /// The server's region.
@@ -84,7 +95,10 @@ impl Node {
     /// Runs one statement.
     pub(super) async fn sql(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
         let contact = self.contact(task);
-        self.session.query(&contact, sql).await
+        let rows = self.session.query(&contact, sql).await;
+        self.disk_fails |=
+            matches!(&rows, Err(MysqlFailure { code: Some(code), .. }) if DISK_FAILS.contains(code));
+        rows
     }
 
     /// Runs one statement, and returns its rows by the names of their columns.

@@ -65,7 +65,7 @@ pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -
     Ok(())
 }
 
-/// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's own fence records are no loss.
+/// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's fence records and heartbeats are no loss.
 pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Counted, SqlFailure> {
     const BEYOND: &str = "
         WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,
@@ -74,10 +74,11 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
                   FROM (SELECT unnest($1::bigint[])
                         UNION ALL
                         SELECT generate_series(first, least(next, first + $4::bigint) - 1)) AS late (xid)
-                 WHERE CASE WHEN xid < next THEN txid_status(xid) END = 'committed' AND xid <> ALL ($3::bigint[])),
+                 WHERE CASE WHEN xid < next THEN txid_status(xid) END = 'committed' AND xid NOT IN (SELECT unnest($3::bigint[]))),
                next <= first + $4::bigint, next >= first
           FROM range";
-    let own = node.record.as_ref().map_or(&[][..], |record| &record.notes.own);
+    let mut own = heartbeats(node, task, cut).await?;
+    own.extend(node.record.iter().flat_map(|record| &record.notes.own));
     let open = cut.open.as_deref().unwrap_or_default();
     let row = node.session.row(BEYOND, &[&open, &cut.snapshot, &own, &COUNTED_MAX], task.statement()).await?;
     // A standby may have received commits that it has not replayed.
@@ -93,6 +94,20 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };
     Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))
+}
+
+/// The transactions of the heartbeats that may lie beyond a cut. A row that another transaction has written, as in a
+/// restore, proves nothing.
+async fn heartbeats(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Vec<i64>, SqlFailure> {
+    const HEARTBEATS: &str = "
+        SELECT ARRAY(SELECT transaction_id::bigint FROM pointsman.heartbeat
+                      WHERE transaction_id >= txid_snapshot_xmin($1::text::txid_snapshot)
+                        AND transaction_id % 4294967296 = xmin::text::bigint LIMIT 50000)";
+    match node.session.row(HEARTBEATS, &[&cut.snapshot], task.statement()).await {
+        // Without a readable table, every commit counts.
+        Err(error) if error.state.is_some() => Ok(Vec::new()),
+        row => Ok(row?.get(0)),
+    }
 }
 
 /// Counts the commits after the fence in the server's record.

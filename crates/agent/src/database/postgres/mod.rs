@@ -2,6 +2,7 @@
 
 mod branch;
 mod commits;
+mod disk;
 pub(super) mod durability;
 mod fence;
 mod inspect;
@@ -29,7 +30,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use pointsman_io::Deadline;
 use pointsman_io::postgres::SqlFailure;
-use pointsman_promotion::{Counted, Defect, Log, Profile, Record, Role, State, lsn};
+use pointsman_promotion::{Counted, Defect, Log, Profile, Record, Role, State, Stuck, lsn};
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
@@ -106,11 +107,27 @@ impl Server for Node {
         state: &State,
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
-        Ok(inspect::defects(self, task, state, depth).await?)
+        let mut defects = inspect::defects(self, task, state, depth).await?;
+        // A standby usually runs out of space together with its writer.
+        if self.facts.in_recovery && disk::fails(self, task).await {
+            defects.push(Defect::unfit(
+                "disk",
+                format!("the disk of {} is full or fails", task.op.name_of(&self.spec)),
+            ));
+        }
+        Ok(defects)
     }
 
     async fn profile(&mut self, task: Task<'_>) -> Result<Profile, NoAnswer> {
         Ok(profile::read(self, task).await?)
+    }
+
+    async fn waiting_commit(&mut self, task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
+        Ok(disk::waiting_commit(self, task).await?)
+    }
+
+    async fn disk_fails(&mut self, task: Task<'_>) -> bool {
+        disk::fails(self, task).await
     }
 
     async fn lock(&mut self, task: Task<'_>) -> CallResult<()> {

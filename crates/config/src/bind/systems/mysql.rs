@@ -22,11 +22,17 @@ impl Binder<'_> {
         own: spec::Mysql,
         place: SourceSpan,
     ) {
+        if let Some(login) = own.heartbeat.as_ref().filter(|login| login.value.user == own.user) {
+            self.diagnostics
+                .error(&login.place, format!("a fence would not stop a heartbeat as `{}`", own.user))
+                .help("create a user for the heartbeat (docs/how-to/fail-over-mysql.md)");
+        }
         let default = MaximumLag { log: TRANSACTIONS_MAX, ..MaximumLag::default() };
         let options = MysqlOptions {
             login: self.mysql_login(own.user, own.password, own.tls),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
+            heartbeat: own.heartbeat.map(|login| self.heartbeat(login.value)),
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),
                 own.maximum_lag_time_on_failover,

@@ -180,6 +180,15 @@ impl ClusterKind {
         })
     }
 
+    /// The login with which checks commit on the writer.
+    pub fn heartbeat(&self) -> Option<&Heartbeat> {
+        match self {
+            Self::Postgres(own) => own.heartbeat.as_ref(),
+            Self::Mysql(own) => own.heartbeat.as_ref(),
+            _ => None,
+        }
+    }
+
     /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer automatically.
     pub fn is_spanning_patroni(&self) -> bool {
         matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, CrashingWriter, MaximumLag, UnreachableWriter};
+use super::{Access, CrashingWriter, Heartbeat, MaximumLag, UnreachableWriter};
 
 /// How to log in to a MySQL or MariaDB server.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +46,8 @@ pub struct MysqlOptions {
     pub unreachable_writer: UnreachableWriter,
     /// What happens when the writer keeps crashing.
     pub crashing_writer: CrashingWriter,
+    /// The login with which checks commit on the writer.
+    pub heartbeat: Option<Heartbeat>,
     /// How much a promotion may lose without asking an operator, in transactions.
     pub maximum_lag: MaximumLag,
     /// An application user. A refused write by this user proves that a fence works.

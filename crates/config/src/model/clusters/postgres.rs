@@ -30,6 +30,8 @@ pub struct PostgresOptions {
     pub unreachable_writer: UnreachableWriter,
     /// What happens when the writer keeps crashing.
     pub crashing_writer: CrashingWriter,
+    /// The login with which checks commit on the writer.
+    pub heartbeat: Option<Heartbeat>,
     /// How much a promotion may lose without asking an operator.
     pub maximum_lag: MaximumLag,
     /// What a promotion does if no synchronous standby can follow the new writer.
@@ -127,6 +129,15 @@ pub enum CrashingWriter {
     Alert,
     /// The writer's region also counts as `no_quorum`.
     FailOver,
+}
+
+/// An unprivileged login, which a fence stops like that of an application.
+#[derive(Clone, Debug)]
+pub struct Heartbeat {
+    /// The user's name.
+    pub user: String,
+    /// Where the password is kept.
+    pub password: Option<SecretRef>,
 }
 
 /// What a promotion does if the new writer's commits would wait for a synchronous standby, and none can follow it.

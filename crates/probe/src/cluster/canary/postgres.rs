@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pointsman_cluster::{CanaryFacts, Facts};
 use pointsman_config::{DatabaseTarget, PostgresCanary};
-use pointsman_io::postgres::{Login, Session, SqlFailure};
+use pointsman_io::postgres::{Login, Session, SqlFailure, literal};
 use pointsman_io::{Clock, Contact, Failure, Net};
 
 use super::result::{check_freshness, outcome};
@@ -46,7 +46,7 @@ async fn write_and_read(
         application_name: "pointsman canary",
     };
     let session = Session::open(contact, net, &login).await.map_err(|failed| failed.failure)?;
-    let (table, site) = (&canary.row.table, text(&canary.row.site));
+    let (table, site) = (&canary.row.table, literal(&canary.row.site));
     let now = Clock.now().wall.as_millisecond();
     // Shorter than our own deadline, so that the server gives up first and reports why.
     let server_timeout = contact.deadline().left().as_millis() * 3 / 4;
@@ -66,11 +66,6 @@ async fn write_and_read(
     };
     let read = rows.first().and_then(|row| row.try_get(0).ok()??.parse().ok());
     Ok(check_freshness(&target.address.to_string(), now, read, contact.budget() / 2))
-}
-
-/// Quotes a string literal.
-fn text(plain: &str) -> String {
-    format!("'{}'", plain.replace('\'', "''"))
 }
 
 /// Judges an error of the server (PostgreSQL, appendix A).
@@ -120,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_name_cannot_break_out_of_its_quotes() {
-        assert_eq!(text("fra1"), "'fra1'");
-        assert_eq!(text("o'hare"), "'o''hare'");
+        assert_eq!(literal("fra1"), "'fra1'");
+        assert_eq!(literal("o'hare"), "'o''hare'");
     }
 }

@@ -65,7 +65,7 @@ pub struct DatabaseOp {
     /// The writer's last known log position when this was admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
-    /// The servers that have refused every check for longer than a restart may take. The daemon sets this for each
+    /// The servers that have failed every check for longer than a restart may take. The daemon sets this for each
     /// call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusing: Vec<HostPort>,
