@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: demo fuzz simulate simulate-promotions combinations failovers outages soak test test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
+.PHONY: demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages soak test test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell doc manual deny bench bench-peers dist install package release clean
 
 # The compiler is faster with huge pages; see tests/build.sh. These targets start no server that would inherit this.
 dist release lint doc: export MALLOC_CONF = thp:always,metadata_thp:always
@@ -54,8 +54,12 @@ fuzz:
 # Runs whole daemons through random faults, one run for each of SEEDS numbers from SEED on. `make test` tries a few.
 SEED ?= 1
 SEEDS ?= 1000
-simulate: simulate-promotions
+simulate: simulate-outages simulate-promotions
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
+
+# Runs whole daemons against the model of databases, and checks that they fail over when they should, and only then.
+simulate-outages:
+	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- outages::histories --nocapture
 
 # Runs the model of databases through the rules that move their writer. A seed takes about 1 ms.
 simulate-promotions:

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
+use pointsman_cluster::Round;
 use pointsman_config::CheckKind;
 use pointsman_decide::{Daemon, Event, Order, OrderId, OrderKind, Reply, Setup, Write};
 use pointsman_health::{EarlyProbe, Target};
@@ -50,6 +51,8 @@ pub enum News {
 pub struct Out {
     pub plans: Vec<(Mono, News)>,
     pub calls: Vec<Call>,
+    /// The server at which to commit a heartbeat.
+    pub heartbeat: Option<usize>,
     pub asks: Vec<(u64, Ask)>,
     pub events: Vec<Event>,
     /// Answers to operators' orders.
@@ -72,6 +75,8 @@ pub struct Site {
     pub setup: Arc<Setup>,
     /// The world as the site's probes see it.
     pub eyes: World,
+    /// Replaces what `eyes` says about the only group.
+    pub round: Option<Round>,
     /// Regions that it cannot reach.
     pub cut: BTreeSet<String>,
     /// Whether its requests reach the store, and the answers reach the site.
@@ -107,6 +112,7 @@ impl Site {
             kept: SimulatedStore::default(),
             setup,
             eyes: World::default(),
+            round: None,
             cut: BTreeSet::new(),
             links: (true, true),
             delay: Duration::ZERO,
@@ -226,7 +232,10 @@ impl Site {
                         config.checks[check].schedule
                     }
                     Target::Group(group) => {
-                        daemon.round(self.eyes.round(&config, group, mono), now);
+                        daemon.round(
+                            self.round.clone().unwrap_or_else(|| self.eyes.round(&config, group, mono)),
+                            now,
+                        );
                         config.clusters[config.groups[group].cluster].schedule
                     }
                 };
@@ -331,6 +340,7 @@ impl Site {
             self.out.broken = Some(Broken { rule: "every service has an answer", description });
         }
         self.out.calls.extend(effects.calls);
+        self.out.heartbeat = effects.heartbeats.first().map(|(_, server)| *server).or(self.out.heartbeat);
         let aftermath = daemon.aftermath(now);
         self.out.events.extend(aftermath.events);
         if let Some(write) = aftermath.write {

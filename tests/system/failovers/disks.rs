@@ -167,7 +167,8 @@ fn mysql_pair(kind: &Kind) -> [Server; 2] {
     let [mut fra, ams] = Server::pair(kind);
     faulty_disk::install(fra.data());
     fra.shut_down();
-    fra.start_writable();
+    fra.start();
+    fra.sql("SET GLOBAL read_only = OFF");
     ams.sql("STOP REPLICA; START REPLICA");
     let other = if matches!(kind, Kind::Mariadb) { "only MySQL" } else { "only MariaDB" };
     let all = statements(include_str!("../../../docs/how-to/fail-over-mysql.md"));

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use pointsman_base::Token;
 use pointsman_promotion::{
-    self as promotion, Awaited, How, Plan, Profile, Request, Server, ServerId, Snapshot, State, Step, Verdict,
+    self as promotion, Absence, Awaited, How, Plan, Profile, Request, Server, ServerId, Snapshot, State,
+    Step, Stuck, Verdict,
 };
 use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, OwedFence, TookOver};
 
@@ -53,7 +54,7 @@ pub(super) struct Attempt {
     pub has_shut_out: bool,
     pub has_promoted: bool,
     pub began: u64,
-    patient: bool,
+    pub patient: bool,
 }
 
 impl Attempt {
@@ -108,9 +109,18 @@ impl Attempt {
         trace!(world, "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster);
         let log = writer_log.as_ref().map(|log| (log.timeline, log.last().position, log.was_rewound()));
         trace!(world, "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}");
+        self.begin(world);
+        let end = self.converge(world).unwrap_or_else(|end| end);
+        self.clean_up(world, &end);
+        end
+    }
+
+    pub fn begin(&mut self, world: &mut World) {
         self.observe(world, true);
         self.has_shut_out = !promotion::shut_out(&self.snapshot, &self.request()).is_empty();
-        let end = self.converge(world).unwrap_or_else(|end| end);
+    }
+
+    pub fn clean_up(&mut self, world: &mut World, end: &End) {
         let has_failed = matches!(end, End::NotApplied | End::Asked(_));
         if has_failed && self.promotes() && self.has_shut_out && !self.has_promoted {
             self.resume(world);
@@ -120,7 +130,6 @@ impl Attempt {
         if let Some(id) = self.retired.filter(|_| self.has_promoted) {
             world.cluster.start(self.server(id));
         }
-        end
     }
 
     fn converge(&mut self, world: &mut World) -> Result<End, End> {
@@ -193,10 +202,15 @@ impl Attempt {
             cluster.answers(at) && (retry || self.sight.servers[at].answers)
         });
         let servers = self.op.nodes.iter().map(server_of).map(|at| match sight.servers[at].answers {
+            true if cluster.servers[at].is_stuck && self.promotes() => {
+                Server::Absent(Absence { guarded: cluster.has_guards, ..Stuck::Hangs.into() })
+            }
             true => {
                 // Every other server has an agent.
-                let can_retire =
-                    cluster.product == Product::Postgres && at % 2 == 1 && !cluster.has_operator();
+                let can_retire = cluster.product == Product::Postgres
+                    && at % 2 == 1
+                    && !cluster.has_operator()
+                    && !world.is_joined;
                 Server::Answers(State {
                     profile: Profile { can_retire, ..Profile::default() },
                     ..cluster.state(at)
@@ -234,7 +248,9 @@ impl Attempt {
             let Server::Answers(State { stream: Some(stream), .. }) = observed else { continue };
             let at = server_of(node);
             let server = &world.cluster.servers[at];
-            let hidden = server.source.filter(|source| !world.cluster.answers(*source));
+            let hidden = server
+                .source
+                .filter(|source| !world.cluster.answers(*source) || world.cluster.servers[*source].is_stuck);
             let Some((connection, _)) = server.connection.zip(hidden) else { continue };
             let first = *world.daemon.pulses.entry((self.key.clone(), at)).or_insert(now);
             stream.active = connection.heard_at > first;
@@ -243,7 +259,7 @@ impl Attempt {
     }
 
     /// The outcome of a plan whose steps are done, as `agent::database::report` makes it.
-    fn finish(&self, world: &mut World, plan: &Plan) -> End {
+    pub fn finish(&self, world: &mut World, plan: &Plan) -> End {
         let writer = plan.writer.filter(|_| self.op.role == DatabaseRole::Writer);
         let Some((id, writer)) = writer.and_then(|id| Some((id, self.snapshot.state(id)?))) else {
             if !plan.unfenced.is_empty() {

@@ -97,6 +97,19 @@ impl Cluster {
         }
     }
 
+    /// A PostgreSQL writer and its standby, in two regions.
+    pub fn pair(rng: &mut fastrand::Rng) -> Self {
+        Self {
+            product: Product::Postgres,
+            servers: vec![
+                Server::new(Product::Postgres, 0, None),
+                Server::new(Product::Postgres, 1, Some(0)),
+            ],
+            regions: vec![Region::default(); 2],
+            ..Self::new(rng)
+        }
+    }
+
     pub fn all(&self) -> std::ops::Range<usize> {
         0..self.servers.len()
     }

@@ -13,6 +13,7 @@
 //! | `events` | what a seed lets happen, also between two steps of an attempt |
 //! | `truth`, `safety` | the acknowledged commits, and what must never happen to them |
 //! | `liveness` | what must succeed |
+//! | `joined` | the servers and the agent alone, for the simulation of whole daemons |
 //!
 //! The checks use only the ground truth, never a conclusion of the rules. Where no observer could know the truth, a
 //! comment that begins with "Unknowable" says what is exempt. Patroni is not modelled.
@@ -32,6 +33,7 @@ mod cluster;
 mod daemon;
 mod events;
 mod faults;
+mod joined;
 mod liveness;
 mod log;
 mod observe;
@@ -48,6 +50,7 @@ use std::collections::BTreeMap;
 
 use cluster::Cluster;
 use daemon::Daemon;
+pub use joined::{Agent, Database, Fault, Unreached};
 use truth::Truth;
 
 /// How many events a seed has.
@@ -99,6 +102,8 @@ struct World {
     faults: Vec<faults::Fault>,
     /// The chance of a fault between two steps of an attempt, in percent.
     interference: u32,
+    /// Another simulation supplies the time, the faults and the oracle.
+    is_joined: bool,
     violation: Option<String>,
     story: Option<Vec<String>>,
     reached: BTreeMap<&'static str, u64>,
@@ -114,6 +119,7 @@ impl World {
             rejoins: BTreeMap::new(),
             faults: faults::choose_faults(&mut rng),
             interference: [0, 4, 12][rng.usize(..3)],
+            is_joined: false,
             cluster,
             rng,
             violation: None,
@@ -142,6 +148,9 @@ impl World {
 
     /// Lets time pass: servers replicate, and the daemon probes them.
     fn pass(&mut self, seconds: u64) {
+        if self.is_joined {
+            return self.cluster.all().for_each(|at| self.cluster.replicate(at));
+        }
         for _ in 0..seconds {
             self.cluster.tick();
             self.truth.tick(&self.cluster);

@@ -19,9 +19,9 @@ pub(super) fn wall(seconds: u64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds.cast_signed()).unwrap_or_default()
 }
 
-/// The server that a node of an operation stands for: its port is the server's number.
+/// The server that a node of an operation stands for: its port ends with the server's number.
 pub(super) fn server_of(node: &DatabaseNode) -> usize {
-    node.target.address.port.into()
+    usize::from(node.target.address.port) % 10
 }
 
 /// Host and port of a server.

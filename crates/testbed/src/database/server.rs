@@ -57,6 +57,8 @@ pub(super) struct Server {
     pub is_congested: bool,
     /// It receives the log, but does not replay it.
     pub is_paused: bool,
+    /// Its commits hang.
+    pub is_stuck: bool,
     /// MySQL: it has replication filters.
     pub is_filtered: bool,
     /// MySQL: `read_only` is on. Valkey: it is a replica, or fenced.
@@ -83,6 +85,7 @@ impl Server {
             connection: None,
             is_congested: false,
             is_paused: false,
+            is_stuck: false,
             is_filtered: false,
             is_read_only: source.is_some(),
             forked_at: None,

@@ -222,7 +222,7 @@ impl Attempt {
         let at = self.server(id);
         let server = &world.cluster.servers[at];
         let known = server.applied().record.as_deref();
-        if !server.is_primary() || known.is_some_and(|known| known.token > self.token) {
+        if !server.is_primary() || server.is_stuck || known.is_some_and(|known| known.token > self.token) {
             return Err(End::NotApplied);
         }
         let earlier = known.filter(|known| known.is_of(&self.key)).map(|known| known.notes.clone());

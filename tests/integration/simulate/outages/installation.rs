@@ -1,21 +1,22 @@
 //! The installation that `init` writes, on virtual time: its sites, their store, and two regions with a database.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_config::CheckKind;
 use pointsman_decide::{Daemon, Order, OrderKind, Reply};
 use pointsman_sim::etcd::{LEASE, Store};
-use pointsman_workflow::{Act, Call, DatabaseRole, ExecutionView, Memory, OrderVerb, Outcome, Subject};
+use pointsman_workflow::{ExecutionView, Memory, OrderVerb, Subject};
 
+use super::scripted::Scripted;
 use crate::simulate::layout::load;
 use crate::simulate::site::{News, Site};
 
 const CONFIGURATION: &str = include_str!("../../../../config/two-data-centres/pointsman.yaml");
 const WORKFLOW: &str = include_str!("../../../../config/two-data-centres/failover.yaml");
 const CHANNEL: &str = "channels: {on-call: {webhook: {url: \"http://192.0.2.9/\"}}}\n";
-const ROUND_TRIP: Duration = Duration::from_millis(80);
+pub const ROUND_TRIP: Duration = Duration::from_millis(80);
 
 pub const REGIONS: [&str; 2] = ["eu-west", "us-east"];
 pub const EU: usize = 0;
@@ -33,16 +34,6 @@ pub enum Layout {
     TwoDataCentres,
 }
 
-/// The true state of a database server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Server {
-    Writer,
-    Standby,
-    Fenced,
-    Crashed,
-    PoweredOff,
-}
-
 /// A server of a region, as the end of a network path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Host {
@@ -50,18 +41,20 @@ pub enum Host {
     Database(usize),
 }
 
-pub struct Installation {
-    pub servers: [Server; 2],
-    pub web_works: [bool; 2],
-    /// The health endpoints reply with an error while no server accepts writes.
-    pub web_needs_writer: bool,
-    /// Replaces the result of a region's web check at every site.
-    pub web_result: [Option<&'static str>; 2],
-    /// The link between the database servers works.
-    pub replicates: bool,
-    /// The hosts that a site cannot reach.
-    pub cut: BTreeSet<(usize, Host)>,
-    pub stages_take: Duration,
+/// The two regions.
+pub trait World {
+    /// Sets what a site's probes find now.
+    fn show(&mut self, number: usize, site: &mut Site);
+
+    /// Takes a site's calls and heartbeats.
+    fn perform(&mut self, number: usize, site: &mut Site, now: Mono);
+
+    /// Lets a second begin.
+    fn tick(&mut self, _sites: &mut [Site], _store: &mut Store, _now: Mono) {}
+}
+
+pub struct Installation<W = Scripted> {
+    world: W,
     pub pages: Vec<String>,
     pub store: Store,
     pub sites: Vec<Site>,
@@ -76,9 +69,23 @@ pub struct Installation {
     reply: Option<Reply>,
 }
 
-impl Installation {
+impl<W> Deref for Installation<W> {
+    type Target = W;
+
+    fn deref(&self) -> &W {
+        &self.world
+    }
+}
+
+impl<W> DerefMut for Installation<W> {
+    fn deref_mut(&mut self) -> &mut W {
+        &mut self.world
+    }
+}
+
+impl<W: World> Installation<W> {
     /// `edits`: replacements in the configuration.
-    pub fn new(layout: Layout, edits: &[(&str, &str)]) -> Self {
+    pub fn in_world(world: W, layout: Layout, edits: &[(&str, &str)]) -> Self {
         let part = |from: &str, to: &str| {
             &CONFIGURATION[CONFIGURATION.find(from).unwrap()..CONFIGURATION.find(to).unwrap()]
         };
@@ -95,13 +102,7 @@ impl Installation {
         }
         let names = &SITES[..if layout == Layout::OneSite { 1 } else { 3 }];
         let mut this = Self {
-            servers: [Server::Writer, Server::Standby],
-            web_works: [true; 2],
-            web_needs_writer: false,
-            web_result: [None; 2],
-            replicates: true,
-            cut: BTreeSet::new(),
-            stages_take: ROUND_TRIP,
+            world,
             pages: Vec::new(),
             store: Store::new(LEASE),
             sites: (1..)
@@ -144,12 +145,21 @@ impl Installation {
     }
 
     pub fn pass(&mut self, seconds: u64) {
-        let end = self.now + Duration::from_secs(seconds);
+        for _ in 0..seconds {
+            self.world.tick(&mut self.sites, &mut self.store, self.now);
+            (0..self.sites.len()).for_each(|site| self.carry_out(site));
+            self.pass_until(self.now + Duration::from_secs(1));
+        }
+    }
+
+    fn pass_until(&mut self, end: Mono) {
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
             let ((at, _), (site, life, news)) = next.remove_entry();
             self.now = at;
             if self.sites[site].life == life {
-                self.show_world(site);
+                if matches!(news, News::Probe(_)) {
+                    self.world.show(site, &mut self.sites[site]);
+                }
                 self.sites[site].hear(news, at);
                 self.carry_out(site);
             }
@@ -165,17 +175,11 @@ impl Installation {
             }
             self.pass(1);
         }
-        assert!(
-            holds(self),
-            "not within {seconds} s: {:?}, leader {:?}, {:#?}",
-            self.servers,
-            self.leader(),
-            self.pages
-        );
+        assert!(holds(self), "not within {seconds} s: leader {:?}, {:#?}", self.leader(), self.pages);
     }
 
     pub fn leader(&self) -> Option<usize> {
-        self.sites.iter().position(|site| site.daemon.as_ref().is_some_and(Daemon::decides))
+        self.sites.iter().position(|site| site.links.1 && site.daemon.as_ref().is_some_and(Daemon::decides))
     }
 
     /// The region to which DNS sends clients.
@@ -183,13 +187,6 @@ impl Installation {
         let daemon = self.daemon();
         let shop = daemon.setup().config.services.id("shop").unwrap();
         daemon.traffic().choice(shop).unwrap().regions()[0].0 as usize
-    }
-
-    /// Whether clients reach a writer in this region, and there is no other writer.
-    pub fn commits_in(&self, region: usize) -> bool {
-        self.clients() == region
-            && self.servers[region] == Server::Writer
-            && self.servers[1 - region] != Server::Writer
     }
 
     pub fn executions(&self) -> Vec<ExecutionView> {
@@ -214,14 +211,20 @@ impl Installation {
 
     #[track_caller]
     pub fn order(&mut self, what: OrderKind) {
+        self.try_order(what).unwrap();
+    }
+
+    pub fn try_order(&mut self, what: OrderKind) -> Reply {
         let order = Order { owner: "ada".to_owned(), reason: "paged".to_owned(), what };
         self.plan(self.leader().unwrap_or(NYC), self.now, News::Order(Some(0), Box::new(order)));
         self.within(20, |this| this.reply.is_some());
-        self.reply.take().unwrap().unwrap();
+        self.reply.take().unwrap()
     }
 
+    /// A site that runs, and if possible one that reaches the store.
     fn daemon(&self) -> &Daemon {
-        self.sites.iter().find_map(|site| site.daemon.as_ref()).unwrap()
+        let running = self.sites.iter().filter(|site| site.daemon.is_some());
+        running.min_by_key(|site| !site.links.1).unwrap().daemon.as_ref().unwrap()
     }
 
     fn plan(&mut self, site: usize, at: Mono, news: News) {
@@ -229,38 +232,8 @@ impl Installation {
         self.queue.insert((at, self.planned), (site, self.sites[site].life, news));
     }
 
-    /// A server as a site sees it, in the letters of [`pointsman_sim::World`].
-    fn letter(&self, site: usize, region: usize) -> char {
-        match self.servers[region] {
-            _ if self.cut.contains(&(site, Host::Database(region))) => '-',
-            Server::Writer => 'w',
-            Server::Standby if self.replicates && self.servers[1 - region] == Server::Writer => 's',
-            Server::Standby => 't',
-            Server::Fenced => 'f',
-            Server::Crashed => 'x',
-            Server::PoweredOff => '-',
-        }
-    }
-
-    fn show_world(&mut self, site: usize) {
-        let letters = String::from_iter([EU, US].map(|region| self.letter(site, region)));
-        let Site { eyes, setup, .. } = &mut self.sites[site];
-        eyes.group("db", &letters);
-        for (id, check) in setup.config.checks.iter() {
-            let region = check.region.unwrap().0 as usize;
-            let lacks_writer = self.web_needs_writer && !self.servers.contains(&Server::Writer);
-            let is_missing = matches!(&check.kind, CheckKind::Http(it) if it.url.path() == "/missing");
-            let result = match self.web_works[region] && !lacks_writer {
-                _ if self.cut.contains(&(site, Host::Web(region))) => "silent: timeout",
-                _ if is_missing => "error: status 404",
-                true => "pass",
-                false => "error: status 503",
-            };
-            eyes.check(setup.config.checks.name(id), self.web_result[region].unwrap_or(result));
-        }
-    }
-
     fn carry_out(&mut self, site: usize) {
+        self.world.perform(site, &mut self.sites[site], self.now);
         let out = std::mem::take(&mut self.sites[site].out);
         let later = self.now + ROUND_TRIP;
         assert!(out.broken.is_none(), "{:?}", out.broken);
@@ -272,18 +245,17 @@ impl Installation {
                 |region: &str| Memory { cluster: "db".to_owned(), region: region.to_owned(), says: Ok(None) };
             self.plan(site, later, News::Memories(REGIONS.map(memory).into()));
         }
-        for call in out.calls {
-            let outcome = self.perform(site, &call);
-            self.plan(site, self.now + self.stages_take, News::Ended(Box::new(call), Box::new(outcome)));
-        }
         self.store.expire(self.now);
-        for (id, ask) in out.asks {
+        let is_linked = self.sites[site].links.0;
+        for (id, ask) in out.asks.into_iter().filter(|_| is_linked) {
             let answer = self.store.take(ask, self.now);
             self.plan(site, later, News::Answer(id, answer));
         }
         for site in 0..self.sites.len() {
-            let Site { session, life, .. } = &self.sites[site];
-            let Some((connection, seen)) = session.as_ref().and_then(|it| it.watches_from()) else {
+            let Site { session, life, links, .. } = &self.sites[site];
+            let Some((connection, seen)) =
+                session.as_ref().and_then(|it| it.watches_from()).filter(|_| links.1)
+            else {
                 continue;
             };
             let sent = self.sent.insert((site, *life, connection), self.store.revision).unwrap_or(seen);
@@ -292,29 +264,6 @@ impl Installation {
                 self.plan(site, later, News::Changed(connection, changes.to_vec()));
             }
         }
-    }
-
-    /// The real rules decide on a promotion past a writer that does not answer, or is taken for lost.
-    fn perform(&mut self, site: usize, call: &Call) -> Outcome {
-        let Some(op) = call.op.database() else { return self.sites[site].eyes.call(call).unwrap().1 };
-        let own = REGIONS.iter().position(|region| *region == op.region).unwrap();
-        let answers = [EU, US].map(|region| !"x-".contains(self.letter(site, region)));
-        if !answers[own] {
-            return Outcome::Unreachable { reason: "no answer".to_owned(), shut: None };
-        }
-        let promotes = op.role == DatabaseRole::Writer;
-        let now = self.sites[site].now(self.now);
-        let Site { eyes, setup, .. } = &mut self.sites[site];
-        let is_ruled = promotes && (!answers[1 - own] || op.lost_writer.is_some());
-        eyes.agent("promote", &[if is_ruled { "rules" } else { "applied" }.to_owned()]);
-        let (_, outcome) = eyes.ruled(&setup.config, call, now).or_else(|| eyes.call(call)).unwrap();
-        if call.act == Act::Apply && matches!(outcome, Outcome::Applied { .. }) {
-            self.servers[own] = if promotes { Server::Writer } else { Server::Fenced };
-            if promotes && answers[1 - own] {
-                self.servers[1 - own] = Server::Fenced;
-            }
-        }
-        outcome
     }
 }
 

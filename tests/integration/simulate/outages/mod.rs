@@ -2,7 +2,10 @@
 //! `make outages` plays the same faults on real hosts.
 
 mod grey;
+mod histories;
 mod installation;
+mod modelled;
+mod scripted;
 
 use std::time::Duration;
 
@@ -13,8 +16,8 @@ use pointsman_workflow::OrderVerb;
 
 use self::installation::Host::{Database, Web};
 use self::installation::Layout::{self, OneSite, ThreeSites, TwoDataCentres};
-use self::installation::Server::{Crashed, Fenced, PoweredOff, Standby, Writer};
 use self::installation::{EU, FRA, Installation, LON, NYC, REGIONS, US};
+use self::scripted::Server::{Crashed, Fenced, PoweredOff, Standby, Writer};
 
 const LAYOUTS: [Layout; 3] = [OneSite, ThreeSites, TwoDataCentres];
 const KEY_UNSET: (&str, &str) = ("silent_means: no_quorum", "");

@@ -1,0 +1,188 @@
+//! Long random histories of outages, and of faults that only the sites see.
+//!
+//! The oracle knows the true world, DNS and the pages, and nothing of the daemon's state:
+//!
+//! - A lasting outage ends within the bound that `pointsman check` prints, or a page has a command that ends it.
+//! - With guards, an ordinary outage needs no command.
+//! - No writer is moved unasked if it has worked throughout, or has been working again for a while.
+//! - Unless `unreachable_writer` or an operator accepts that, two servers are never open at once.
+//!
+//! `make simulate-outages SEED=17 SEEDS=1` plays one seed. A failure prints the story of its episode.
+
+mod episode;
+mod on_call;
+
+use std::process::Command;
+
+use fastrand::Rng;
+use pointsman_test_support::seeds;
+use pointsman_testbed::database::Fault;
+
+use self::episode::{Episode, Outage};
+use super::installation::{EU, Installation, Layout, US};
+use super::modelled::Modelled;
+use super::{LAYOUTS, UNATTENDED};
+
+const EPISODES: usize = 4;
+/// The seconds in which the checks can see that an outage is over.
+const RECOVERY_SHOWS_WITHIN: u64 = 12;
+/// The commands that one outage may need: to run the workflow, and to approve its promotion.
+const COMMANDS_MAX: usize = 2;
+/// Seeds that have found defects.
+const FOUND: &[u64] = &[];
+
+struct History {
+    it: Installation<Modelled>,
+    has_guards: bool,
+    accepts_two_writers: bool,
+    bound: u64,
+    /// The last second in which clients could not commit.
+    failed_at: u64,
+    /// The commands of this episode.
+    commands: usize,
+    pages_read: usize,
+}
+
+impl History {
+    fn play(seed: u64, bounds: &serde_json::Value) -> Result<usize, String> {
+        let mut rng = Rng::with_seed(seed);
+        let layout = rng.choice(LAYOUTS).unwrap();
+        let (has_guards, is_unattended) = (layout != Layout::OneSite && rng.bool(), rng.bool());
+        let edits = Vec::from_iter(is_unattended.then_some(UNATTENDED));
+        let mut this = Self {
+            it: Installation::modelled(layout, has_guards, &edits),
+            has_guards,
+            accepts_two_writers: is_unattended && !has_guards,
+            bound: bounds[if has_guards { "guarded_outage_max" } else { "start_max" }]["secs"]
+                .as_u64()
+                .unwrap(),
+            failed_at: 0,
+            commands: 0,
+            pages_read: 0,
+        };
+        this.it.web_needs_writer = rng.bool();
+        for _ in 0..EPISODES {
+            let episode = Episode::random(&mut rng, layout, this.it.clients(), this.it.leader().unwrap());
+            this.it.story.clear();
+            this.episode(&episode, rng.bool()).map_err(|what| {
+                let Modelled { story, second, web_needs_writer, .. } = &*this.it;
+                format!(
+                    "seed {seed}, at {second} s: {what}\n{episode:?}, guards: {has_guards}, `promote`: {is_unattended}, \
+                     the application needs a writer: {web_needs_writer}\n{}\n",
+                    story.join("\n")
+                )
+            })?;
+        }
+        Ok(this.it.first_steps.len())
+    }
+
+    /// `ends_cooldown`: an operator has released the region that the last move has left.
+    fn episode(&mut self, episode: &Episode, ends_cooldown: bool) -> Result<(), String> {
+        let may_return = self.it.first_steps.is_empty() || ends_cooldown;
+        if ends_cooldown {
+            on_call::release(&mut self.it, 1 - episode.home);
+        }
+        (self.commands, self.pages_read) = (0, self.it.pages.len());
+        episode.distort(&mut self.it);
+        self.pass(episode.lead, episode)?;
+        self.it.note("THE OUTAGE BEGINS");
+        match episode.lasts {
+            Some(seconds) => (0..seconds).try_for_each(|second| {
+                episode.inflict(&mut self.it, second);
+                self.pass(1, episode)
+            })?,
+            None => {
+                self.until(episode, Episode::inflict, |it| it.serves() && it.clients() != episode.home)?
+            }
+        }
+        // With two data centres, the loss of one more vote leaves too few.
+        let has_votes = episode.distortion.is_none() || episode.layout == Layout::ThreeSites;
+        if self.has_guards && may_return && has_votes && self.commands > 0 {
+            return Err("an operator was needed despite the guards".to_owned());
+        }
+        self.it.note("REPAIR");
+        episode.repair(&mut self.it);
+        self.pass(30, episode)?;
+        self.until(episode, |_, _, _| {}, Installation::serves)?;
+        if self.it.clients() != episode.home {
+            self.it.database.rebuild(episode.home);
+        }
+        self.pass(40, episode)
+    }
+
+    /// Waits for the end of an outage. The operator acts only when the time is up.
+    fn until(
+        &mut self,
+        episode: &Episode,
+        inflict: fn(&Episode, &mut Installation<Modelled>, u64),
+        is_over: impl Fn(&Installation<Modelled>) -> bool,
+    ) -> Result<(), String> {
+        let mut without_commit = 0;
+        for second in 0.. {
+            inflict(episode, &mut self.it, second);
+            self.pass(1, episode)?;
+            if is_over(&self.it) {
+                break;
+            }
+            without_commit += u64::from(!self.it.serves());
+            if without_commit > self.bound {
+                on_call::follow_pages(&mut self.it, self.pages_read)?;
+                (self.commands, without_commit) = (self.commands + 1, 0);
+            }
+            if self.commands > COMMANDS_MAX {
+                return Err("the commands do not end the outage".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn pass(&mut self, seconds: u64, episode: &Episode) -> Result<(), String> {
+        for _ in 0..seconds {
+            if !self.it.serves() {
+                self.failed_at = self.it.second;
+            }
+            let moves = self.it.first_steps.len();
+            self.it.pass(1);
+            let is_needless = self.it.second > self.failed_at + RECOVERY_SHOWS_WITHIN
+                || episode.outage == Some(Outage::BothApplications);
+            if self.commands == 0 && self.it.first_steps.len() > moves && is_needless {
+                return Err(format!("a needless move; clients last failed at {} s", self.failed_at));
+            }
+            let is_accepted =
+                self.accepts_two_writers && episode.outage != Some(Outage::Writer(Fault::Stuck));
+            if self.commands == 0
+                && !is_accepted
+                && self.it.database.is_open(EU)
+                && self.it.database.is_open(US)
+            {
+                return Err("two writers".to_owned());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn printed_bounds() -> serde_json::Value {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/config/two-data-centres/pointsman.yaml");
+    let arguments = ["check", "--config", file, "--site", "nyc1", "--output", "json"];
+    let output = Command::new(env!("CARGO_BIN_EXE_pointsman")).args(arguments).output().unwrap();
+    serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()[0]["power_cut"].take()
+}
+
+#[test]
+fn a_failover_happens_when_it_should_and_only_then() {
+    let bounds = printed_bounds();
+    let (mut count, mut moves, mut failed) = (0, 0, Vec::new());
+    for seed in FOUND.iter().copied().chain(seeds(8)) {
+        count += 1;
+        match History::play(seed, &bounds) {
+            Ok(more) => moves += more,
+            Err(story) => {
+                eprintln!("{story}");
+                failed.push(seed);
+            }
+        }
+    }
+    eprintln!("{count} seeds with {moves} moves");
+    assert!(failed.is_empty() && moves > 0, "these seeds fail: {failed:?}");
+}
