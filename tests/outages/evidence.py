@@ -66,6 +66,8 @@ class Evidence:
     end: float
     # The errors of the scenario's `commands`.
     failed_commands: tuple[str, ...] = ()
+    # For how many seconds a brief fault itself kept the customer from committing.
+    interruption: float = 0
 
 
 def printed_bound(check_output: str, guards: bool) -> float | None:

@@ -131,9 +131,11 @@ def outcome(evidence: Evidence) -> Outcome:
         return Outcome.DOWN
     if any(not action.page.is_question for action in evidence.actions):
         return Outcome.MANUAL
-    if any(page.is_question for page in pages_since_fault(evidence)):
-        return Outcome.DOUBT if promotion_time(evidence) is None else Outcome.ASK
-    return Outcome.STAY if promotion_time(evidence) is None else Outcome.MOVE
+    questions = [page.time for page in pages_since_fault(evidence) if page.is_question]
+    if promotion_time(evidence) is not None:
+        return Outcome.ASK if questions else Outcome.MOVE
+    # A question during an interruption is justified, because nobody knows yet that the fault will be brief.
+    return Outcome.DOUBT if any(time > evidence.fault + evidence.interruption for time in questions) else Outcome.STAY
 
 
 def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
@@ -156,7 +158,7 @@ def check_time(evidence: Evidence, right: Outcome) -> Findings:
     if right not in WRITER_WORKS and evidence.printed_bound is None:
         yield Flag.NO_BOUND, "`pointsman check` prints no bound for a power cut"
     limit = HARMLESS_PAUSE if right in WRITER_WORKS else evidence.printed_bound or ASSUMED_BOUND
-    start = evidence.fault
+    start = evidence.fault + evidence.interruption
     if right is Outcome.ASK and evidence.actions:
         first = evidence.actions[0]
         if (waited := first.page.time - evidence.fault) > limit:

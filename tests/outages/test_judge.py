@@ -33,6 +33,11 @@ def moved(*pages: Page, at: int = 140, old_writer_until: int = FAULT) -> Evidenc
     return evidence(commits(Place.EU_WEST, 0, FAULT) + job + commits(Place.US_EAST, at, END), *pages)
 
 
+def interrupted(*pages: Page, until: int = 135, then: Place = Place.EU_WEST) -> Evidence:
+    """The fault itself lasts until 135."""
+    return replace(evidence(commits(Place.EU_WEST, 0, FAULT) + commits(then, until, END), *pages), interruption=35)
+
+
 def following(page: Page, base: Evidence) -> Evidence:
     return replace(base, pages=[*base.pages, page], actions=[Action(page.time + 3, page)])
 
@@ -67,6 +72,17 @@ class JudgeTest(unittest.TestCase):
         self.expect(following(replace(QUESTION, time=161), moved(at=170)), Outcome.ASK, Flag.SLOW)
         self.expect(following(QUESTION, moved(at=195)), Outcome.ASK, Flag.SLOW)
         self.expect(replace(moved(), printed_bound=None), Outcome.MOVE, Flag.NO_BOUND)
+
+    def test_a_brief_fault_excuses_only_its_own_time(self) -> None:
+        self.expect(interrupted(until=139), Outcome.STAY)
+        self.expect(interrupted(until=141), Outcome.STAY, Flag.SLOW)
+        self.expect(replace(interrupted(), interruption=0), Outcome.STAY, Flag.SLOW)
+        self.expect(interrupted(then=Place.US_EAST), Outcome.STAY, Flag.WRONG_OUTCOME)
+
+    def test_a_brief_fault_justifies_pages_only_while_it_lasts(self) -> None:
+        self.expect(interrupted(CAUSE, QUESTION), Outcome.STAY)
+        self.expect(interrupted(replace(QUESTION, time=140)), Outcome.STAY, Flag.WRONG_OUTCOME)
+        self.expect(interrupted(replace(CAUSE, time=160)), Outcome.STAY, Flag.FALSE_PAGE)
 
     def test_a_loss_must_be_recent_and_reported(self) -> None:
         count = Page(220, "1 transaction of `db` is lost: it exists only in eu-west")
