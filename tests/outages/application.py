@@ -32,12 +32,14 @@ def insert(session: Session, order: int) -> bool:
     return session.execute(f"INSERT INTO orders VALUES ({order})")
 
 
-def start_web_server(node: Node, health: Health) -> None:
-    """The server writes only to the database in its own region."""
+def start_web_server(node: Node, health: Health, failing: set[Place]) -> None:
+    """The server writes only to the database in its own region. It answers 503 while that region is in `failing`."""
     orders = Session(node, DATABASES[node.place])
     checks = {place: Session(node, server) for place, server in DATABASES.items()}
 
     def respond(path: str, body: bytes) -> bool:
+        if node.place in failing:
+            return False
         if path == "/orders":
             return insert(orders, int(body))
         if path != "/healthz":

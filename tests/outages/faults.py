@@ -1,5 +1,6 @@
 """Each fault is a context manager that breaks something, and repairs it on exit."""
 
+import logging
 import shlex
 import signal
 import time
@@ -12,7 +13,7 @@ from hosts import Host
 from infrastructure import HOST_TTL, POSTGRESQL_UNIT
 from installation import CONFIGURATION
 from lab import Lab
-from layouts import DATABASES, NETWORK, RESOLVER, WRITER, Place
+from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Place
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
 # A place, or a function that finds it when the fault begins.
@@ -133,3 +134,33 @@ def check_mistyped(lab: Lab) -> Iterator[None]:
     edit("/healthz", "/helthz")
     yield
     edit("/helthz", "/healthz")
+
+
+def briefly(seconds: float, fault: Fault) -> Fault:
+    """The fault has already ended when the context is entered, so no operator reacts to it."""
+
+    @contextmanager
+    def brief_fault(lab: Lab) -> Iterator[None]:
+        with fault(lab):
+            time.sleep(seconds)
+        logging.info("the fault has ended")
+        yield
+
+    return brief_fault
+
+
+@contextmanager
+def both_web_servers_failing(lab: Lab) -> Iterator[None]:
+    """As after a bad release, whose rollback reaches the standby's region first."""
+    lab.failing_web_servers.update(DATABASES)
+    yield
+    lab.failing_web_servers.remove(STANDBY.place)
+    time.sleep(5)
+    lab.failing_web_servers.clear()
+
+
+@contextmanager
+def etcd_frozen(lab: Lab) -> Iterator[None]:
+    in_parallel(lambda site: site.signal_unit("etcd", signal.SIGSTOP), lab.sites)
+    yield
+    in_parallel(lambda site: site.signal_unit("etcd", signal.SIGCONT), lab.sites)

@@ -55,7 +55,9 @@ class Play:
         network.attach(OFFICE)
         self.pager.start()
         for node in WEB_SERVERS:
-            start_web_server(node, self.trial.health)
+            start_web_server(node, self.trial.health, self.lab.failing_web_servers)
+        if prepare := self.trial.scenario.before_boot:
+            prepare(self.lab)
         for host in self.lab.hosts.values():
             if host not in self.lab.sites:
                 run("systemctl", "--root", host.path("/"), "disable", "pointsman")
@@ -83,6 +85,10 @@ class Play:
             logging.info("FAULT: %s", scenario.name)
             fault = time.monotonic()
             with scenario.fault(self.lab):
+                interruption = time.monotonic() - fault if scenario.interrupts else 0
+                if interruption:
+                    # The operator must not approve an earlier question while the customer reconnects.
+                    time.sleep(HARMLESS_PAUSE)
                 self.watch_outage(fault, bound or ASSUMED_BOUND)
                 self.record_status()
                 logging.info("REPAIR")
@@ -101,6 +107,7 @@ class Play:
             repair=repair,
             end=end,
             failed_commands=failed_commands,
+            interruption=interruption,
         )
 
     def watch_outage(self, fault: float, bound: float) -> None:

@@ -2,8 +2,10 @@
 
 import random
 import socket
+import ssl
 import struct
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
@@ -73,7 +75,12 @@ def resolve(name: str) -> str:
     return socket.inet_ntoa(address)
 
 
-def serve_http(node: Node, port: int, respond: Callable[[str, bytes], bool]) -> None:
+def has_expired_certificate(client: socket.socket) -> bool:
+    certificate = client.getpeercert() if isinstance(client, ssl.SSLSocket) else None
+    return certificate is not None and ssl.cert_time_to_seconds(str(certificate["notAfter"])) < time.time()
+
+
+def serve_http(node: Node, port: int, respond: Callable[[str, bytes], bool], tls: ssl.SSLContext | None = None) -> None:
     """Serves in the background. `respond` gets the path and the body, and chooses between the statuses 200 and 503."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -85,7 +92,11 @@ def serve_http(node: Node, port: int, respond: Callable[[str, bytes], bool]) -> 
 
         def do_GET(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            self.send_response_only(HTTPStatus.OK if respond(self.path, body) else HTTPStatus.SERVICE_UNAVAILABLE)
+            if has_expired_certificate(self.connection):
+                # As nginx does.
+                self.send_response_only(HTTPStatus.BAD_REQUEST)
+            else:
+                self.send_response_only(HTTPStatus.OK if respond(self.path, body) else HTTPStatus.SERVICE_UNAVAILABLE)
             self.send_header("Date", self.date_time_string())
             self.send_header("Content-Length", "0")
             self.end_headers()
@@ -94,5 +105,7 @@ def serve_http(node: Node, port: int, respond: Callable[[str, bytes], bool]) -> 
 
     with network.inside(node):
         server = ThreadingTCPServer((node.address, port), Handler)
+    if tls:
+        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     server.daemon_threads = True
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -1,12 +1,16 @@
 """The scenarios. The right outcome follows from docs/reference/guarantees.md, never from what Pointsman does."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
+import credentials
+import disks
 import faults
 import history
 from application import Health
-from faults import Fault, cut_off, follower_site, link_cut, outer_site, powered_off
+from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
 from judge import Flag, Outcome
+from lab import Lab
 from layouts import Layout, Place
 
 
@@ -35,6 +39,10 @@ class Scenario:
     # Events that follow the seeded history, and a harmless fault that is already present when `fault` begins.
     after: tuple[history.Event, ...] = ()
     during: Fault = faults.nothing
+    # Changes the hosts' disks so that the fault is possible.
+    before_boot: Callable[[Lab], None] | None = None
+    # True if the customer cannot commit during a fault that is injected `briefly`. The judge allows for that time.
+    interrupts: bool = False
     # Commands that must succeed at a site just before the fault.
     commands: tuple[str, ...] = ()
     known: tuple[KnownFailure, ...] = ()
@@ -49,6 +57,7 @@ WRITER_REFUSES = r"(eu-west|db1)[^,;\n]*(refuses connections|[Cc]onnection refus
 WRITER_IS_SILENT = rf"(eu-west|db1){SILENT}"
 WRITER_REGION_IS_LOST = rf"{WRITER_IS_SILENT}|eu-west[^,;\n]*unreachable"
 STANDBY_REGION_IS_LOST = rf"(us-east|db2){SILENT}|us-east[^,;\n]*unreachable"
+WRITER_CANNOT_COMMIT = "cannot commit"
 SITE_IS_AWAY = r"Site \w+ is not connected"
 
 SCENARIOS = [
@@ -102,6 +111,42 @@ SCENARIOS = [
         rf"keeps crashing|{WRITER_REFUSES}",
         known=(KnownFailure("the promotion asks if another site has just seen the writer", {Flag.WRONG_OUTCOME}),),
     ),
+    Scenario(
+        "writer-disk-hangs", disks.writer_hangs, FAIL_OVER, WRITER_CANNOT_COMMIT, before_boot=disks.intercept_fsync
+    ),
+    Scenario(
+        "writer-disk-full",
+        disks.writer_full,
+        (Outcome.MOVE, None),
+        WRITER_CANNOT_COMMIT,
+        before_boot=disks.mount_small_disk,
+    ),
+    # A guard must stop its writer before its lease of 20 s ends. After that, a restart and a move are both right.
+    Scenario("partition-heals", briefly(20, cut_off(Place.EU_WEST)), (None, Outcome.STAY), interrupts=True),
+    Scenario(
+        "both-503-standby-recovers-first",
+        briefly(30, faults.both_web_servers_failing),
+        (None, Outcome.STAY),
+        interrupts=True,
+    ),
+    Scenario("etcd-frozen", briefly(45, faults.etcd_frozen), (Outcome.STAY, None)),
+    Scenario(
+        "state-disk-hangs",
+        disks.leader_hangs,
+        (None, Outcome.STAY),
+        "cannot store its state|journal cannot be written",
+        layouts=(Layout.ONE_SITE,),
+        before_boot=disks.intercept_fsync,
+    ),
+    Scenario(
+        "client-certificate-expired",
+        credentials.client_certificate_expired,
+        (None, Outcome.STAY),
+        "client certificate expired",
+        layouts=(Layout.ONE_SITE,),
+        during=credentials.client_certificate_required,
+    ),
+    Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
     Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
     Scenario("daemon-starved", faults.leader_starved, (None, Outcome.STAY), layouts=(Layout.ONE_SITE,)),
     Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
