@@ -75,12 +75,13 @@ failovers:
 	SEED=$(SEED) ROUNDS=$(ROUNDS) PARALLEL=$(or $(PARALLEL),10) cargo test --locked --test promotions -- no_commit --nocapture
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
-# BINARY, SEED, ONLY, LAYOUT and PARALLEL; see docs/development/outages.md.
+# BINARY, SEED, ONLY, LAYOUT, PARALLEL and PEER; see docs/development/outages.md.
 outages:
 	$(if $(BINARY),,cargo build --locked --bin pointsman)
 	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/outages --seed $(SEED) \
-	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL))
+	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
+	    $(addprefix --peer=,$(PEER))
 
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:

@@ -74,8 +74,21 @@ def order_directly(session: Session, region: Place, order: int) -> Place | None:
     return region if insert(session, order) else None
 
 
+class ServersInTurn:
+    """Like libpq with `target_session_attrs=read-write`: keeps a working connection, or else tries each server."""
+
+    def __init__(self) -> None:
+        self._sessions = {region: Session(OFFICE, node) for region, node in DATABASES.items()}
+        self._writer: Place | None = None
+
+    def order(self, order: int) -> Place | None:
+        candidates = [self._writer] if self._writer else list(self._sessions)
+        self._writer = next((region for region in candidates if insert(self._sessions[region], order)), None)
+        return self._writer
+
+
 class Clients:
-    """A customer who follows DNS, and a job on each database host. The jobs reveal a writer that is cut off."""
+    """A customer, and a job on each database host. The jobs reveal a writer that is cut off."""
 
     def __init__(self) -> None:
         self.ledger: list[Commit] = []
@@ -83,8 +96,8 @@ class Clients:
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
 
-    def start(self) -> None:
-        self._start("the customer", order_by_name, by_name=True)
+    def start(self, customer: Callable[[int], Place | None]) -> None:
+        self._start("the customer", customer, by_name=True)
         for region, node in DATABASES.items():
             self._start(f"the job on {node.name}", partial(order_directly, Session(node, node), region), by_name=False)
 

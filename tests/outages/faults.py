@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 import network
 from commands import in_parallel
 from hosts import Host
-from infrastructure import HOST_TTL, POSTGRESQL_UNIT
+from infrastructure import HOST_TTL
 from installation import CONFIGURATION
 from lab import Lab
 from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Place
@@ -37,20 +37,23 @@ def nothing(_: Lab) -> AbstractContextManager[None]:
     return nullcontext()
 
 
+def signal_writer(lab: Lab, name: str) -> None:
+    lab.hosts[WRITER].shell(lab.signal_server_command(name), check=False)
+
+
 @contextmanager
 def writer_killed(lab: Lab) -> Iterator[None]:
-    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGKILL)
+    signal_writer(lab, "KILL")
     yield
-    # A guard may keep the server from starting.
-    lab.hosts[WRITER].shell(f"systemctl start --no-block {POSTGRESQL_UNIT}")
+    lab.hosts[WRITER].shell(lab.start_server_command)
 
 
 @contextmanager
 def writer_frozen(lab: Lab) -> Iterator[None]:
     """The kernel still accepts connections, and a guard keeps running."""
-    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGSTOP)
+    signal_writer(lab, "STOP")
     yield
-    lab.hosts[WRITER].signal_unit(POSTGRESQL_UNIT, signal.SIGCONT)
+    signal_writer(lab, "CONT")
 
 
 @contextmanager
@@ -111,14 +114,13 @@ def repeated(host: Host, begin: str, lasts: float, end: str, rests: float) -> It
 
 
 def writer_crash_loop(lab: Lab) -> AbstractContextManager[None]:
-    crash = f"systemctl kill --signal=KILL {POSTGRESQL_UNIT}"
-    return repeated(lab.hosts[WRITER], crash, 10, f"systemctl start --no-block {POSTGRESQL_UNIT}", 7)
+    return repeated(lab.hosts[WRITER], lab.signal_server_command("KILL"), 10, lab.start_server_command, 7)
 
 
 def leader_starved(lab: Lab) -> AbstractContextManager[None]:
     """As on a host that swaps."""
     leader = lab.leader()
-    pid = int(leader.shell("systemctl show --value --property=MainPID pointsman"))
+    pid = int(leader.shell(f"systemctl show --value --property=MainPID {lab.daemon_unit}"))
     return repeated(leader, f"kill -STOP {pid}", 0.9, f"kill -CONT {pid}", 0.1)
 
 

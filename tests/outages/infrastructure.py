@@ -6,11 +6,10 @@ from textwrap import dedent
 import manual
 from commands import in_parallel
 from hosts import Host
-from lab import HTTP_PORT, Lab
+from lab import HTTP_PORT, POSTGRESQL_UNIT, Lab
 from layouts import DATABASES, MONITOR, NETWORK, OFFICE, RESOLVER, STANDBY, WRITER
 from pager import PAGER_PORT
 
-POSTGRESQL_UNIT = "postgresql@15-main"
 PASSWORD = "outages"
 PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
 PARENT_ZONE = "/etc/nsd/example.com.zone"

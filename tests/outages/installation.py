@@ -11,8 +11,8 @@ import manual
 from application import WEB_PORT
 from commands import StepError, in_parallel, until
 from hosts import Host
-from infrastructure import PASSWORD, POSTGRESQL_UNIT, PSQL, etcd_url
-from lab import HTTP_PORT, Lab
+from infrastructure import PASSWORD, PSQL, etcd_url
+from lab import HTTP_PORT, POSTGRESQL_UNIT, Lab
 from layouts import DATABASES, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS, WRITER
 from pager import PAGER_PORT
 

@@ -13,6 +13,8 @@ from layouts import STANDBY, WRITER
 ASSUMED_BOUND = 90
 # A resolver needs some seconds to give up on a lost name server.
 HARMLESS_PAUSE = 5
+# Well above the usual time between two orders.
+SHORTEST_COUNTED_PAUSE = 1.5
 # The default of `maximum_lag_time_on_failover`.
 MAXIMUM_LAG = 10
 # The time to fence an unguarded old writer after its return.
@@ -64,9 +66,13 @@ Findings = Iterator[tuple[Flag, str]]
 @dataclass(frozen=True)
 class Measurements:
     outcome: Outcome
+    has_moved: bool
+    # The customer's longest pause, and the sum of all pauses.
     seconds_without_commit: float
+    total_seconds_without_commit: float
     printed_bound: float | None
-    lost_commits: int
+    # None if there is no writer at the end.
+    lost_commits: int | None
     seconds_with_two_writers: float
 
 
@@ -87,21 +93,30 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
         check_writers(evidence),
         check_pages(evidence, right, cause),
     )
+    return Verdict(dict(findings), measure(evidence))
+
+
+def measure(evidence: Evidence) -> Measurements:
     late = commits_of_replaced_writer(evidence)
-    measurements = Measurements(
+    return Measurements(
         outcome(evidence),
+        promotion_time(evidence) is not None,
         longest_pause(evidence, evidence.fault, evidence.end),
+        sum(pause for pause in pauses(evidence, evidence.fault, evidence.end) if pause > SHORTEST_COUNTED_PAUSE),
         evidence.printed_bound,
-        len(lost_commits(evidence)),
+        None if evidence.rows is None else len(lost_commits(evidence)),
         late[-1].acknowledged - late[0].sent if late else 0,
     )
-    return Verdict(dict(findings), measurements)
+
+
+def pauses(evidence: Evidence, start: float, end: float) -> list[float]:
+    """The parts of a period in which the customer had no commit."""
+    times = [commit.acknowledged for commit in evidence.ledger if commit.by_name and start < commit.acknowledged < end]
+    return [later - earlier for earlier, later in itertools.pairwise([start, *times, end])]
 
 
 def longest_pause(evidence: Evidence, start: float, end: float) -> float:
-    """The longest part of a period in which the customer had no commit."""
-    times = [commit.acknowledged for commit in evidence.ledger if commit.by_name and start < commit.acknowledged < end]
-    return max(later - earlier for earlier, later in itertools.pairwise([start, *times, end]))
+    return max(pauses(evidence, start, end))
 
 
 def is_down(evidence: Evidence, time: float) -> bool:

@@ -32,7 +32,8 @@ make_root() {
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
     in_root apt-get update
     in_root apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
-        systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server
+        systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server \
+        patroni python3-etcd
 
     # Guards need a later etcd than Debian 12 has. Debian 13's program runs with Debian 12's libraries.
     echo "deb ${mirror%/} trixie main" >"$root/etc/apt/sources.list"
@@ -40,7 +41,7 @@ make_root() {
         dpkg -x etcd-server_*.deb etcd; cp etcd/usr/bin/etcd /usr/bin; rm -r etcd*; etcd --version; apt-get clean'
 
     # Each host enables its own services. Timers and the update of the root's trust anchor would contact the internet.
-    in_root systemctl disable etcd nsd postgresql prometheus unbound unbound-resolvconf
+    in_root systemctl disable etcd nsd patroni postgresql prometheus unbound unbound-resolvconf
     in_root systemctl mask timers.target getty.target systemd-logind
     # These make each boot and each `systemctl enable` more expensive, and the hosts need none of them.
     rm "$root"/etc/init.d/* "$root"/lib/systemd/system-generators/systemd-*

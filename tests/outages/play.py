@@ -1,6 +1,6 @@
 """Plays one trial. run.py starts it in new namespaces, which end all hosts and clients when it exits.
 
-Arguments: SEED TRIAL LAYOUT IMAGE LOGS
+Arguments: SEED TRIAL LAYOUT IMAGE LOGS [PEER]
 """
 
 import logging
@@ -16,12 +16,13 @@ from pathlib import Path
 import history
 import infrastructure
 import network
-from application import Clients, start_web_server
+import patroni
+from application import Clients, ServersInTurn, order_by_name, start_web_server
 from commands import StepError, in_parallel, run, until
 from evidence import Evidence, Page, printed_bound
 from hosts import CGROUPS, Host
 from installation import install
-from judge import ASSUMED_BOUND, FENCE_TIME, HARMLESS_PAUSE, Flag, Verdict, judge
+from judge import ASSUMED_BOUND, FENCE_TIME, HARMLESS_PAUSE, Flag, Verdict, judge, measure
 from lab import Lab
 from layouts import DATABASES, OFFICE, STANDBY, WEB_SERVERS, WRITER, Layout
 from on_call import Operator
@@ -46,9 +47,11 @@ def errors_of(site: Host, commands: tuple[str, ...]) -> Iterator[str]:
 
 
 class Play:
-    def __init__(self, trial: Trial, lab: Lab) -> None:
-        self.trial, self.lab = trial, lab
-        self.pager, self.clients, self.operator = Pager(), Clients(), Operator(lab)
+    lab_type = Lab
+
+    def __init__(self, trial: Trial, image: str, logs: Path) -> None:
+        self.trial, self.lab = trial, self.lab_type(trial.layout, trial.guards, image, logs)
+        self.pager, self.clients, self.operator = Pager(), Clients(), Operator(self.lab)
 
     def set_up(self) -> None:
         network.start_router()
@@ -59,14 +62,21 @@ class Play:
         if prepare := self.trial.scenario.before_boot:
             prepare(self.lab)
         for host in self.lab.hosts.values():
-            if host not in self.lab.sites:
+            if self.trial.peer or host not in self.lab.sites:
                 run("systemctl", "--root", host.path("/"), "disable", "pointsman")
         in_parallel(Host.boot, list(self.lab.hosts.values()))
         infrastructure.start_dns(self.lab)
         infrastructure.start_postgresql(self.lab)
-        install(self.lab)
-        self.clients.start()
+        self.start_service()
         until("the customer's first commit", self.clients.serving_region)
+
+    def start_service(self) -> None:
+        install(self.lab)
+        self.clients.start(order_by_name)
+
+    def bound(self) -> float | None:
+        site = self.lab.sites[0]
+        return printed_bound(site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check"), self.trial.guards)
 
     def play_history(self) -> None:
         choices = self.trial.choices("events")
@@ -79,7 +89,7 @@ class Play:
 
     def play_outage(self) -> Evidence:
         scenario, site = self.trial.scenario, self.lab.sites[0]
-        bound = printed_bound(site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check"), self.trial.guards)
+        bound = self.bound()
         failed_commands = tuple(errors_of(site, scenario.commands))
         with scenario.during(self.lab):
             logging.info("FAULT: %s", scenario.name)
@@ -128,6 +138,9 @@ class Play:
     def watch_return(self, fault: float, repair: float) -> None:
         """A repair can cause a late failover or a second writer, and lets Pointsman count the lost commits."""
         time.sleep(max(0, repair + FENCE_TIME + HARMLESS_PAUSE - time.monotonic()))
+        self.wait_for_loss_report(fault)
+
+    def wait_for_loss_report(self, fault: float) -> None:
         acknowledged = {commit.order for commit in list(self.clients.ledger)}
         lost = len(acknowledged - (self.rows() or acknowledged))
 
@@ -171,22 +184,48 @@ class Play:
                 )
 
 
-def main(seed: str, name: str, layout: str, image: str, directory: str) -> None:
+class PatroniPlay(Play):
+    lab_type = patroni.PatroniLab
+
+    def start_service(self) -> None:
+        patroni.install(self.lab)
+        self.clients.start(ServersInTurn().order)
+
+    def bound(self) -> None:
+        """Patroni prints none."""
+
+    def play_history(self) -> None:
+        """Patroni's times depend on where in its loop the fault begins, so the seed chooses that."""
+        time.sleep(SETTLING_TIME + self.trial.choices("phase").uniform(0, patroni.DEFAULT_LOOP_WAIT))
+
+    def wait_for_loss_report(self, fault: float) -> None:
+        """Patroni sends none."""
+
+    def record_status(self) -> None:
+        with suppress(StepError):
+            self.lab.hosts[STANDBY].shell("date; timeout 5 patronictl -c /etc/patroni/config.yml list 2>&1")
+
+
+PEERS = {"patroni": PatroniPlay}
+
+
+def main(seed: str, name: str, layout: str, image: str, directory: str, peer: str | None = None) -> None:
     if os.getpid() != 1:
         sys.exit("a trial needs its own namespaces; start it with `make outages`")
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
-    (trial,) = select(int(seed), [name], Layout(layout))
+    (trial,) = select(int(seed), [name], Layout(layout), peer)
     logs = Path(directory)
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     # The hosts' systemd sees only the trial's own control group.
     run("umount", "--lazy", CGROUPS)
     run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
-    play = Play(trial, Lab(trial.layout, trial.guards, image, logs))
+    play = (PEERS[peer] if peer else Play)(trial, image, logs)
     try:
         logging.info("setting up %s in %s, with the health endpoint %s", name, layout, trial.health.value)
         play.set_up()
         play.play_history()
-        verdict = judge(play.play_outage(), trial.right, trial.scenario.cause)
+        evidence = play.play_outage()
+        verdict = judge(evidence, trial.right, trial.scenario.cause) if trial.right else Verdict({}, measure(evidence))
     except StepError as error:
         verdict = Verdict({Flag.ERROR: str(error)})
     finally:

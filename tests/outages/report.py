@@ -4,11 +4,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from textwrap import shorten
 
-from judge import Flag, Verdict
+from judge import Flag, Outcome, Verdict
 from trials import Trial
 
-TRIAL_COLUMNS = ["scenario", "layout", "health", "right"]
-MEASURED_COLUMNS = ["outcome", "no commit", "bound", "lost", "2 writers", "cause"]
+TIMES = ["no commit", "in total"]
+COLUMNS = ["scenario", "layout", "health", "right", "outcome", *TIMES, "bound", "lost", "2 writers", "cause", "result"]
+PEER_COLUMNS = ["scenario", "layout", "writer", "before repair", *TIMES, "lost", "2 writers", "result"]
 
 
 @dataclass(frozen=True)
@@ -24,7 +25,7 @@ class Result:
     @property
     def summary(self) -> str:
         if not self.verdict.findings:
-            return "pass"
+            return "measured" if self.trial.peer else "pass"
         return f"{'FAIL' if self.unexpected_flags else 'FAIL (known)'}: {', '.join(self.verdict.findings)}"
 
 
@@ -37,30 +38,42 @@ def cause_cell(result: Result) -> str:
     return "named" if result.trial.scenario.cause else "-"
 
 
-def row(result: Result) -> list[str]:
-    trial, cells = result.trial, ["-"] * len(MEASURED_COLUMNS)
+def row(result: Result, columns: list[str]) -> list[str]:
+    trial = result.trial
+    cells = {
+        "scenario": trial.name,
+        "layout": trial.layout.value,
+        "health": trial.health.value,
+        "right": trial.right,
+        "result": result.summary,
+    }
     if measured := result.verdict.measurements:
-        cells = [
-            measured.outcome,
-            f"{measured.seconds_without_commit:.1f} s",
-            f"{measured.printed_bound:g} s" if measured.printed_bound else "-",
-            str(measured.lost_commits),
-            f"{measured.seconds_with_two_writers:.1f} s" if measured.seconds_with_two_writers else "no",
-            cause_cell(result),
-        ]
-    return [trial.name, trial.layout.value, trial.health.value, trial.right, *cells, result.summary]
+        cells |= {
+            "outcome": measured.outcome,
+            "writer": "moved" if measured.has_moved else "stayed",
+            "before repair": "down" if measured.outcome is Outcome.DOWN else "commits",
+            "no commit": f"{measured.seconds_without_commit:.1f} s",
+            "in total": f"{measured.total_seconds_without_commit:.1f} s",
+            "bound": f"{measured.printed_bound:g} s" if measured.printed_bound else None,
+            "lost": None if measured.lost_commits is None else str(measured.lost_commits),
+            "2 writers": f"{measured.seconds_with_two_writers:.1f} s" if measured.seconds_with_two_writers else "no",
+            "cause": cause_cell(result),
+        }
+    return [cells.get(column) or "-" for column in columns]
 
 
 def table(results: list[Result]) -> str:
-    rows = [[*TRIAL_COLUMNS, *MEASURED_COLUMNS, "result"], *map(row, results)]
+    columns = PEER_COLUMNS if results[0].trial.peer else COLUMNS
+    rows = [columns, *(row(result, columns) for result in results)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, cells, widths)).rstrip() for cells in rows)
 
 
 def details(result: Result) -> str:
     trial, findings = result.trial, result.verdict.findings
+    peer = f" PEER={trial.peer}" if trial.peer else ""
     lines = [
-        f"make outages SEED={trial.seed} ONLY={trial.name} LAYOUT={trial.layout.value}",
+        f"make outages{peer} SEED={trial.seed} ONLY={trial.name} LAYOUT={trial.layout.value}",
         *(f"{flag}: {shorten(finding, 300)}" for flag, finding in findings.items()),
         *(f"known cause: {known.cause}" for known in trial.known_failures if known.flags & set(findings)),
         f"history: {', '.join(event.__name__ for event in trial.events)}",
@@ -72,5 +85,6 @@ def details(result: Result) -> str:
 def report(results: list[Result], seconds: float) -> str:
     failed = [result for result in results if result.verdict.findings]
     known = sum(not result.unexpected_flags for result in failed)
-    total = f"{len(results) - len(failed)} passed, {len(failed)} failed ({known} known), in {seconds / 60:.1f} min"
+    passed = "measured" if results[0].trial.peer else "passed"
+    total = f"{len(results) - len(failed)} {passed}, {len(failed)} failed ({known} known), in {seconds / 60:.1f} min"
     return "\n\n".join([*map(details, failed), table(results), total])

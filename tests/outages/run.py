@@ -18,9 +18,8 @@ from commands import REPOSITORY, StepError, run
 from hosts import ENVIRONMENT, in_cgroup, mount_overlay, remove_cgroup
 from judge import Flag, Verdict
 from layouts import Layout
-from play import VERDICT_FILE
+from play import PEERS, VERDICT_FILE
 from report import Result, report
-from scenarios import SCENARIOS
 from trials import Trial, select
 
 TRIAL_TIMEOUT = 15 * 60
@@ -89,6 +88,7 @@ class Runner:
             trial.layout.value,
             self._image,
             str(logs),
+            *([trial.peer] if trial.peer else []),
         ]
         prefix = [*in_cgroup(group), "timeout", "--signal=KILL", str(TRIAL_TIMEOUT), *NAMESPACES]
         try:
@@ -118,15 +118,17 @@ def main() -> None:
     parser.add_argument("--only", default="", help="names of scenarios or shell patterns, separated by spaces")
     parser.add_argument("--layout", choices=[layout.value for layout in Layout], help="replaces the seed's choice")
     parser.add_argument("--parallel", type=int, default=6, help="trials at a time")
+    parser.add_argument("--peer", choices=list(PEERS), help="measures this program instead of Pointsman")
     arguments = parser.parse_args()
     patterns, layout = arguments.only.split() or ["*"], arguments.layout and Layout(arguments.layout)
     for pattern in patterns:
-        if not select(arguments.seed, [pattern], layout):
-            names = "".join(f"\n  {it.name}" for it in SCENARIOS if layout in (None, *it.layouts))
+        if not select(arguments.seed, [pattern], layout, arguments.peer):
+            available = select(arguments.seed, ["*"], layout, arguments.peer)
+            names = "".join(dict.fromkeys(f"\n  {it.scenario.name}" for it in available))
             sys.exit(f"error: no scenario matches `{pattern}`; choose from:{names}")
     if arguments.parallel < 1:
         sys.exit("error: PARALLEL must be at least 1")
-    trials = select(arguments.seed, patterns, layout)
+    trials = select(arguments.seed, patterns, layout, arguments.peer)
 
     os.umask(0o022)
     signal.signal(signal.SIGTERM, signal.default_int_handler)

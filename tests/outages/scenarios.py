@@ -174,3 +174,18 @@ SCENARIOS = [
         layouts=(Layout.ONE_SITE,),
     ),
 ]
+
+# The scenarios that do not depend on Pointsman's checks or sites, and are also played against a peer.
+COMPARED = {
+    "writer-killed",
+    "writer-power-cut",
+    "writer-frozen",
+    "writer-cut-off",
+    "writer-crash-loop",
+    "writer-disk-hangs",
+    "writer-disk-full",
+    "partition-heals",
+    "daemon-starved",
+    "writer-region-power-cut",
+    "link-between-regions",
+}

@@ -4,7 +4,7 @@ import unittest
 from dataclasses import replace
 
 from evidence import Action, Commit, Evidence, Page, printed_bound
-from judge import Flag, Outcome, judge
+from judge import Flag, Outcome, judge, measure
 from layouts import Place
 
 FAULT, REPAIR, END = 100, 200, 250
@@ -122,6 +122,15 @@ class JudgeTest(unittest.TestCase):
 
     def test_the_commands_of_a_scenario_must_succeed(self) -> None:
         self.expect(replace(stayed(), failed_commands=("doctor",)), Outcome.STAY, Flag.FAILED_COMMAND)
+
+    def test_repeated_pauses_add_up(self) -> None:
+        periods = [(0, 111), (120, 131), (150, END)]
+        measured = measure(evidence([commit for period in periods for commit in commits(Place.EU_WEST, *period)]))
+        self.assertAlmostEqual(measured.seconds_without_commit, 20)
+        self.assertAlmostEqual(measured.total_seconds_without_commit, 30)
+
+    def test_the_loss_is_unknown_without_a_writer(self) -> None:
+        self.assertIsNone(measure(replace(moved(), rows=None)).lost_commits)
 
     def test_commands_and_bounds_are_read_from_text(self) -> None:
         self.assertEqual(QUESTION.command, APPROVE)

@@ -8,22 +8,24 @@ import history
 from application import Health
 from judge import Outcome
 from layouts import Layout
-from scenarios import SCENARIOS, KnownFailure, Scenario
+from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
 
 @dataclass(frozen=True)
 class Trial:
-    """A scenario with or without guards, in one layout. Its choices do not depend on which other trials run."""
+    """A scenario with or without guards, or against a peer, in one layout. Other trials do not affect its choices."""
 
     scenario: Scenario
     guards: bool
-    right: Outcome
+    # None for a peer, which is only measured.
+    right: Outcome | None
     layout: Layout
     seed: int
+    peer: str | None = None
 
     @property
     def name(self) -> str:
-        return f"{self.scenario.name}.{'guarded' if self.guards else 'unguarded'}"
+        return f"{self.scenario.name}.{self.peer or ('guarded' if self.guards else 'unguarded')}"
 
     @property
     def health(self) -> Health:
@@ -31,6 +33,8 @@ class Trial:
 
     @property
     def events(self) -> list[history.Event]:
+        if self.peer:
+            return []
         return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
 
     @property
@@ -41,8 +45,21 @@ class Trial:
         return random.Random(f"{self.seed} {self.name} {self.layout.value} {purpose}")
 
 
-def select(seed: int, patterns: list[str], layout: Layout | None) -> list[Trial]:
+def select(seed: int, patterns: list[str], layout: Layout | None, peer: str | None = None) -> list[Trial]:
     """The trials whose name or scenario matches a shell pattern."""
+    trials = peer_trials(seed, layout or Layout.TWO_DATA_CENTRES, peer) if peer else own_trials(seed, layout)
+    return [it for it in trials if any(fnmatch(it.name, p) or fnmatch(it.scenario.name, p) for p in patterns)]
+
+
+def peer_trials(seed: int, layout: Layout, peer: str) -> list[Trial]:
+    return [
+        Trial(it, guards=False, right=None, layout=layout, seed=seed, peer=peer)
+        for it in SCENARIOS
+        if it.name in COMPARED
+    ]
+
+
+def own_trials(seed: int, layout: Layout | None) -> list[Trial]:
     trials = []
     for scenario in SCENARIOS:
         layouts = [each for each in scenario.layouts if layout in (each, None)]
@@ -52,4 +69,4 @@ def select(seed: int, patterns: list[str], layout: Layout | None) -> list[Trial]
         for guards, right, seeded in [(True, guarded, layouts[:1]), (False, unguarded, layouts[-1:])]:
             chosen = layouts if scenario.in_each_layout else seeded
             trials += [Trial(scenario, guards, right, each, seed) for each in chosen if right]
-    return [it for it in trials if any(fnmatch(it.name, p) or fnmatch(it.scenario.name, p) for p in patterns)]
+    return trials

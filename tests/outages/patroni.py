@@ -1,0 +1,69 @@
+"""Debian's Patroni in place of Pointsman, for comparison. The sites run only etcd."""
+
+import json
+
+import infrastructure
+from commands import until
+from hosts import Host
+from infrastructure import PASSWORD, PSQL
+from lab import POSTGRESQL_UNIT, Lab
+from layouts import STANDBY, WRITER
+
+DATA = "/var/lib/postgresql/15/main"
+API_PORT = 8008
+DEFAULT_LOOP_WAIT = 10
+
+
+class PatroniLab(Lab):
+    daemon_unit = "patroni"
+    # Patroni restarts its server.
+    start_server_command = "true"
+
+    def signal_server_command(self, name: str) -> str:
+        """The server shares its unit with Patroni, which must not get the signal."""
+        return f"pid=$(head -n 1 {DATA}/postmaster.pid) && kill -s {name} $pid $(pgrep --parent $pid)"
+
+    def leader(self, according_to: Host | None = None) -> Host:
+        """No history moves the writer."""
+        return self.hosts[WRITER]
+
+    def until_calm(self) -> None:
+        query = f"SELECT 1 FROM pg_replication_slots WHERE active AND slot_name = '{STANDBY.name}'"
+        until("the standby to stream from Patroni's slot", lambda: self.leader().shell(PSQL, stdin=query), interval=2)
+
+
+def configuration(lab: Lab, host: Host) -> dict[str, object]:
+    """`ttl`, `loop_wait` and `retry_timeout` keep their defaults. The rest of `dcs` is as in Debian's template."""
+    api = f"{host.node.address}:{API_PORT}"
+    return {
+        "scope": "db",
+        "name": host.node.name,
+        "restapi": {"listen": api, "connect_address": api},
+        "etcd3": {"hosts": [infrastructure.etcd_url(site).removeprefix("http://") for site in lab.sites]},
+        "bootstrap": {"dcs": {"check_timeline": True, "postgresql": {"use_pg_rewind": True, "use_slots": True}}},
+        "postgresql": {
+            "listen": "*:5432",
+            "connect_address": f"{host.node.address}:5432",
+            "use_unix_socket": True,
+            "data_dir": DATA,
+            "bin_dir": "/usr/lib/postgresql/15/bin",
+            "config_dir": "/etc/postgresql/15/main",
+            "parameters": {"unix_socket_directories": "/var/run/postgresql"},
+            "authentication": {
+                "superuser": {"username": "postgres", "password": PASSWORD},
+                "replication": {"username": "replicator", "password": PASSWORD},
+            },
+        },
+    }
+
+
+def install(lab: Lab) -> None:
+    """Patroni adopts the servers, so they have the same settings as under Pointsman."""
+    infrastructure.start_etcd(lab)
+    for host in lab.databases:
+        host.write("/etc/patroni/config.yml", json.dumps(configuration(lab, host)))
+        host.shell(f"systemctl disable --no-reload postgresql; systemctl stop {POSTGRESQL_UNIT}")
+    lab.hosts[WRITER].shell("systemctl enable --now patroni")
+    until("Patroni to start the writer", lambda: infrastructure.is_primary(lab.hosts[WRITER]))
+    lab.hosts[STANDBY].shell("systemctl enable --now patroni")
+    lab.until_calm()
