@@ -97,7 +97,8 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
 
 
 def measure(evidence: Evidence) -> Measurements:
-    late = commits_of_replaced_writer(evidence)
+    new_writer_until = max((it.acknowledged for it in evidence.ledger if it.region is STANDBY.place), default=0)
+    late = [commit for commit in commits_of_replaced_writer(evidence) if commit.sent < new_writer_until]
     return Measurements(
         outcome(evidence),
         promotion_time(evidence) is not None,

@@ -129,6 +129,11 @@ class JudgeTest(unittest.TestCase):
         self.assertAlmostEqual(measured.seconds_without_commit, 20)
         self.assertAlmostEqual(measured.total_seconds_without_commit, 30)
 
+    def test_the_time_with_two_writers_ends_when_either_stops(self) -> None:
+        self.assertAlmostEqual(measure(moved(old_writer_until=145)).seconds_with_two_writers, 3.1)
+        moved_back = evidence(commits(Place.US_EAST, 140, 204) + commits(Place.EU_WEST, 200, END))
+        self.assertAlmostEqual(measure(moved_back).seconds_with_two_writers, 3.1)
+
     def test_the_loss_is_unknown_without_a_writer(self) -> None:
         self.assertIsNone(measure(replace(moved(), rows=None)).lost_commits)
 
