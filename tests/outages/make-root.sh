@@ -39,6 +39,9 @@ make_root() {
     echo "deb ${mirror%/} trixie main" >"$root/etc/apt/sources.list"
     in_root sh -ec 'cd /tmp; apt-get update; apt-get download etcd-server/trixie
         dpkg -x etcd-server_*.deb etcd; cp etcd/usr/bin/etcd /usr/bin; rm -r etcd*; etcd --version; apt-get clean'
+    # Debian 12's Patroni lets a replaced writer take the leader key back. That is fixed, so it would be an unfair peer.
+    in_root sh -ec 'cd /tmp; apt-get download patroni/trixie; dpkg --remove patroni
+        dpkg -x patroni_*.deb patroni; cp -r patroni/usr /; rm -r patroni*; patroni --version'
 
     # Each host enables its own services. Timers and the update of the root's trust anchor would contact the internet.
     in_root systemctl disable etcd nsd patroni postgresql prometheus unbound unbound-resolvconf
