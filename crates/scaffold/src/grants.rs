@@ -29,7 +29,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON pointsman.heartbeat TO pointsman_heartbe
 const MYSQL_HEARTBEAT: &str = "\
 CREATE DATABASE IF NOT EXISTS pointsman;
 CREATE TABLE pointsman.heartbeat (site VARCHAR(190), slot INT, written_at DATETIME(6), PRIMARY KEY (site, slot)) ENGINE = InnoDB;
-GRANT INSERT, UPDATE ON pointsman.heartbeat TO pointsman_heartbeat@'%';
+GRANT SELECT, INSERT, UPDATE ON pointsman.heartbeat TO pointsman_heartbeat@'%';
 ";
 
 const MYSQL: &str = "\

@@ -282,8 +282,9 @@ impl<S: Server> Slot<S> {
 
     async fn observe(&mut self, task: Task<'_>, id: ServerId, depth: Depth) {
         self.read_state(task, id).await;
-        let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, depth > Depth::State)
-        else {
+        // Some queries of an inspection would hang with the commits.
+        let inspects = depth > Depth::State && self.still_stuck().is_none();
+        let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, inspects) else {
             return;
         };
         let failed = |error: NoAnswer| {

@@ -88,8 +88,12 @@ impl Oversight {
     /// Whether this site may commit a heartbeat at a server. It must know that no promotion has replaced the server.
     pub(crate) fn allows_heartbeat(&self, situation: Situation<'_>, cluster: &str, server: usize) -> bool {
         let node = self.databases.get(cluster).and_then(|database| database.scope.op.nodes.get(server));
-        situation.obstacle_to_heartbeats().is_none()
-            && !node.is_some_and(|node| situation.engine.owes_fence(cluster, node))
+        // A `reader` stage leaves a fence owed before any promotion.
+        let is_replaced =
+            node.zip(self.history.last(situation.engine, cluster)).is_some_and(|(node, last)| {
+                last.region != node.region && situation.engine.owes_fence(cluster, node)
+            });
+        !is_replaced && situation.obstacle_to_heartbeats().is_none()
     }
 
     /// Adds the token of its cluster's last promotion to an operation.

@@ -13,6 +13,7 @@
 //! ```
 
 mod server;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,18 +23,13 @@ use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub use server::{Product, ServerRole, ServerState, Source};
+pub use waits::Running;
 
 use pointsman_base::{Secret, SecretRef};
 use pointsman_config::HostPort;
 
 use super::stream::{Wire, metered, secured, talk};
 use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
-
-/// The error codes for a disk that is full or fails.
-pub const DISK_FAILS: [u16; 6] = [3, 1021, 1026, 1030, 1114, 3675];
-/// Returns a row while commits wait for a semi-synchronous replica.
-pub const SEMI_SYNC_WAITS: &str =
-    "SHOW GLOBAL STATUS WHERE variable_name LIKE 'Rpl_semi_sync%wait_sessions' AND value <> '0'";
 
 /// Bytes accepted for the login, and for each answer. Answers to the queries used here have a few lines.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;

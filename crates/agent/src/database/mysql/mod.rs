@@ -32,7 +32,7 @@ use std::time::Duration;
 pub(super) use node::Node;
 
 use pointsman_cluster::GtidSet;
-use pointsman_io::mysql::{MysqlFailure, Product, SEMI_SYNC_WAITS, ServerRole, Source};
+use pointsman_io::mysql::{MysqlFailure, Product, ServerRole, Source};
 use pointsman_io::{Deadline, Failure};
 use pointsman_promotion::{Counted, Defect, Log, Record, Role, State, Stream, Stuck};
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
@@ -121,12 +121,7 @@ impl Server for Node {
     }
 
     async fn waiting_commit(&mut self, task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
-        const WAITING: &str = "SELECT 1 FROM information_schema.processlist WHERE command <> 'Sleep' \
-            AND (state IN ('Commit', 'query end', 'waiting for handler commit') OR state LIKE '%free space' \
-                 OR (info = 'COMMIT' AND state NOT LIKE '%lock')) LIMIT 1";
-        let waits =
-            !self.sql(task, WAITING).await?.is_empty() && self.sql(task, SEMI_SYNC_WAITS).await?.is_empty();
-        Ok(waits.then_some(Stuck::Hangs))
+        Ok(self.commits_wait_for_disk(task).await?.then_some(Stuck::Hangs))
     }
 
     async fn disk_fails(&mut self, _: Task<'_>) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_cluster::GtidSet;
 use pointsman_config::PostgresTls;
 use pointsman_io::mysql::{
-    DISK_FAILS, Login, MysqlFailure, NamedRow, Product, Row, ServerRole, ServerState, Session, quoted,
+    Login, MysqlFailure, NamedRow, Product, Row, Running, ServerRole, ServerState, Session, quoted,
 };
 use pointsman_io::{Contact, Failure, Phases, TrustFiles};
 use pointsman_promotion::Record;
@@ -96,9 +96,14 @@ impl Node {
     pub(super) async fn sql(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
         let contact = self.contact(task);
         let rows = self.session.query(&contact, sql).await;
-        self.disk_fails |=
-            matches!(&rows, Err(MysqlFailure { code: Some(code), .. }) if DISK_FAILS.contains(code));
+        self.disk_fails |= rows.as_ref().is_err_and(MysqlFailure::is_of_disk);
         rows
+    }
+
+    pub(super) async fn commits_wait_for_disk(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+        let contact = self.contact(task);
+        Ok(self.session.running(&contact).await?.iter().any(Running::is_committing)
+            && !self.session.waits_for_replica(&contact).await?)
     }
 
     /// Runs one statement, and returns its rows by the names of their columns.

@@ -12,7 +12,7 @@ use crate::database::task::{STATEMENT_TIME_MAX, Task};
 
 /// How long a writer is watched if the daemon's heartbeats have failed already. Otherwise it gets as long as a fence would.
 const CONFIRMATION: Duration = Duration::from_secs(2);
-const WATCH_EVERY: Duration = Duration::from_millis(50);
+const WATCH_EVERY: Duration = Duration::from_millis(200);
 
 impl<S: Server> Survey<'_, S> {
     /// Watches the writers that the call would fence. A fence that hangs could take effect much later, when nobody wants

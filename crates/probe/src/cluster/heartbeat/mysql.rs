@@ -3,12 +3,10 @@
 //! It stays out of the binary log, because one GTID that the new writer lacks would cost the old writer a full copy. Instead
 //! it reads the log's position, which waits for the lock that a commit holds while it cannot write to that log.
 
-use std::time::Duration;
-
 use pointsman_base::stable_hash;
 use pointsman_cluster::LinearizableResult;
 use pointsman_config::{Heartbeat, HostPort, MysqlLogin, MysqlOptions};
-use pointsman_io::mysql::{DISK_FAILS, MysqlFailure, Product, SEMI_SYNC_WAITS, Session, quoted};
+use pointsman_io::mysql::{MysqlFailure, Product, Session, quoted};
 use pointsman_io::{Contact, Net};
 
 use super::{Beat, Unfinished, inconclusive};
@@ -32,9 +30,9 @@ pub(super) async fn commit(
         session.finish(contact, net);
         Ok(result)
     };
-    committed.await.unwrap_or_else(|error: MysqlFailure| match error.code {
-        Some(code) if DISK_FAILS.contains(&code) => LinearizableResult::NoQuorum(error.failure.description),
-        _ => inconclusive(error),
+    committed.await.unwrap_or_else(|error: MysqlFailure| match error.is_of_disk() {
+        true => LinearizableResult::NoQuorum(error.failure.description),
+        false => inconclusive(error),
     })
 }
 
@@ -68,14 +66,11 @@ async fn unfinished(
     contact: &Contact,
     mark: &str,
 ) -> Result<Vec<Unfinished>, MysqlFailure> {
-    let sessions = format!(
-        "SELECT time, state LIKE 'Waiting for%lock' FROM information_schema.processlist WHERE info LIKE '{mark}%'"
-    );
-    let rows = session.query(contact, &sessions).await?;
-    let waits_for_replica = !rows.is_empty() && !session.query(contact, SEMI_SYNC_WAITS).await?.is_empty();
-    let each = rows.iter().filter_map(|row| {
-        let age = Duration::from_secs(row.first()?.as_ref()?.parse().ok()?);
-        Some(Unfinished { age, is_blocked: waits_for_replica || row.get(1)?.as_deref() == Some("1") })
-    });
-    Ok(each.collect())
+    let mut own = session.running(contact).await?;
+    own.retain(|it| it.text.starts_with(mark));
+    let waits_for_replica = !own.is_empty() && session.waits_for_replica(contact).await?;
+    Ok(own
+        .iter()
+        .map(|it| Unfinished { age: it.age, is_blocked: waits_for_replica || it.waits_for_lock() })
+        .collect())
 }
