@@ -10,7 +10,8 @@ use pointsman_failover::{
     Case, Decision, Failure, Progress, Promotion, Proposal, Repair, ServiceHealth, Source, Target, decide,
 };
 use pointsman_region::{RegionState, Why};
-use pointsman_workflow::{Call, Cause, DatabaseRole, Ends, Plan, Side, Spec, Wish, Workflow};
+use pointsman_sites::LISTED_MAX;
+use pointsman_workflow::{Call, Cause, DatabaseRole, Ends, NodeRole, Plan, Side, Spec, Wish, Workflow};
 
 use crate::situation::Situation;
 
@@ -97,9 +98,23 @@ impl<'a> Situation<'a> {
 
     /// Whether a region fails only because a writer is certainly lost.
     pub(crate) fn lacks_only_writer(&self, region: RegionId) -> bool {
-        self.senses.regions[region].known().is_some_and(|known| known.why.replies)
+        self.agreement().health(region).is_bad()
             && self.repair(region, &self.promotions(self.setup.config.clusters.ids()))
                 == Some(Repair::Application(None))
+    }
+
+    /// The databases whose lost writer explains the errors of a region's application, by this site's own checks.
+    pub(crate) fn lacked_writers(&self, region: RegionId) -> Vec<String> {
+        let (config, state) = (&self.setup.config, &self.senses.regions[region]);
+        if !state.known().is_some_and(|known| known.why.replies) {
+            return Vec::new();
+        }
+        let failure = self.failure(&config.regions[region].layers, state, None);
+        let all = self.promotions(config.clusters.ids()).into_iter();
+        let lacked = all.filter(|it| {
+            it.loss.is_some() && failure.repair(config, &[*it]) == Some(Repair::Application(None))
+        });
+        lacked.take(LISTED_MAX).map(|it| config.clusters.name(it.cluster).to_string()).collect()
     }
 
     fn decide(&self, region: RegionId, progress: Progress<'a>, now: Now) -> Decision<'a> {
@@ -113,7 +128,9 @@ impl<'a> Situation<'a> {
 
     /// What the promotions of a workflow would repair in a target region that fails.
     pub(crate) fn repair_by(&self, workflow: &Workflow, target: RegionId) -> Option<Repair> {
-        self.senses.regions[target].known().filter(|known| known.health.is_bad())?;
+        if !self.agreement().health(target).is_bad() {
+            return None;
+        }
         let promoted = workflow.stages.iter().filter_map(|stage| match stage.spec {
             Spec::Database { cluster, role: DatabaseRole::Writer, region } => {
                 [Side::Activated, Side::Region(target)].contains(&region).then_some(cluster)
@@ -125,6 +142,11 @@ impl<'a> Situation<'a> {
 
     pub(crate) fn repair(&self, target: RegionId, promotions: &[Promotion]) -> Option<Repair> {
         let config = &self.setup.config;
+        let is_promoted =
+            |name: &str| promotions.iter().any(|it| **config.clusters.name(it.cluster) == *name);
+        if self.sites.is_some_and(|sites| sites.agree_on_lacked_writer(config, target, &is_promoted)) {
+            return Some(Repair::Application(None));
+        }
         let agreed = self.agreement().consensus(target).filter(|it| it.health.is_bad()).map(|it| it.why);
         self.failure(&config.regions[target].layers, &self.senses.regions[target], agreed)
             .repair(config, promotions)
@@ -145,8 +167,10 @@ impl<'a> Situation<'a> {
             own.find_map(|id| self.senses.checks[id].loss())
         };
         let promotion = |cluster| {
-            let lost_at = self.nodes.of(config.clusters.name(cluster)).and_then(|it| it.nobody_since);
-            Promotion { cluster, lost_at, loss: lost_at.and_then(|_| loss(cluster)) }
+            let seen = self.nodes.of(config.clusters.name(cluster));
+            let lost_at = seen.and_then(|it| it.nobody_since);
+            let is_stuck = seen.is_some_and(|it| it.nodes.values().any(|node| node.role == NodeRole::Stuck));
+            Promotion { cluster, lost_at, is_stuck, loss: lost_at.and_then(|_| loss(cluster)) }
         };
         clusters.map(promotion).collect()
     }

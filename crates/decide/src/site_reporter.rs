@@ -32,7 +32,10 @@ impl SiteReporter<'_> {
             let is_sure = state.measured()
                 && state.unknown_since().is_none()
                 && !self.situation.senses.wavers(config, region);
-            Some((config.regions.name(region).to_string(), Sighting::new(state.known()?, is_sure)))
+            Some((
+                config.regions.name(region).to_string(),
+                Sighting::new(state.known()?, is_sure, self.situation.lacked_writers(region)),
+            ))
         });
         let answers = config.services.ids().take(LISTED_MAX).map(|service| {
             let answers = view::answers(config, self.situation.traffic.choice(service), UNKNOWN);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
+use pointsman_failover::{Decision, Wait};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
@@ -99,7 +100,8 @@ impl Triggers {
             outage.reporter = reporter.filter(|_| !was_stalled);
         }
         // A trigger that ceases to be blocked is about to start.
-        let is_starting = watch.starting.is_some() && age < NOTIFY_BLOCKED_AFTER;
+        let is_starting = age < NOTIFY_BLOCKED_AFTER
+            && (watch.starting.is_some() || self.is_held_down_again(situation, &watch, now));
         let is_due = !outage.notified
             && age >= NOTIFY_AFTER
             && !is_starting
@@ -124,6 +126,11 @@ impl Triggers {
             false => events.push(Event::Sites { what: SitesEvent::Stalled, description }),
         }
         outage.notified |= is_due;
+    }
+
+    /// Whether the decision gives the source time to recover as its target has. The command would cut that short.
+    fn is_held_down_again(&self, situation: Situation<'_>, watch: &Watch, now: Now) -> bool {
+        matches!(self.decide(situation, watch, now).0, Decision::Wait(Wait::TargetRecovered(_)))
     }
 
     /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.

@@ -1,7 +1,7 @@
 //! Whether the promotions of a move would end the failure of its target.
 
 use pointsman_base::{CheckId, ClusterId, Named, Timestamp};
-use pointsman_config::{CheckKind, Config, Layer, LayerChecks, Layers};
+use pointsman_config::{CheckKind, Cluster, Config, Layer, LayerChecks, Layers};
 use pointsman_health::Verdict;
 use pointsman_region::{CheckState, Fault, Loss, Tally, Why};
 
@@ -23,6 +23,8 @@ pub struct Promotion {
     pub cluster: ClusterId,
     /// When a probe first found it without a writer.
     pub lost_at: Option<Timestamp>,
+    /// The writer answers, but cannot commit.
+    pub is_stuck: bool,
     /// How its check fails in the writer's region.
     pub loss: Option<Loss>,
 }
@@ -86,9 +88,13 @@ impl Failure<'_> {
 
     fn began_with_loss(&self, config: &Config, promotion: &Promotion) -> bool {
         // The application notices the loss at once, and the database's probe only at the end of its next round.
-        let schedule = config.clusters[promotion.cluster].schedule;
-        let earliest =
-            promotion.lost_at.and_then(|at| at.checked_sub(2 * schedule.interval + schedule.timeout).ok());
+        let Cluster { schedule, time_to_truth, .. } = config.clusters[promotion.cluster];
+        let mut delay = 2 * schedule.interval + schedule.timeout;
+        if promotion.is_stuck {
+            // One heartbeat must hang, a later one must find it, and the next round brings that result.
+            delay += time_to_truth + delay;
+        }
+        let earliest = promotion.lost_at.and_then(|at| at.checked_sub(delay).ok());
         earliest.is_some() && self.since >= earliest
     }
 }

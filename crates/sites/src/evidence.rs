@@ -142,6 +142,20 @@ impl Sites {
         })
     }
 
+    /// Whether at least half of the sites that see a region failing blame the lost writer of such a database.
+    pub fn agree_on_lacked_writer(
+        &self,
+        config: &Config,
+        region: RegionId,
+        is_promoted: &dyn Fn(&str) -> bool,
+    ) -> bool {
+        self.current_reports().is_some_and(|reports| {
+            let [failing, _] = Side::both(config, region, reports);
+            let blaming = failing.count(|it| it.lacked_writers.iter().any(|cluster| is_promoted(cluster)));
+            blaming > 0 && 2 * blaming >= failing.0.len()
+        })
+    }
+
     /// A sentence that names the sites on each side; `None` if all that can measure the region agree.
     pub fn disagreement(&self, config: &Config, region: RegionId) -> Option<String> {
         let [failing, serving] = Side::both(config, region, self.current_reports()?);

@@ -123,17 +123,21 @@ pub struct Sighting {
     /// Replaces `sure` for a presumed loss. A leader of an earlier release would fail over without asking.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     presumes: bool,
+    /// The databases whose lost writer explains the failure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) lacked_writers: Vec<String>,
 }
 
 impl Sighting {
     /// `is_sure`: the site measures the region now, and its newest results do not contradict the known health.
-    pub fn new(known: &Known, is_sure: bool) -> Self {
+    pub fn new(known: &Known, is_sure: bool, lacked_writers: Vec<String>) -> Self {
         Self {
             health: known.health,
             since: known.since,
             why: known.why.clone(),
             sure: is_sure && !known.why.presumed,
             presumes: is_sure && known.why.presumed,
+            lacked_writers,
         }
     }
 

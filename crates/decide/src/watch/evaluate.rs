@@ -74,7 +74,14 @@ impl Triggers {
             return may_start;
         }
         let (decision, ends) = match situation.is_open_question(&self.watches[position], turn) {
-            true => self.decide(situation, position, now),
+            true => self.decide(situation, &self.watches[position], now),
+            // Operators would otherwise hear that the way back is blocked, while a workflow moves towards this region.
+            false if matches!(self.watches[position].state, TriggerState::Left { .. }) => {
+                match self.decide(situation, &self.watches[position], now) {
+                    stay @ (Decision::Stay(_), _) => stay,
+                    _ => (Decision::Move, None),
+                }
+            }
             false => (Decision::Move, None),
         };
         let watch = &mut self.watches[position];
@@ -116,13 +123,12 @@ impl Triggers {
         may_start
     }
 
-    fn decide<'a>(
+    pub(crate) fn decide<'a>(
         &self,
         situation: Situation<'a>,
-        position: usize,
+        watch: &Watch,
         now: Now,
     ) -> (Decision<'a>, Option<Ends>) {
-        let watch = &self.watches[position];
         let workflow = &situation.setup.workflows[watch.workflow];
         // Only the first recovery counts, or a flapping target would delay the failover for ever.
         let first = watch.target_recovered.filter(|(turn, _)| watch.state.turn() == Some(*turn));
@@ -267,7 +273,7 @@ impl Triggers {
                 generation,
             });
         }
-        let (decision, ends) = self.decide(planner.situation, position, now);
+        let (decision, ends) = self.decide(planner.situation, watch, now);
         if let Decision::Wait(Wait::Blocked(why)) = decision {
             return Err(Refusal::Unfit(why.to_string()));
         }

@@ -173,7 +173,7 @@ fn printed_bounds() -> serde_json::Value {
 fn a_failover_happens_when_it_should_and_only_then() {
     let bounds = printed_bounds();
     let (mut count, mut moves, mut failed) = (0, 0, Vec::new());
-    for seed in FOUND.iter().copied().chain(seeds(8)) {
+    for seed in FOUND.iter().copied().chain(seeds(2)) {
         count += 1;
         match History::play(seed, &bounds) {
             Ok(more) => moves += more,

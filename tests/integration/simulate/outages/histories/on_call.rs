@@ -12,7 +12,15 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
     let orders =
         Vec::from_iter(pages.flat_map(|page| page.split("pointsman workflow ").skip(1)).filter_map(parse));
     for order in orders {
-        let reply = it.try_order(order.clone());
+        let mut reply = it.try_order(order.clone());
+        // A guard's refusal ends with the command that overrides it.
+        if let Some(anyway) = reply
+            .as_ref()
+            .err()
+            .and_then(|it| parse(it.message.split_once("anyway:\n  pointsman workflow ")?.1))
+        {
+            reply = it.try_order(anyway);
+        }
         it.note(format_args!("ORDER {order:?}: {reply:?}"));
         if reply.is_ok() {
             return Ok(());
