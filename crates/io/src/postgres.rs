@@ -1,11 +1,13 @@
 //! A client for PostgreSQL. Its sessions are bounded in time and memory, and end when dropped.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect};
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres::{Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow, Statement};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -188,6 +190,7 @@ fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failur
 /// A session on a PostgreSQL server. Dropping it ends it, even in the middle of a statement.
 pub struct Session {
     client: Client,
+    statements: Mutex<HashMap<String, Statement>>,
     address: HostPort,
     peer: SocketAddr,
     /// Dropped with the session, which ends the task that moves its bytes.
@@ -278,7 +281,9 @@ impl Session {
         match opened {
             Err(_) => Err(contact.silence().into()),
             Ok(Err(error)) => Err(SqlFailure::of_login(&error, login, meter.heard())),
-            Ok(Ok(client)) => Ok(Self { client, address: login.address.clone(), peer, alive }),
+            Ok(Ok(client)) => {
+                Ok(Self { client, statements: Mutex::default(), address: login.address.clone(), peer, alive })
+            }
         }
     }
 
@@ -326,7 +331,13 @@ impl Session {
         params: &[&(dyn ToSql + Sync)],
         deadline: Deadline,
     ) -> Result<Vec<Row>, SqlFailure> {
-        self.wait(self.client.query(sql, params), deadline).await
+        let rows = async {
+            match params {
+                [] => self.client.query_typed(sql, &[]).await,
+                _ => self.client.query(&self.prepared(sql).await?, params).await,
+            }
+        };
+        self.wait(rows, deadline).await
     }
 
     /// Runs one statement that returns exactly one row.
@@ -339,7 +350,21 @@ impl Session {
         params: &[&(dyn ToSql + Sync)],
         deadline: Deadline,
     ) -> Result<Row, SqlFailure> {
-        self.wait(self.client.query_one(sql, params), deadline).await
+        let [row] = self.query(sql, params, deadline).await?.try_into().map_err(|rows: Vec<Row>| {
+            Failure::rubbish(format!("{} answers with {} rows instead of one", self.address, rows.len()))
+        })?;
+        Ok(row)
+    }
+
+    /// Preparing takes a round trip, and a promotion repeats its queries while clients wait.
+    async fn prepared(&self, sql: &str) -> Result<Statement, tokio_postgres::Error> {
+        let cache = || self.statements.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(statement) = cache().get(sql) {
+            return Ok(statement.clone());
+        }
+        let statement = self.client.prepare(sql).await?;
+        cache().insert(sql.to_owned(), statement.clone());
+        Ok(statement)
     }
 
     async fn wait<T>(
