@@ -195,6 +195,30 @@ fn a_writer_outside_the_fence_prevents_a_planned_move_and_no_failover() {
 }
 
 #[test]
+fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
+    let mut op = seen("ab", 1, 80, 5);
+    op.maximum_lag.time = Duration::from_secs(6);
+    op.writer_log.as_mut().unwrap().note(LogMark { position: 80, at: at(2) });
+    let stream = Stream {
+        from: None,
+        position: None,
+        silent_for: Some(Duration::ZERO),
+        active: true,
+        timeout: Duration::from_secs(60),
+        setting: "",
+    };
+    let verdict = |stuck: Stuck, guarded, stream: Option<&Stream>| {
+        let standby = State { stream: stream.cloned(), ..wal(Role::Standby, 1, 50) };
+        let servers = vec![Server::Absent(Absence { guarded, ..stuck.into() }), Server::Answers(standby)];
+        assess(&Snapshot::new(servers, at(0)), &request(&op))
+    };
+    assert!(plan(verdict(Stuck::Hangs, true, Some(&stream))).steps.contains(&Step::StopByGuard(0)));
+    assert!(matches!(hazards(verdict(Stuck::Hangs, false, Some(&stream)))[..], [Hazard::Unfenced { .. }]));
+    assert_eq!(hazards(verdict(Stuck::Hangs, true, None)), [Hazard::Loss { at_least: Some(30) }]);
+    assert_eq!(hazards(verdict(Stuck::HangsAndAcknowledges, true, Some(&stream))), [Hazard::UnknownLoss]);
+}
+
+#[test]
 fn an_unattended_promotion_needs_recent_evidence_of_a_small_loss() {
     let standby = wal(Role::Standby, 1, 50);
     let verdict =

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use pointsman_config::UnreachableWriter;
+use pointsman_config::{MaximumLag, UnreachableWriter};
 use pointsman_workflow::{Hazard, Retry};
 
 use super::describe;
@@ -104,7 +104,7 @@ impl<'a> UnreachableRisks<'a> {
         }
         match unseen.estimate {
             Some(Estimate { doubt: Some(_), .. }) => unseen.hazards.push(Hazard::UnknownLoss),
-            Some(Estimate { at_least: Some(loss), .. }) if loss.exceeds(op.maximum_lag) => {
+            Some(Estimate { at_least: Some(loss), .. }) if loss.exceeds(allowed_loss(case, candidate)) => {
                 unseen.hazards.push(Hazard::Loss { at_least: (!alive).then_some(loss.amount()) });
             }
             _ => {}
@@ -165,6 +165,19 @@ impl<'a> UnreachableRisks<'a> {
             self.suspects.iter().copied().filter(|id| !case.is_own(*id)).collect();
         regions.dedup_by_key(|id| case.region(*id));
         regions.into_iter().map(if self.guarded { Step::StopByGuard } else { Step::Bar }).collect()
+    }
+}
+
+/// The log of a hanging writer may end with a commit that it has neither sent nor acknowledged. A standby that is still
+/// connected does not fall further behind while that lasts.
+fn allowed_loss(case: Case<'_>, (_, candidate): Reachable<'_>) -> MaximumLag {
+    let hangs = case.snapshot.absent().all(|(_, absence)| absence.stuck == Some(Stuck::Hangs));
+    let is_connected = candidate.stream.is_some() && case.snapshot.upstream(candidate).is_none();
+    // A guard ends the connection, and is asked only once the loss is accepted.
+    let has_asked_guard = case.request.done.iter().any(|step| matches!(step, Step::StopByGuard(_)));
+    match hangs && (is_connected || has_asked_guard) {
+        true => MaximumLag { time: Duration::MAX, ..case.op().maximum_lag },
+        false => case.op().maximum_lag,
     }
 }
 

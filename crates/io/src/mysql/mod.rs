@@ -31,12 +31,12 @@ use pointsman_config::HostPort;
 use super::stream::{Wire, metered, secured, talk};
 use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
 
-/// Bytes accepted for the login, and for each answer. Answers to the queries used here have a few lines.
+/// Bytes accepted for the login, and for each answer.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 /// Longest packet: one row or one message.
 const PACKET_BYTES_MAX: usize = 256 * 1024;
-/// Most rows of one answer.
-const ROWS_MAX: usize = 1024;
+/// Most rows of one answer. The longest is the list of sessions.
+const ROWS_MAX: usize = 8192;
 /// Most columns of one answer. The state of a replica has some sixty.
 const COLUMNS_MAX: usize = 128;
 /// Most packets that the server may send during a login.
