@@ -109,7 +109,6 @@ SCENARIOS = [
         faults.writer_crash_loop,
         (Outcome.MOVE, None),
         rf"keeps crashing|{WRITER_REFUSES}",
-        known=(KnownFailure("the promotion asks if another site has just seen the writer", {Flag.WRONG_OUTCOME}),),
     ),
     Scenario(
         "writer-disk-hangs", disks.writer_hangs, FAIL_OVER, WRITER_CANNOT_COMMIT, before_boot=disks.intercept_fsync

@@ -146,7 +146,7 @@ impl Execution {
             let mut description = None;
             for stage in waiting {
                 let (why, since) = self.answers_again(stage, seen)?;
-                description = Some(why).filter(|_| now.since(since) >= LASTING);
+                description = Some(why).filter(|_| now.since(since) >= LASTING && !is_crashing(stage, seen));
                 description.as_ref()?;
             }
             return description;
@@ -234,12 +234,10 @@ impl Execution {
     /// Retries a stage whose region is lost but whose old writer is reachable: the writer can be fenced, so no approval
     /// is needed. This does not apply if an operator has declined.
     fn asks_again(&self, seen: &Seen, now: Mono) -> Option<AutomaticOrder> {
-        let Cause::Flip { region, .. } = &self.cause else { return None };
-        let lost = seen.regions.get(region).is_some_and(|region| !region.wavers);
-        self.stages.iter().enumerate().filter(|_| lost && !self.held()).find_map(|(position, stage)| {
+        let is_lost = matches!(&self.cause, Cause::Flip { region, .. } if seen.regions.get(region).is_some_and(|it| !it.wavers));
+        self.stages.iter().enumerate().filter(|_| !self.held()).find_map(|(position, stage)| {
             let (why, since) = self.answers_again(stage, seen)?;
-            let is_crashing = seen.databases.get(&stage.plan.op.database()?.cluster)?.is_crashing;
-            (is_crashing || now.since(since) >= LASTING_IN_A_LOST_REGION)
+            (is_crashing(stage, seen) || (is_lost && now.since(since) >= LASTING_IN_A_LOST_REGION))
                 .then_some(AutomaticOrder::AsksAgain(position, why))
         })
     }
@@ -272,6 +270,11 @@ impl Execution {
             }
         })
     }
+}
+
+/// The return of a writer in a crash loop ends no outage, whoever has started the execution.
+fn is_crashing(stage: &Stage, seen: &Seen) -> bool {
+    stage.plan.op.database().and_then(|op| seen.databases.get(&op.cluster)).is_some_and(|it| it.is_crashing)
 }
 
 /// The region that accepts the writes of a database, if no other region does and the target region is still a standby.

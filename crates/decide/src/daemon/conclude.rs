@@ -245,7 +245,8 @@ impl Daemon {
                             Op::Database(op) => {
                                 self.positions.inform(op);
                                 op.lost_writer = lost_writer;
-                                op.sighted_writers = self.oversight.sighted_writers(&op.cluster);
+                                let is_crashing = self.situation().is_crashing(&op.cluster);
+                                op.sighted_writers = self.oversight.sighted_writers(&op.cluster, is_crashing);
                                 op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 self.oversight.add_last_promotion(&self.engine, op);
                                 add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));

@@ -64,10 +64,12 @@ impl Oversight {
         Arc::clone(&self.reported)
     }
 
-    /// The regions in which only other sites see a writer, each with those sites.
-    pub(crate) fn sighted_writers(&self, cluster: &str) -> Vec<(String, Vec<String>)> {
+    /// The regions in which only other sites see a writer, each with those sites. During a crash loop, some site
+    /// has always just seen the writer.
+    pub(crate) fn sighted_writers(&self, cluster: &str, is_crashing: bool) -> Vec<(String, Vec<String>)> {
         let hidden = self.databases.get(cluster).into_iter().flat_map(Database::hidden);
-        let writers = hidden.filter(|(_, hidden)| !hidden.writes_for.is_empty());
+        let writers =
+            hidden.filter(|(_, hidden)| !hidden.writes_for.is_empty() && (hidden.has_lasted || !is_crashing));
         writers.map(|(region, hidden)| (region.clone(), hidden.writes_for.clone())).collect()
     }
 
