@@ -137,6 +137,26 @@ fn a_heartbeat_that_fails_for_another_reason_moves_nothing() {
 }
 
 #[test]
+fn doctor_recommends_a_heartbeat_and_a_fence_must_stop_it() {
+    let [fra, ams] = postgres(&[]);
+    let site = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let skipped =
+        ["delegation", "servers", "consistency", "dnssec", "workflows"].map(|area| ["--skip", area]);
+    let is_advised =
+        || site.cli(&[&["doctor"], skipped.as_flattened()].concat()).out.contains("add a `heartbeat`");
+    assert!(is_advised());
+    site.reload(|text| text.replace("time_to_truth", &format!("{HEARTBEAT}, time_to_truth")));
+    assert!(!is_advised());
+    let text = site.daemon.read("pointsman.yaml");
+    site.daemon.write(
+        "pointsman.yaml",
+        &text.replace("time_to_truth", "application: {roles: [app]}, time_to_truth"),
+    );
+    let check = site.cli(&["check"]);
+    assert!(!check.succeeded() && check.to_string().contains("add `pointsman_heartbeat`"), "{check}");
+}
+
+#[test]
 fn heartbeats_disturb_no_move_and_wait_for_no_standby() {
     let [fra, ams] = postgres_pair();
     let site = Replicated::postgres(&[&fra, &ams], triggered());

@@ -78,3 +78,23 @@ fn timeouts_count_only_while_the_daemon_runs() {
     assert_eq!(site.daemon.health("fra"), "unknown");
     site.daemon.until_health("fra", "unreachable");
 }
+
+#[test]
+fn a_missing_name_fails_only_with_its_key_and_while_another_region_resolves() {
+    // The C library rejects the empty label without asking a name server.
+    const GONE: &str = "gone..invalid";
+    let [unset, both, one] =
+        [("unknown", "localhost"), ("fail", GONE), ("fail", "localhost")].map(|(key, other)| {
+            let mut site = Deployment::new("names", &["fra", "ams"]);
+            site.configure(&format!("dns: {{missing_name: {key}}}"));
+            site.start();
+            let rename =
+                |text: String, host: &str| text.replacen("http://127.0.0.1", &format!("http://{host}"), 1);
+            site.daemon
+                .write("pointsman.yaml", &rename(rename(site.daemon.read("pointsman.yaml"), GONE), other));
+            assert!(site.daemon.cli(&["reload"]).succeeded());
+            site
+        });
+    one.daemon.until_health("fra", "unreachable");
+    assert_eq!([unset, both].map(|site| site.daemon.health("fra")), ["unknown"; 2]);
+}

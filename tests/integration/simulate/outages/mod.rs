@@ -2,6 +2,7 @@
 //! `make outages` plays the same faults on real hosts.
 
 mod grey;
+mod heartbeats;
 mod histories;
 mod installation;
 mod modelled;

@@ -29,7 +29,7 @@ const RECOVERY_SHOWS_WITHIN: u64 = 12;
 /// The commands that one outage may need: to run the workflow, and to approve its promotion.
 const COMMANDS_MAX: usize = 2;
 /// Seeds that have found defects.
-const FOUND: &[u64] = &[];
+const FOUND: &[u64] = &[15, 16, 211];
 
 struct History {
     it: Installation<Modelled>,

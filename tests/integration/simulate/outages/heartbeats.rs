@@ -1,0 +1,45 @@
+//! Which sites commit heartbeats, and what follows while none arrives.
+
+use pointsman_testbed::database::Fault;
+
+use super::modelled::Modelled;
+use super::*;
+
+fn senders(it: &mut Installation<Modelled>) -> Vec<usize> {
+    it.pass(15);
+    it.heartbeats.clear();
+    it.pass(6);
+    it.heartbeats.keys().map(|(site, _)| *site).collect()
+}
+
+#[test]
+fn only_current_sites_commit_heartbeats_and_only_if_all_know_them() {
+    let mut it = Installation::modelled(ThreeSites, false, &[]);
+    assert_eq!(senders(&mut it), [NYC, FRA, LON]);
+    let older = it.store.text("sites/lon1").unwrap().replace("knows_heartbeats", "other");
+    it.sites[LON].links = (false, false);
+    assert_eq!(senders(&mut it), [NYC, FRA]);
+    it.store.set("sites/lon1", Some(&older));
+    assert!(senders(&mut it).is_empty());
+    it.within(60, |it| it.was_paged("lon1 must be upgraded"));
+}
+
+#[test]
+fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
+    for restarts in [false, true] {
+        let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
+        it.database.set_fault(EU, Some(Fault::Stuck));
+        it.within(60, |it| it.asking().is_some());
+        // A hang that keeps beginning again never lasts long enough for a result.
+        for second in 0..25 {
+            it.database.set_fault(EU, Some(Fault::Stuck));
+            if restarts && second == 0 {
+                it.restart(NYC);
+            }
+            it.pass(1);
+        }
+        assert!(!it.executions()[0].state.is_over(), "{:#?}", it.story);
+        it.database.set_fault(EU, None);
+        it.within(30, |it| it.executions()[0].state.is_over());
+    }
+}
