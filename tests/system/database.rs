@@ -82,6 +82,7 @@ pub(crate) fn bare_op(
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
         lost_writer: None,
+        writer_health: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

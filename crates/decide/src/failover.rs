@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
+use pointsman_cluster::{Facts, NodeView};
 use pointsman_config::{CheckKind, LayerChecks, Layers, Trigger};
 use pointsman_failover::{
     Case, Decision, Failure, Progress, Promotion, Proposal, Repair, ServiceHealth, Source, Target, decide,
 };
 use pointsman_region::{RegionState, Why};
 use pointsman_sites::LISTED_MAX;
-use pointsman_workflow::{Call, Cause, DatabaseRole, Ends, NodeRole, Plan, Side, Spec, Wish, Workflow};
+use pointsman_workflow::{
+    Call, Cause, DatabaseRole, Ends, NodeRole, Plan, Side, Spec, Wish, Workflow, WriterHealth,
+};
 
 use crate::situation::Situation;
 
@@ -88,6 +91,18 @@ impl<'a> Situation<'a> {
         };
         let cluster = Some(&call.op.database()?.cluster).filter(|it| !self.is_crashing(it))?;
         self.engine.lost_writer(call, self.nodes.of(cluster)?, &lost_at, now)
+    }
+
+    pub(crate) fn writer_health(&self, cluster: &str) -> Option<WriterHealth> {
+        let id = self.setup.config.clusters.id(cluster)?;
+        let views = &self.senses.groups[self.servers(id)?].round.as_ref()?.views;
+        match views
+            .iter()
+            .any(|view| matches!(view, NodeView::Answered(Facts::Database(it)) if it.cannot_commit()))
+        {
+            true => Some(WriterHealth::CannotCommit),
+            false => self.agreement().health(self.writer_of(id)?).serves().then_some(WriterHealth::Serves),
+        }
     }
 
     /// Whether the writer is in a crash loop. Its return then ends no outage, and is the chance to lose nothing.

@@ -92,7 +92,7 @@ impl Failure<'_> {
         let mut delay = 2 * schedule.interval + schedule.timeout;
         if promotion.is_stuck {
             // One heartbeat must hang, a later one must find it, and the next round brings that result.
-            delay += time_to_truth + delay;
+            delay = 2 * delay + time_to_truth;
         }
         let earliest = promotion.lost_at.and_then(|at| at.checked_sub(delay).ok());
         earliest.is_some() && self.since >= earliest

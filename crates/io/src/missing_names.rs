@@ -8,7 +8,7 @@ use pointsman_base::{Mono, RegionId};
 use crate::resolve::FRESH;
 
 /// A name that was not used for this long says nothing, for example the target of an earlier redirect.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+const FORGET_AFTER: Duration = Duration::from_secs(300);
 /// A summary reads all names, so it is not repeated for each lookup.
 const SUMMARY_LIFETIME: Duration = Duration::from_secs(1);
 

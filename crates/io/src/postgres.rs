@@ -189,8 +189,9 @@ fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failur
 
 /// A session on a PostgreSQL server. Dropping it ends it, even in the middle of a statement.
 pub struct Session {
-    client: Client,
+    /// Dropped before the client, which closes them. A pooler would keep them otherwise.
     statements: Mutex<HashMap<String, Statement>>,
+    client: Client,
     address: HostPort,
     peer: SocketAddr,
     /// Dropped with the session, which ends the task that moves its bytes.
@@ -289,6 +290,7 @@ impl Session {
 
     /// Ends the session, or leaves it open and idle if `net` holds connections.
     pub fn finish(mut self, net: &Net) {
+        self.statements = Mutex::default();
         if let Some(offer) = net.offer() {
             offer.hold(Some(self.peer), async move {
                 self.alive.closed().await;

@@ -125,8 +125,12 @@ impl Resolver {
         }
         let found = self.addresses(host, deadline).await;
         let class = match &found {
-            Err(Unresolved::Failed(_)) => None,
-            answer => classify(answer.is_err()),
+            Err(Unresolved::Gone) => classify(true),
+            // The addresses that outlast a failing resolver are no answer.
+            Ok(_) if self.lock().found.get(host).is_some_and(|it| Clock.mono().since(it.at) < FRESH) => {
+                classify(false)
+            }
+            _ => None,
         };
         let found = found.map_err(|why| Failure {
             class: class.unwrap_or(Class::Unmeasured),

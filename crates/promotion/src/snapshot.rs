@@ -57,11 +57,11 @@ pub struct Absence {
     pub garbled: bool,
     /// Every server of its region has a guard.
     pub guarded: bool,
-    /// It answers as a writer, but cannot commit, and so cannot be fenced either.
+    /// It answers, but cannot be fenced.
     pub stuck: Option<Stuck>,
 }
 
-/// Why a writer cannot commit.
+/// Why a writer cannot commit a fence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stuck {
     /// Its disk is full or fails. Commits that need no space may still succeed.
@@ -70,11 +70,14 @@ pub enum Stuck {
     Hangs,
     /// The same, but it acknowledges commits before that. No standby gets those.
     HangsAndAcknowledges,
+    /// It has no free connection. The clients that are connected may still commit.
+    Crowded,
 }
 
 impl From<Stuck> for Absence {
     fn from(stuck: Stuck) -> Self {
         let why = match stuck {
+            Stuck::Crowded => "it has no free connection",
             Stuck::DiskFails => "it cannot commit, because its disk is full or fails",
             Stuck::Hangs | Stuck::HangsAndAcknowledges => "it cannot commit, because writes to its log hang",
         };

@@ -11,7 +11,9 @@ use std::time::Duration;
 use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
-use pointsman_workflow::{ApplicationOp, Approval, DatabaseNode, DatabaseOp, Hazard, OwedFence};
+use pointsman_workflow::{
+    ApplicationOp, Approval, DatabaseNode, DatabaseOp, Hazard, OwedFence, WriterHealth,
+};
 
 use super::*;
 
@@ -57,6 +59,7 @@ fn op(regions: &str) -> DatabaseOp {
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
         lost_writer: None,
+        writer_health: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,
@@ -207,15 +210,39 @@ fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
         timeout: Duration::from_secs(60),
         setting: "",
     };
-    let verdict = |stuck: Stuck, guarded, stream: Option<&Stream>| {
+    let verdict = |op: &DatabaseOp, stuck: Stuck, guarded, stream: Option<&Stream>| {
         let standby = State { stream: stream.cloned(), ..wal(Role::Standby, 1, 50) };
         let servers = vec![Server::Absent(Absence { guarded, ..stuck.into() }), Server::Answers(standby)];
-        assess(&Snapshot::new(servers, at(0)), &request(&op))
+        assess(&Snapshot::new(servers, at(0)), &request(op))
     };
-    assert!(plan(verdict(Stuck::Hangs, true, Some(&stream))).steps.contains(&Step::StopByGuard(0)));
-    assert!(matches!(hazards(verdict(Stuck::Hangs, false, Some(&stream)))[..], [Hazard::Unfenced { .. }]));
-    assert_eq!(hazards(verdict(Stuck::Hangs, true, None)), [Hazard::Loss { at_least: Some(30) }]);
-    assert_eq!(hazards(verdict(Stuck::HangsAndAcknowledges, true, Some(&stream))), [Hazard::UnknownLoss]);
+    assert!(plan(verdict(&op, Stuck::Hangs, true, Some(&stream))).steps.contains(&Step::StopByGuard(0)));
+    assert!(matches!(
+        hazards(verdict(&op, Stuck::Hangs, false, Some(&stream)))[..],
+        [Hazard::Unfenced { .. }]
+    ));
+    assert_eq!(hazards(verdict(&op, Stuck::Hangs, true, None)), [Hazard::Loss { at_least: Some(30) }]);
+    assert_eq!(
+        hazards(verdict(&op, Stuck::HangsAndAcknowledges, true, Some(&stream))),
+        [Hazard::UnknownLoss]
+    );
+
+    assert!(hazards(verdict(&op, Stuck::Crowded, true, None)).contains(&Hazard::WriterAlive));
+    let with = |health| DatabaseOp { writer_health: Some(health), ..seen("ab", 1, 50, 0) };
+    assert_eq!(
+        hazards(verdict(&with(WriterHealth::Serves), Stuck::Hangs, true, None)),
+        [Hazard::WriterAlive]
+    );
+    let slow_login = snapshot([None, Some(wal(Role::Standby, 1, 50))]);
+    assert!(matches!(
+        hazards(assess(&slow_login, &request(&with(WriterHealth::CannotCommit))))[..],
+        [Hazard::Unfenced { .. }]
+    ));
+    // The standby was behind before the writer began to hang.
+    op.writer_log.as_mut().unwrap().note(LogMark { position: 90, at: at(2) });
+    assert_eq!(
+        hazards(verdict(&op, Stuck::Hangs, true, Some(&stream))),
+        [Hazard::Loss { at_least: Some(40) }]
+    );
 }
 
 #[test]

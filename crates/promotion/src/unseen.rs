@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use pointsman_config::{MaximumLag, UnreachableWriter};
-use pointsman_workflow::{Hazard, Retry};
+use pointsman_workflow::{Hazard, Retry, WriterHealth};
 
 use super::describe;
 use super::estimate::{Doubt, Estimate, estimate};
@@ -32,6 +32,8 @@ pub(super) struct UnreachableRisks<'a> {
     pub connected: Vec<(ServerId, &'a Stream)>,
     /// The regions of suspects in which other sites see a writer, each with those sites.
     pub sighted: Vec<&'a (String, Vec<String>)>,
+    /// A writer that cannot be fenced may still work: it only lacks connections, or no check has noticed its pause.
+    pub may_work: bool,
     /// `None` if nothing is lost.
     pub estimate: Option<Estimate>,
     pub hazards: Vec<Hazard>,
@@ -81,6 +83,7 @@ impl<'a> UnreachableRisks<'a> {
 
         let guarded = !elsewhere.is_empty() && elsewhere.iter().all(|(_, absence)| absence.guarded);
         let accepted = op.unreachable_writer == UnreachableWriter::Promote
+            && op.writer_health != Some(WriterHealth::CannotCommit)
             && elsewhere
                 .iter()
                 .all(|(id, absence)| absence.down && case.region(*id) == case.region(elsewhere[0].0));
@@ -90,6 +93,10 @@ impl<'a> UnreachableRisks<'a> {
             guarded,
             connected: connected(case),
             sighted: op.sighted_writers.iter().filter(|(region, _)| is_suspect(region)).collect(),
+            may_work: absent
+                .clone()
+                .filter_map(|(_, absence)| absence.stuck)
+                .any(|stuck| stuck == Stuck::Crowded || op.writer_health == Some(WriterHealth::Serves)),
             estimate: loss(case, candidate, source),
             hazards: Vec::new(),
         };
@@ -127,7 +134,9 @@ impl<'a> UnreachableRisks<'a> {
     }
 
     pub fn writer_is_alive(&self) -> bool {
-        !self.sighted.is_empty() || self.connected.iter().any(|(_, stream)| stream.is_alive())
+        self.may_work
+            || !self.sighted.is_empty()
+            || self.connected.iter().any(|(_, stream)| stream.is_alive())
     }
 
     /// Waits while a message may yet show that the writer is alive.
@@ -175,9 +184,11 @@ fn allowed_loss(case: Case<'_>, (_, candidate): Reachable<'_>) -> MaximumLag {
     let is_connected = candidate.stream.is_some() && case.snapshot.upstream(candidate).is_none();
     // A guard ends the connection, and is asked only once the loss is accepted.
     let has_asked_guard = case.request.done.iter().any(|step| matches!(step, Step::StopByGuard(_)));
-    match hangs && (is_connected || has_asked_guard) {
-        true => MaximumLag { time: Duration::MAX, ..case.op().maximum_lag },
-        false => case.op().maximum_lag,
+    let log = case.op().writer_log.as_ref().filter(|_| hangs && (is_connected || has_asked_guard));
+    let allowed = case.op().maximum_lag;
+    MaximumLag {
+        time: allowed.time + log.map_or(Duration::ZERO, |log| log.unchanged_for(case.snapshot.at)),
+        ..allowed
     }
 }
 

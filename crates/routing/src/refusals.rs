@@ -1,11 +1,11 @@
-//! Tracks for how long each database server has refused connections, been silent, or been unable to commit. A promotion
+//! Tracks for how long each database server has refused connections or been silent. A promotion
 //! need not wait for the same evidence again while clients wait.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_cluster::{Facts, NodeView, Round};
+use pointsman_cluster::{NodeView, Round};
 use pointsman_config::{Config, Endpoint, HostPort};
 
 /// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that it replaces.
@@ -39,7 +39,8 @@ impl Refusals {
         let servers = self.0.entry(config.clusters.name(group.cluster).to_string()).or_default();
         let earlier = std::mem::take(servers);
         for (member, view) in group.members.iter().zip(&round.views) {
-            let address = match (&member.endpoint, has_failed(view)) {
+            let address = match (&member.endpoint, matches!(view, NodeView::Refused(_) | NodeView::Silent(_)))
+            {
                 (Endpoint::Postgres(target), true) => &target.address,
                 (Endpoint::Port(address), true) => address,
                 _ => continue,
@@ -57,13 +58,6 @@ impl Refusals {
         let servers = self.0.get(cluster).into_iter().flatten();
         let lasting = servers.filter(|(_, series)| series.is_lasting && now <= series.expires);
         lasting.map(|(address, _)| address.clone()).collect()
-    }
-}
-
-fn has_failed(view: &NodeView) -> bool {
-    match view {
-        NodeView::Answered(Facts::Database(facts)) => facts.cannot_commit(),
-        view => matches!(view, NodeView::Refused(_) | NodeView::Silent(_)),
     }
 }
 

@@ -58,6 +58,7 @@ pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, CapacitySize,
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::{
     ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence, PlannedRejoin, TookOver,
+    WriterHealth,
 };
 pub use agents::database::rejoin::{LostCommits, RejoinOp};
 pub use agents::definition::Recovery;

@@ -157,6 +157,13 @@ fn doctor_recommends_a_heartbeat_and_a_fence_must_stop_it() {
 }
 
 #[test]
+fn the_heartbeat_does_not_count_as_an_application() {
+    let [fra, ams] = postgres_pair();
+    fra.sql("ALTER ROLE app SUPERUSER; ALTER ROLE web SUPERUSER; ALTER ROLE archive SUPERUSER");
+    assert!(Replicated::postgres(&[&fra, &ams], triggered()).ready(1).contains("has no application role"));
+}
+
+#[test]
 fn heartbeats_disturb_no_move_and_wait_for_no_standby() {
     let [fra, ams] = postgres_pair();
     let site = Replicated::postgres(&[&fra, &ams], triggered());

@@ -178,7 +178,7 @@ impl<'a, S: Server> Survey<'a, S> {
                 Some(stuck) => stuck.into(),
                 // Commits that hang use up all connections, and no statement can repair that.
                 None if slot.is_crowded && node.region != task.op.region => {
-                    Absence { denied: false, ..absence(failure) }
+                    Absence { why: failure.description.clone(), ..Stuck::Crowded.into() }
                 }
                 None => absence(failure),
             }),

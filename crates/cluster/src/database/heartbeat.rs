@@ -47,7 +47,7 @@ pub(super) fn judge(
     (position, writer): Server<'_>,
 ) -> Option<(Standing, String)> {
     let has_failed = history.stuck.take() == Some(position);
-    case.cluster.kind.heartbeat()?;
+    case.cluster.kind.heartbeat().filter(|_| !writer.read_only)?;
     let place = case.place(position);
     let standing = match &writer.heartbeat {
         Some(LinearizableResult::Passed) => return None,

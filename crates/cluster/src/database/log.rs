@@ -154,6 +154,11 @@ impl WriterLog {
         LogMark { position: self.marks.last().map_or(0, |mark| mark.position), at: self.at }
     }
 
+    /// For how long the log has not been seen to grow.
+    pub fn unchanged_for(&self, now: Timestamp) -> Duration {
+        self.marks.last().and_then(|mark| now.duration_since(mark.at).try_into().ok()).unwrap_or_default()
+    }
+
     /// Records another position of the same log. A position before the last known one is ignored.
     pub fn note(&mut self, mark: LogMark) {
         let last = self.last();

@@ -245,6 +245,7 @@ impl Daemon {
                             Op::Database(op) => {
                                 self.positions.inform(op);
                                 op.lost_writer = lost_writer;
+                                op.writer_health = self.situation().writer_health(&op.cluster);
                                 let is_crashing = self.situation().is_crashing(&op.cluster);
                                 op.sighted_writers = self.oversight.sighted_writers(&op.cluster, is_crashing);
                                 op.refusing = self.refusals.lasting(&op.cluster, now.mono);

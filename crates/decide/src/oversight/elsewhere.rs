@@ -67,9 +67,13 @@ impl Oversight {
     /// The regions in which only other sites see a writer, each with those sites. During a crash loop, some site
     /// has always just seen the writer.
     pub(crate) fn sighted_writers(&self, cluster: &str, is_crashing: bool) -> Vec<(String, Vec<String>)> {
-        let hidden = self.databases.get(cluster).into_iter().flat_map(Database::hidden);
-        let writers =
-            hidden.filter(|(_, hidden)| !hidden.writes_for.is_empty() && (hidden.has_lasted || !is_crashing));
+        let Some(database) = self.databases.get(cluster) else { return Vec::new() };
+        let has_crashed = |region: &str| {
+            is_crashing && database.having(NodeRole::Refuses).any(|at| database.region_of(at) == region)
+        };
+        let writers = database.hidden().iter().filter(|(region, hidden)| {
+            !hidden.writes_for.is_empty() && (hidden.has_lasted || !has_crashed(region))
+        });
         writers.map(|(region, hidden)| (region.clone(), hidden.writes_for.clone())).collect()
     }
 

@@ -24,6 +24,9 @@ use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
 
+/// The role that `init` and the manual create for the heartbeat. It does not show that applications have an ordinary role.
+pub(super) const HEARTBEAT_ROLE: &str = "pointsman_heartbeat";
+
 /// A role that a fence shuts out.
 pub(super) struct Role {
     pub name: String,
@@ -180,7 +183,7 @@ async fn remarks(
                (SELECT count(*) FROM pg_stat_subscription WHERE pid IS NOT NULL)";
     let row = node.session.row(OTHERS, &[&shut], task.statement()).await?;
     let mut remarks = Vec::new();
-    if shut.is_empty() {
+    if shut.iter().all(|role| role == HEARTBEAT_ROLE) {
         remarks.push(
             "there is no application role: only superusers could write, whom no fence shuts out".to_owned(),
         );

@@ -58,7 +58,7 @@ pub(super) async fn defects(
         }
         if task.op.patroni.is_none()
             && task.op.provider.is_none()
-            && fence::roles(node, task).await?.is_empty()
+            && fence::roles(node, task).await?.iter().all(|role| role.name == fence::HEARTBEAT_ROLE)
         {
             let what = format!(
                 "{name} has no application role, so a fence shuts nobody out and a move leaves two writers: give \

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_io::Clock;
 use pointsman_promotion::{Role, ServerId, Stuck};
-use pointsman_workflow::{Act, DatabaseRole};
+use pointsman_workflow::{Act, DatabaseRole, WriterHealth};
 
 use super::{Slot, Survey};
 use crate::database::server::Server;
@@ -28,9 +28,14 @@ impl<S: Server> Survey<'_, S> {
     pub async fn find_failing_disk(&mut self, id: ServerId) -> bool {
         let (task, slot) = (self.task, &mut self.slots[id]);
         let Some(session) = slot.session.as_mut().filter(|_| may_leave(task, id)) else { return false };
-        session.disk_fails(Task { deadline: task.deadline.within(CONFIRMATION), ..task }).await
+        (has_failed_heartbeat(task)
+            || session.disk_fails(Task { deadline: task.deadline.within(CONFIRMATION), ..task }).await)
             && slot.stuck.replace((Stuck::DiskFails, 0)).is_none()
     }
+}
+
+fn has_failed_heartbeat(task: Task<'_>) -> bool {
+    task.op.writer_health == Some(WriterHealth::CannotCommit)
 }
 
 /// An obligation keeps trying, and a Patroni that spans the regions needs no fence.
@@ -49,8 +54,8 @@ impl<S: Server> Slot<S> {
     /// Set if commits wait all the time, and the log does not grow.
     async fn watch_commits(&mut self, task: Task<'_>, id: ServerId) -> Option<(Stuck, u64)> {
         let position = self.writer_position()?;
-        let is_known = task.op.refusing.contains(&task.op.nodes[id].target.address);
-        let watched = Clock.deadline(if is_known { CONFIRMATION } else { STATEMENT_TIME_MAX });
+        let watched =
+            Clock.deadline(if has_failed_heartbeat(task) { CONFIRMATION } else { STATEMENT_TIME_MAX });
         loop {
             let stuck = self.session.as_mut()?.waiting_commit(task).await.ok()??;
             if watched.over() {

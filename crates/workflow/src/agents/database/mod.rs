@@ -175,6 +175,7 @@ pub(crate) fn plan(
         refusing: Vec::new(),
         sighted_writers: Vec::new(),
         lost_writer: None,
+        writer_health: None,
         rejoins: Vec::new(),
         poolers: Vec::new(),
         may_commit_alone: false,

@@ -65,7 +65,7 @@ pub struct DatabaseOp {
     /// The writer's last known log position when this was admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
-    /// The servers that have failed every check for longer than a restart may take. The daemon sets this for each
+    /// The servers that have refused or ignored every check for longer than a restart may take. The daemon sets this for each
     /// call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusing: Vec<HostPort>,
@@ -77,6 +77,9 @@ pub struct DatabaseOp {
     /// change. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_writer: Option<String>,
+    /// What the checks say about a writer that answers them. Like `refusing`, this is set for each call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer_health: Option<WriterHealth>,
     /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
@@ -140,6 +143,16 @@ pub struct TookOver {
     pub late: bool,
 }
 
+/// What the checks say about a writer that answers them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WriterHealth {
+    /// Its region serves, so a move is planned.
+    Serves,
+    /// Its heartbeat fails or hangs.
+    CannotCommit,
+}
+
 impl DatabaseOp {
     /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
@@ -154,6 +167,7 @@ impl DatabaseOp {
             refusing: Vec::new(),
             sighted_writers: Vec::new(),
             lost_writer: None,
+            writer_health: None,
             rejoins: Vec::new(),
             poolers: Vec::new(),
             ..self.clone()
