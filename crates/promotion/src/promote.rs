@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 use pointsman_cluster::WriterLog;
 use pointsman_config::LagUnit;
-use pointsman_workflow::{DatabaseOp, Hazard, Retry};
+use pointsman_workflow::{DatabaseOp, Hazard, Retry, WriterHealth};
 
 use super::durability::Forecast;
 use super::estimate::{Estimate, estimate};
@@ -547,7 +547,9 @@ impl<'a> Lineup<'a> {
     /// The writer, if it is shut down before the promotion. The log of a server that keeps running leaves the new
     /// writer's. With another server unreachable the shutdown could not be undone, and might wait for that standby.
     fn retiring(&self) -> Option<ServerId> {
-        let writer = self.planned().filter(|(_, state)| state.profile.can_retire);
+        // A shutdown needs a checkpoint, and PostgreSQL crashes if it cannot write one.
+        let has_disk = self.case.op().writer_health != Some(WriterHealth::CannotCommit);
+        let writer = self.planned().filter(|(_, state)| state.profile.can_retire && has_disk);
         writer.filter(|_| self.ahead.is_empty() && self.case.all_answer()).map(|(id, _)| id)
     }
 
