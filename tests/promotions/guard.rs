@@ -86,7 +86,8 @@ impl Guard {
 fn command(server: &Server, configuration: &Path) -> Command {
     let directory = server.directory();
     std::fs::write(directory.join("cgroup"), "0::/guard.service\n").unwrap();
-    std::fs::write(directory.join("systemctl"), "#!/bin/sh\necho database.service\n").unwrap();
+    let systemctl = "#!/bin/sh\ncase $2 in *ControlGroup) echo /;; *) echo database.service;; esac\n";
+    std::fs::write(directory.join("systemctl"), systemctl).unwrap();
     std::fs::set_permissions(directory.join("systemctl"), PermissionsExt::from_mode(0o755)).unwrap();
     let script = r#"mount --bind "$0/cgroup" /proc/$$/cgroup && PATH=$0 WATCHDOG_PID=$$ exec "$@""#;
     let mut command = Command::new("/usr/bin/unshare");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::StatusCode;
-use pointsman_agent::{Agents, Guard, GuardedServer, Guards, forget};
+use pointsman_agent::{Agents, Guard, GuardedServer, Guards, Reach, Supervisor, forget};
 use pointsman_config::{EtcdStore, HostPort};
 use pointsman_io::Clock;
 use pointsman_workflow::{Call, DatabaseOp, Retry, STOPPED_BY_GUARD, State};
@@ -36,6 +36,29 @@ const SERVER: &str = "pointsman-test-server.service";
 const EU: usize = 0;
 const US: usize = 1;
 const SITE: usize = 2;
+
+/// Takes the place of systemd for a guard without a server, and passes on whether a server may run.
+pub struct Watcher(pub tokio::sync::watch::Sender<bool>);
+
+impl Supervisor for Watcher {
+    fn report(&self, may_run: bool, _: &str) {
+        self.0.send_replace(may_run);
+    }
+
+    fn delay_stop(&self) {}
+
+    fn reach(&self) -> Reach {
+        Reach::Unknown
+    }
+
+    fn is_armed(&self) -> Option<bool> {
+        None
+    }
+
+    fn set_armed(&self, _: bool) -> std::io::Result<()> {
+        Ok(())
+    }
+}
 
 /// An application that writes whenever it can, and records the time of each commit.
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
@@ -168,6 +191,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     // A standby needs no lease, and `workflow ready` does not report a missing one.
     let ready = daemon.cli(&["workflow", "ready"]);
     assert!(!ready.out.contains("has no lease"), "{ready}");
+    assert!(ready.out.contains("pointsman guard shop-db eu --install"), "{ready}");
 }
 
 /// Adds an agent and a trigger, and waits until they have made the stopped server a standby.
@@ -360,7 +384,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         sites_ca: Some(certificates.ca),
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
-    let mut guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));
+    let mut guard = tokio::spawn(guard.keep(Arc::new(Watcher(tell))));
     until("etcd to know of the guard", PATIENCE, || {
         etcd.ctl(0, &["get", &key("guard/server")]).1.contains("16")
     });

@@ -16,6 +16,7 @@ use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
 use crate::common::{Scratch, now, until};
 use crate::database::{PROMOTE, Pair, applied, call, log_of};
+use crate::guard::Watcher;
 use crate::guard::store;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -186,7 +187,7 @@ async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it
         sites_ca: None,
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
-    let guard = tokio::spawn(guard.keep(move |may, _| _ = tell.send(may)));
+    let guard = tokio::spawn(guard.keep(Arc::new(Watcher(tell))));
     forget(&store, "db", "east").await.unwrap();
     runs.wait_for(|runs| *runs).await.unwrap();
 

@@ -25,7 +25,9 @@ mod web;
 
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
-pub use guard::{Bars, Guard, GuardedServer, Guards, forget};
+pub use guard::{
+    Bars, Guard, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram, Supervisor, forget,
+};
 pub use pooler::{Pooler, PoolerAnswer, PoolerOrder};
 pub use remote::{HostAnswer, HostOrder, Order, Worker};
 

@@ -1,10 +1,12 @@
 //! The steps from the files to a verified failover.
 
+use std::net::SocketAddr;
+
 use crate::blueprint::Blueprint;
-use crate::configuration::KUBECONFIGS;
+use crate::configuration::{CLUSTER, KUBECONFIGS};
 use crate::database::{Database, System};
 use crate::files::{CONFIGURATION, DELEGATION, PASSWORD, WORKFLOW};
-use crate::values::{Label, NameServer};
+use crate::values::{DatabaseServer, Label, NameServer};
 use crate::{grants, zone};
 
 /// What runs the daemon outside Kubernetes.
@@ -87,7 +89,38 @@ impl Blueprint {
             &text,
             format!("{program} workflow {action} --from {from} --reason 'first test'"),
         ));
+        if supervisor == Supervisor::Systemd && !self.answers.etcd.endpoints.is_empty() {
+            let database = self.database().filter(|it| it.system != System::Redis);
+            steps.extend(
+                database
+                    .iter()
+                    .flat_map(|it| it.servers.iter().map(move |server| self.install_guard(it, server))),
+            );
+        }
         steps
+    }
+
+    fn install_guard(
+        &self,
+        database: &Database,
+        DatabaseServer { region, address }: &DatabaseServer,
+    ) -> Step {
+        let mut command = format!("pointsman guard {CLUSTER} {region} --install");
+        if self.answers.has_several_sites() {
+            command += &format!(" --site {}", self.answers.name_servers[0].site);
+        }
+        if database.servers.iter().filter(|it| it.region == *region).count() > 1 {
+            command += &format!(" --name '{address}'");
+        }
+        let addresses =
+            self.answers.name_servers.iter().map(|it| SocketAddr::new(it.address, 8053).to_string());
+        let witness = self.answers.witness.iter().map(|name| format!("{name}:8053"));
+        command.extend(addresses.chain(witness).map(|site| format!(" --ask 'http://{site}'")));
+        let text = format!(
+            "To fail over from {address} without an approval, guard it. Its host needs the package and this directory, \
+             and must reach each site's `listen.http`. Run this there as root."
+        );
+        Step::run(text, command)
     }
 
     fn start(&self, site: &Label, supervisor: Supervisor) -> Step {

@@ -64,7 +64,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman workflow retry petstore-failover promote-database --reason \"disk space freed\"",
     "pointsman workflow skip petstore-failover prescale --reason \"scaled by hand\"",
     "pointsman workflow resolve petstore-failover prescale --as applied --reason \"seen in the console\"",
-    "pointsman guard petstore-db eu-west --data /var/lib/postgresql/16/main",
+    "pointsman guard petstore-db eu-west --install --ask http://ns1.example.com:8053",
     "pointsman agent run --listen 127.0.0.1:8054 --token /etc/pointsman/token --state /var/lib/pointsman-agent",
     "pointsman agent run --bus /etc/pointsman/bus.yaml --state /var/lib/pointsman-agent",
     "pointsman agent discard /var/lib/postgresql/pointsman/saved-rejoin-12-k3fq.1",

@@ -14,7 +14,17 @@ pub struct GuardArguments {
     pub cluster: String,
     /// The server's region.
     pub region: String,
-    /// PostgreSQL: the server's data directory.
+    /// Installs the guard as a systemd service with these options, starts it, and verifies that it guards the server.
+    /// The server must be running, and keeps running.
+    #[arg(long, conflicts_with_all = ["uninstall", "forget"])]
+    pub install: bool,
+    /// Stops and removes the guard that `--install` has installed. The server keeps running.
+    #[arg(long, conflicts_with = "forget")]
+    pub uninstall: bool,
+    /// The server's systemd unit. `--install` finds it if the server is the unit's main process.
+    #[arg(long)]
+    pub unit: Option<String>,
+    /// PostgreSQL: the server's data directory. `--install` finds it if the host runs one server.
     #[arg(long, value_name = "DIRECTORY")]
     pub data: Option<PathBuf>,
     /// Which of the region's servers it is, if there are several: HOST:PORT as in the configuration, or with PostgreSQL

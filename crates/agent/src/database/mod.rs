@@ -119,8 +119,7 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<Finding> {
     let mut findings = promotion::readiness(survey.snapshot(), &earlier, task.op);
     for (id, state) in survey.snapshot().reachable() {
         let (region, writes) = (&task.op.nodes[id].region, state.role != Role::Standby);
-        let trouble = task.agents.guards.trouble(&task.op.cluster, region, writes).await;
-        findings.extend(trouble.map(Finding::stops));
+        findings.extend(task.agents.guards.trouble(&task.op.cluster, region, writes).await);
     }
     findings.extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.deadline).await);
     findings

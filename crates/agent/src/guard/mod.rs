@@ -10,6 +10,9 @@
 //! renewed, or systemd stopped it because the guard died or hung. Both happen before the lease expires. While `barred`
 //! exists, the server starts only as a standby, which needs no lease.
 //!
+//! A guard *vouches* for its server while etcd may have its record, and stops it only then. It withdraws the record before
+//! a clean exit, and while the server runs where systemd would not stop it (`placement`). Promotions then ask.
+//!
 //! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as every site reports to
 //! the guard that it cannot reach etcd either, because no site promotes without etcd. A site that reconnects waits
 //! until such a report has expired before it promotes past a guard.
@@ -19,9 +22,14 @@
 
 mod keeper;
 mod passage;
+mod placement;
+mod process;
 mod reading;
 mod rebuild;
+mod renewal;
+mod rules;
 mod server;
+mod supervisor;
 mod trust;
 
 use std::collections::BTreeMap;
@@ -32,16 +40,21 @@ use pointsman_stored::guards::{LEASES, RECORDS};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-pub use keeper::{Guard, forget};
+pub use keeper::{Guard, Registration, forget};
 pub use passage::Guards;
+pub use process::{ServerProcess, ServerProgram};
 pub use rebuild::Bars;
 pub use server::GuardedServer;
+pub use supervisor::{Reach, Supervisor};
 
-/// A guard's registration, which exists for as long as the guard is installed.
+/// A guard's registration, which exists for as long as the guard vouches for its server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Record {
     /// Length of its lease, in seconds.
     lease: u64,
+    /// It can be stopped without stopping the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    can_withdraw: bool,
 }
 
 /// What is stored about the guards of a cluster in a region.
@@ -51,6 +64,8 @@ struct Stored {
     guards: BTreeMap<String, Record>,
     /// The guards whose lease has not ended, each with the number of the lease.
     leases: BTreeMap<String, String>,
+    /// The guards that do not vouch for their server, each with the reason.
+    unverified: BTreeMap<String, String>,
     /// Set if no server there may be the writer.
     barred: Option<Bar>,
     /// An operator has just allowed a writer there, whatever has happened to the store.
@@ -91,6 +106,8 @@ impl Stored {
                 stored.guards.extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
             } else if let Some(name) = key.strip_prefix(LEASES) {
                 stored.leases.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(UNVERIFIED) {
+                stored.unverified.insert(name.to_owned(), text.to_owned());
             } else if key == BARRED {
                 stored.barred = Some(Bar::read(text, pair.revision));
             } else if key == ALLOWED {
@@ -112,6 +129,7 @@ impl Stored {
     }
 }
 
+const UNVERIFIED: &str = "unverified/";
 const BARRED: &str = "barred";
 const ALLOWED: &str = "allowed";
 
@@ -146,7 +164,10 @@ mod tests {
     #[test]
     fn a_standby_that_may_not_be_the_writer_needs_no_lease() {
         let name = || "server".to_owned();
-        let installed = Stored { guards: [(name(), Record { lease: 20 })].into(), ..Stored::default() };
+        let installed = Stored {
+            guards: [(name(), Record { lease: 20, can_withdraw: true })].into(),
+            ..Stored::default()
+        };
         let held = Stored { leases: [(name(), "7".to_owned())].into(), ..installed.clone() };
         let barred = Stored { barred: Some(Bar::read("move-7/promote", 9)), ..installed.clone() };
         // What is stored → whether a writer, and a standby, lacks its lease.

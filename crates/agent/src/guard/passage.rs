@@ -9,7 +9,7 @@ use pointsman_config::EtcdStore;
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_io::{Clock, Deadline};
 use pointsman_stored::guards::{margin, of_cluster, of_region};
-use pointsman_workflow::Retry;
+use pointsman_workflow::{Finding, Retry};
 
 use super::{ALLOWED, BARRED, Bar, Stored, all, delete, key, put};
 use crate::{CallResult, not_applied};
@@ -158,16 +158,29 @@ impl Guards {
     }
 
     /// What is wrong with the guards of a region whose server answers. `writes`: it is the writer.
-    pub(crate) async fn trouble(&self, cluster: &str, region: &str, writes: bool) -> Option<String> {
+    pub(crate) async fn trouble(&self, cluster: &str, region: &str, writes: bool) -> Option<Finding> {
         let stored = self.0.as_ref()?.read(cluster, region).await.ok()?;
-        let what = match writes {
-            true => "its server runs without one, so a promotion would wrongly assume that it is stopped",
-            false => "it would stop its server if that became the writer",
-        };
-        stored.lacks_lease(writes).then(|| {
-            format!(
+        if let Some((_, why)) = stored.unverified.iter().find(|(name, _)| !stored.guards.contains_key(*name))
+        {
+            return Some(Finding::stops(format!(
+                "a failover from {region} would need an approval, because its guard cannot vouch for the server: {why}"
+            )));
+        }
+        if stored.lacks_lease(writes) {
+            let what = match writes {
+                true => "its server runs without one, so a promotion would wrongly assume that it is stopped",
+                false => "it would stop its server if that became the writer",
+            };
+            return Some(Finding::stops(format!(
                 "the guard in {region} has no lease, and {what}: start it, or run `pointsman guard {cluster} {region} --forget`"
-            )
+            )));
+        }
+        stored.guards.values().any(|guard| !guard.can_withdraw).then(|| {
+            Finding::advice(format!(
+                "the server in {region} is bound to its guard with `BindsTo=`, so restarting either one crashes the server, \
+                 and a guard that was not upgraded also vouches for a server outside its unit: replace the guard with \
+                 `pointsman guard {cluster} {region} --install`"
+            ))
         })
     }
 }

@@ -63,41 +63,61 @@ impl Role {
     }
 }
 
+/// What the server has shown.
+#[derive(Clone, Debug)]
+pub(super) struct Observation {
+    pub role: Role,
+    /// The PID file that MySQL has named last, and when it was asked for it.
+    pub pid_file: Option<(PathBuf, Duration)>,
+}
+
 impl GuardedServer {
-    /// Determines the server's role, and keeps updating it for as long as a receiver exists.
-    pub(super) async fn watch(self) -> watch::Receiver<Role> {
+    /// Observes the server, and keeps doing so for as long as a receiver exists.
+    pub(super) async fn watch(self) -> watch::Receiver<Observation> {
         let (net, mut session) = (Net::new(), None);
-        let (report, role) = watch::channel(self.role(&net, &mut session, None).await);
+        let (report, seen) = watch::channel(self.observe(&net, &mut session, None).await);
         tokio::spawn(async move {
             while !report.is_closed() {
                 tokio::time::sleep(ASK_EVERY).await;
                 let before = report.borrow().clone();
-                report.send_replace(self.role(&net, &mut session, Some(before)).await);
+                report.send_replace(self.observe(&net, &mut session, Some(before)).await);
             }
         });
-        role
+        seen
     }
 
-    async fn role(&self, net: &Net, session: &mut Option<Session>, before: Option<Role>) -> Role {
-        match self {
+    async fn observe(
+        &self,
+        net: &Net,
+        session: &mut Option<Session>,
+        before: Option<Observation>,
+    ) -> Observation {
+        let (role, mut pid_file) = before.map_or((None, None), |it| (Some(it.role), it.pid_file));
+        let role = match self {
             // PostgreSQL removes the file when it is promoted, before it accepts any write.
             Self::Postgres(data) if data.join("standby.signal").exists() => Role::Reader,
             Self::Postgres(_) => Role::Writer,
             Self::Mysql(address, login) => {
                 let asked = now();
-                Role::after(before, is_read_only(net, address, login, session).await, asked)
+                let read_only = ask(net, address, login, session).await.map(|(read_only, file)| {
+                    pid_file = Some((file, asked));
+                    read_only
+                });
+                Role::after(role, read_only, asked)
             }
-        }
+        };
+        Observation { role, pid_file }
     }
 }
 
-/// Keeps its session, so that a server without a free connection still answers.
-async fn is_read_only(
+/// Whether the server is read-only, and its PID file. The session is kept, so that a server without a free connection
+/// still answers.
+async fn ask(
     net: &Net,
     address: &HostPort,
     login: &MysqlLogin,
     kept: &mut Option<Session>,
-) -> Result<bool, MysqlFailure> {
+) -> Result<(bool, PathBuf), MysqlFailure> {
     let mut contact = Contact::new(ASK_MAX);
     let mut session = match kept.take() {
         Some(session) => session,
@@ -111,10 +131,12 @@ async fn is_read_only(
             Session::open(&mut contact, net, &login).await?
         }
     };
-    let rows = session.query(&contact, "SELECT @@global.read_only").await?;
+    let rows = session.query(&contact, "SELECT @@global.read_only, @@datadir, @@pid_file").await?;
     *kept = Some(session);
-    let value = rows.into_iter().flatten().flatten().next();
-    Ok(value.is_some_and(|value| !matches!(value.as_str(), "0" | "OFF")))
+    let mut values = rows.into_iter().flatten().flatten();
+    let read_only = values.next().is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
+    // The PID file may be relative to the data directory.
+    Ok((read_only, values.collect()))
 }
 
 #[cfg(test)]

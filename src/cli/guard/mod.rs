@@ -1,25 +1,37 @@
 //! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd stops the server.
 
-use std::cell::RefCell;
+mod install;
+mod service;
+mod systemctl;
+mod units;
+
 use std::path::PathBuf;
-use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_agent::{Guard, GuardedServer, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{ClusterKind, Config, Endpoint, HostPort};
 use pointsman_io::{Clock, Net, TrustFiles};
-use pointsman_log::{error, info};
-use pointsman_sys::{self as sys, Systemd};
+use pointsman_log::error;
+use pointsman_sys as sys;
 
+use self::service::Service;
 use super::args::{Common, GuardArguments};
 use super::exit::{Done, Exit};
 use super::text::print_message;
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
+    if arguments.uninstall {
+        let done =
+            install::uninstall(&arguments.cluster, &arguments.region, &arguments.name).map_err(Exit::No)?;
+        print_message(common.output, &done);
+        return Ok(());
+    }
     let (config, _) = sys::load_config(&common.config)?;
-    let GuardArguments { cluster, region, data, name, lease, stops_within, sites, ask_ca, log, .. } =
-        arguments;
+    let GuardArguments {
+        cluster, region, mut data, unit, name, lease, stops_within, sites, ask_ca, log, ..
+    } = arguments;
     let no = |why: String| Exit::No(why);
     let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));
     let cluster_id = config.clusters.id(&cluster).ok_or_else(|| unknown("cluster", &cluster))?;
@@ -37,6 +49,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         print_message(common.output, &done);
         return Ok(());
     }
+    if arguments.install
+        && data.is_none()
+        && !matches!(config.clusters[cluster_id].kind, ClusterKind::Mysql(_))
+    {
+        data = install::only_data_directory();
+    }
     let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;
     if !sites.is_empty() && sites.len() != config.sites.len() {
         return Err(no(format!(
@@ -51,35 +69,37 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         let trust = runtime.block_on(async { net.trust(&files, Clock.deadline(lease)).await });
         trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
     }
-    let systemd = Systemd::new();
-    let watchdog = verify_systemd_binding(systemd).map_err(no)?;
-    // systemd needs the watchdog's time to notice that this process hangs, and only then stops the server.
-    let stops_within = stops_within + watchdog;
-    if stops_within * 2 > lease {
-        return Err(no(format!(
-            "the server may take {} to stop, with the watchdog's time: that needs a lease of {} at least",
-            show_span(stops_within),
-            show_span(stops_within * 2)
-        )));
+    let mut guard =
+        Guard { store, cluster, region, name, server, lease, stops_within, sites, sites_ca: ask_ca };
+    if arguments.install {
+        with_watchdog(&guard, units::WATCHDOG).map_err(no)?;
+        let done = runtime.block_on(install::install(common, &guard, unit)).map_err(no)?;
+        print_message(common.output, &done);
+        return Ok(());
     }
+    let service = Service::find(unit).map_err(no)?;
+    guard.stops_within = with_watchdog(&guard, service.watchdog()).map_err(no)?;
     sys::start_logging(log).map_err(Exit::Missing)?;
-    let last_status = RefCell::new(String::new());
-    let report_status = |runs: bool, status: &str| {
-        systemd.alive();
-        if *last_status.borrow() != status {
-            info!(event = "guard.state", runs, "{status}");
-            systemd.status(status);
-            if runs {
-                systemd.ready();
-            }
-            status.clone_into(&mut last_status.borrow_mut());
-        }
-    };
-    let guard = Guard { store, cluster, region, name, server, lease, stops_within, sites, sites_ca: ask_ca };
-    runtime.block_on(guard.keep(report_status)).map_err(|why| {
+    let kept = runtime.block_on(guard.keep(Arc::new(service)));
+    // The exit must not wait for a task that a hanging disk or resolver blocks.
+    runtime.shutdown_background();
+    kept.map_err(|why| {
         error!(event = "guard.stops", %why, "the server must stop: {why}");
         Exit::No(format!("the server must stop: {why}"))
     })
+}
+
+/// How long the server may run after the guard hangs. systemd needs the watchdog's time to notice that.
+fn with_watchdog(guard: &Guard, watchdog: Duration) -> Result<Duration, String> {
+    let stops_within = guard.stops_within + watchdog;
+    if stops_within * 2 > guard.lease {
+        return Err(format!(
+            "the server may take {} to stop, with the watchdog's time: that needs a lease of {} at least",
+            show_span(stops_within),
+            show_span(stops_within * 2)
+        ));
+    }
+    Ok(stops_within)
 }
 
 /// The server that the arguments select.
@@ -122,27 +142,5 @@ fn server(
         (_, Some(data)) if data.join("PG_VERSION").exists() => Ok(GuardedServer::Postgres(data)),
         (_, Some(data)) => Err(format!("{} is not a PostgreSQL data directory", data.display())),
         (_, None) => Err("add `--data` with the data directory of PostgreSQL".to_owned()),
-    }
-}
-
-/// Makes sure that systemd stops the server when this process ends or hangs. Returns how long it may hang.
-fn verify_systemd_binding(systemd: Systemd) -> Result<Duration, String> {
-    let unit = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let unit =
-        unit.lines().filter_map(|line| line.rsplit('/').next()).find(|unit| unit.ends_with(".service"));
-    let (Some(unit), Some(half)) = (unit, systemd.watchdog()) else {
-        return Err("a guard has to be a systemd service with `Type=notify` and `WatchdogSec=3s`: nothing else would stop the server if this process died or hung".to_owned());
-    };
-    let mut command = Command::new("systemctl");
-    if std::env::var_os("MANAGERPID").is_some() {
-        command.arg("--user");
-    }
-    let shown = command.args(["show", "--property=BoundBy", "--value", unit]).output();
-    let shown = shown.map_err(|why| format!("systemctl cannot be run: {why}"))?;
-    match String::from_utf8_lossy(&shown.stdout).trim() {
-        "" => Err(format!(
-            "no service is bound to {unit}, so that nothing would stop the server: give the server's unit `BindsTo={unit}` and `After={unit}`"
-        )),
-        _ => Ok(half * 2),
     }
 }

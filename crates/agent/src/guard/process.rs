@@ -1,0 +1,125 @@
+//! Finds the process of a database server on this host, through /proc.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The programs of a database system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ServerProgram {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL or MariaDB.
+    Mysql,
+}
+
+impl ServerProgram {
+    fn names(self) -> [&'static str; 2] {
+        match self {
+            Self::Postgres => ["postgres", "postmaster"],
+            Self::Mysql => ["mysqld", "mariadbd"],
+        }
+    }
+
+    /// The main processes of all such servers on this host.
+    pub fn servers(self) -> impl Iterator<Item = ServerProcess> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let processes = entries.filter_map(move |entry| self.process(entry.file_name().to_str()?));
+        processes.filter(move |it| it.status("PPid").is_some_and(|parent| self.process(&parent).is_none()))
+    }
+
+    /// `None` if the process has ended, or its number belongs to another program.
+    fn process(self, id: &str) -> Option<ServerProcess> {
+        let id = Pid::from_raw(id.trim().parse().ok().filter(|id| *id > 0)?)?;
+        let process = ServerProcess { id, program: self };
+        let name = process.status("Name")?;
+        (self.names().iter().any(|it| name.starts_with(it)) && process.status("State")? != "Z")
+            .then_some(process)
+    }
+}
+
+/// The main process of a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ServerProcess {
+    id: Pid,
+    program: ServerProgram,
+}
+
+impl ServerProcess {
+    /// The PostgreSQL that serves a data directory.
+    ///
+    /// # Errors
+    /// Its PID file cannot be read.
+    pub fn of_postgres(data: &Path) -> Result<Option<Self>, String> {
+        // A negative number is a server in single-user mode, which has no clients. pg_rewind starts one.
+        let Some(id) = first_line(&data.join("postmaster.pid"))?.filter(|id| !id.starts_with('-')) else {
+            return Ok(None);
+        };
+        let named = ServerProgram::Postgres.process(&id).filter(|it| it.works_in(data) != Some(false));
+        // The file is left from a crash, or has a number from the namespace of a container.
+        Ok(named.or_else(|| ServerProgram::Postgres.servers().find(|it| it.works_in(data) == Some(true))))
+    }
+
+    pub(super) fn of_mysql(pid_file: &Path) -> Result<Option<Self>, String> {
+        Ok(first_line(pid_file)?.and_then(|id| ServerProgram::Mysql.process(&id)))
+    }
+
+    /// The number of the process.
+    pub fn id(self) -> i32 {
+        self.id.as_raw_nonzero().get()
+    }
+
+    /// The number of its user.
+    pub fn user(self) -> Option<String> {
+        self.status("Uid")
+    }
+
+    /// Its working directory, which is the data directory.
+    pub fn directory(self) -> Option<PathBuf> {
+        fs::read_link(self.file("cwd")).ok()
+    }
+
+    /// Its control group in systemd's hierarchy; `None` if it has ended.
+    pub fn control_group(self) -> Option<PathBuf> {
+        let text = fs::read_to_string(self.file("cgroup")).ok()?;
+        let after = |prefix: &str| text.lines().find_map(|line| Some(line.split_once(prefix)?.1));
+        // With cgroup v1, the unified hierarchy may exist without being used.
+        after("0::")
+            .filter(|group| *group != "/")
+            .or_else(|| after(":name=systemd:"))
+            .or(Some("/"))
+            .map(PathBuf::from)
+    }
+
+    /// Ends the server without waiting for its clients or its disk.
+    pub(super) fn kill(self) {
+        // The sessions of a killed postmaster would continue.
+        let signal = if self.program == ServerProgram::Postgres { Signal::QUIT } else { Signal::KILL };
+        let _ = kill_process(self.id, signal);
+    }
+
+    fn works_in(self, directory: &Path) -> Option<bool> {
+        let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        Some(identity(&self.file("cwd"))? == identity(directory)?)
+    }
+
+    fn status(self, field: &str) -> Option<String> {
+        let text = fs::read_to_string(self.file("status")).ok()?;
+        let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+        value.split_whitespace().next().map(str::to_owned)
+    }
+
+    fn file(self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.id()).into()
+    }
+}
+
+fn first_line(file: &Path) -> Result<Option<String>, String> {
+    match fs::read(file) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().next().map(str::to_owned)),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(why) => Err(format!("cannot read {}: {why}. Run the guard as the server's user", file.display())),
+    }
+}

@@ -1,0 +1,142 @@
+//! Decides when a guard vouches for its server, and when the server may run.
+
+use std::time::Duration;
+
+use super::placement::Placement;
+use super::server::Role;
+use super::trust::{Doubt, Permission};
+
+/// What the guard has been granted.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(super) struct Held {
+    /// etcd may have the guard's record, so a promotion may rely on the guard.
+    pub vouches: bool,
+    /// The guard was asked to stop.
+    pub is_leaving: bool,
+    /// Until when a writer may run, on the clock of [`now`]; `None` if no permission was granted yet.
+    pub until: Option<Duration>,
+    /// The latest `until` that there has been.
+    pub latest: Duration,
+    /// The execution and stage that moved the writer to another region.
+    pub barred: Option<String>,
+    /// Why the absence of a bar in etcd cannot be trusted.
+    pub doubt: Option<Doubt>,
+    /// Why the last renewal failed.
+    pub trouble: Option<String>,
+}
+
+impl Held {
+    /// A copy in which a writer may run at least until `until`.
+    pub fn extended(&self, until: Duration) -> Self {
+        Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
+    }
+}
+
+/// What to do about the server.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    /// The server may run.
+    Runs,
+    /// The server must not run, for this reason.
+    Not(String),
+}
+
+/// Decides whether the server may run. `by`: when the server would have stopped if the stop began now.
+pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
+    if !role.writes(held.latest) {
+        return Verdict::Runs;
+    }
+    let not = |why: String| match role {
+        Role::Unknown(trouble) => {
+            Verdict::Not(format!("{why}; the server does not report its role: {trouble}"))
+        }
+        _ => Verdict::Not(why),
+    };
+    if let Some(by) = &held.barred {
+        return not(format!(
+            "the writer has been in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
+        ));
+    }
+    if let Some(doubt) = held.doubt {
+        return not(doubt.to_string());
+    }
+    match held.until {
+        Some(until) if by < until => Verdict::Runs,
+        _ => {
+            let why = held.trouble.as_deref().unwrap_or("it was not renewed in time");
+            not(format!("there is no lease: {why}"))
+        }
+    }
+}
+
+/// What a renewal does with the guard's record.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Stance {
+    Vouch,
+    /// With the reason, unless the guard is only starting or stopping.
+    Withdraw(Option<String>),
+}
+
+/// `writes`: the server may accept writes.
+pub(super) fn stance(held: &Held, placement: &Placement, permission: &Permission, writes: bool) -> Stance {
+    let bar = match permission {
+        Permission::Barred(by) if writes && *placement != Placement::Stopped => Some(by),
+        _ => None,
+    };
+    match (placement, bar) {
+        // A promotion may already rely on the record.
+        (_, Some(_)) if held.vouches => Stance::Vouch,
+        _ if held.is_leaving => Stance::Withdraw(None),
+        (Placement::Unverified(_, why), _) => Stance::Withdraw(Some(why.clone())),
+        (Placement::Stopped, _) => Stance::Vouch,
+        _ if held.vouches => Stance::Vouch,
+        (Placement::Unknown, _) => Stance::Withdraw(Some("it has not found the server's process".to_owned())),
+        // To begin vouching must not stop a running server, or one that is being promoted.
+        (_, Some(by)) => Stance::Withdraw(Some(format!(
+            "{by} has moved the writer to another region. Make this server a standby, or run `pointsman guard --forget`"
+        ))),
+        _ if matches!(permission, Permission::Withheld(_)) => Stance::Withdraw(None),
+        _ => Stance::Vouch,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_writer_runs_only_with_a_lease_that_outlasts_its_stop() {
+        let second = Duration::from_secs;
+        let held = Held { until: Some(second(100)), ..Held::default() };
+        let barred = Held { barred: Some("move-7".to_owned()), ..held.clone() };
+        // Writes, what is held, when it would have stopped → whether it runs.
+        let table = [
+            (true, &held, 99, true),
+            (true, &held, 100, false),
+            (true, &barred, 50, false),
+            (true, &Held::default(), 0, false),
+            (false, &Held::default(), 0, true),
+            (false, &barred, 500, true),
+        ];
+        for (writes, held, by, runs) in table {
+            let role = if writes { Role::Writer } else { Role::Reader };
+            assert_eq!(judge(&role, held, second(by)) == Verdict::Runs, runs, "{writes} {held:?} {by}");
+        }
+    }
+
+    #[test]
+    fn a_guard_withdraws_from_an_unverified_server_unless_a_promotion_has_begun() {
+        let outside = Placement::Unverified(None, "outside".to_owned());
+        let (barred, withdraws) =
+            (Permission::Barred("move-7".to_owned()), Stance::Withdraw(Some("outside".to_owned())));
+        let vouching = Held { vouches: true, ..Held::default() };
+        assert_eq!(stance(&vouching, &outside, &Permission::Granted, true), withdraws);
+        assert_eq!(stance(&vouching, &outside, &barred, false), withdraws);
+        assert_eq!(stance(&Held::default(), &outside, &barred, true), withdraws);
+        assert_eq!(stance(&vouching, &outside, &barred, true), Stance::Vouch);
+
+        let leaving = Held { is_leaving: true, ..vouching };
+        assert_eq!(stance(&leaving, &Placement::Unknown, &barred, true), Stance::Vouch);
+        assert_eq!(stance(&leaving, &Placement::Stopped, &barred, true), Stance::Withdraw(None));
+    }
+}

@@ -1,0 +1,231 @@
+//! Installs and removes a guard while its server runs.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
+use std::{env, io};
+
+use pointsman_agent::{Guard, GuardedServer, Registration, ServerProcess, ServerProgram};
+use pointsman_base::show_span;
+use pointsman_io::Clock;
+
+use super::systemctl::{property, systemctl};
+use super::units::{DIRECTORY, GuardUnit, STOP_TIMEOUT, is_plain};
+use crate::cli::args::Common;
+use crate::cli::text::complain;
+
+/// How long a guard may take to vouch for its server, in addition to the sites' lease.
+const VOUCHES_WITHIN: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// The data directory, if this host runs exactly one PostgreSQL.
+pub(super) fn only_data_directory() -> Option<PathBuf> {
+    only(ServerProgram::Postgres.servers())?.directory()
+}
+
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}
+
+/// Returns the message for the operator. After a failure, the units are as they were.
+pub(super) async fn install(
+    common: &Common,
+    guard: &Guard,
+    server: Option<String>,
+) -> Result<String, String> {
+    let own = GuardUnit::new(&guard.cluster, &guard.name);
+    let (server, user) = find_server(&guard.server, server)?;
+    check(guard, &own, &server).await?;
+    let command = command(common, guard, &server).map_err(|why| format!("cannot find a path: {why}"))?;
+    let files = [
+        (own.path(), own.service(&server, &user, &command)),
+        (Path::new(DIRECTORY).join(format!("{server}.d")).join(own.drop_in_name()), own.drop_in()),
+    ];
+    let earlier: Vec<_> =
+        installed_files(&own).filter_map(|it| Some((it.clone(), fs::read_to_string(it).ok()?))).collect();
+    complain(&format!("starting {} beside {server}\n", own.name()));
+    if let Err(why) = async {
+        start(&own, &files)?;
+        until_vouching(guard, &own).await
+    }
+    .await
+    {
+        let undone = if earlier.is_empty() { remove(&own) } else { start(&own, &earlier) };
+        let undone =
+            undone.map_or_else(|why| format!("could not be undone: {why}"), |()| "was undone".to_owned());
+        return Err(format!("{why}\nThe installation {undone}."));
+    }
+    if guard.sites.is_empty() {
+        complain("warning: without `--ask`, the guard stops a writer whenever etcd is down\n");
+    }
+    Ok(format!("{} guards {server}", own.name()))
+}
+
+pub(super) fn uninstall(cluster: &str, region: &str, name: &str) -> Result<String, String> {
+    let own = GuardUnit::new(cluster, name);
+    if installed_files(&own).next().is_none() {
+        return Err(format!(
+            "{} is not installed: `systemctl list-unit-files 'pointsman-guard*'` lists the guards",
+            own.name()
+        ));
+    }
+    complain(&format!("stopping {}, which waits until etcd has deleted its record\n", own.name()));
+    remove(&own)?;
+    match fs::remove_file(own.marker()) {
+        Ok(()) => Err(format!(
+            "{} is removed, but promotions may still rely on it: turn automation off until you have run \
+             `pointsman guard {cluster} {region} --forget`",
+            own.name()
+        )),
+        Err(_) => Ok(format!(
+            "{} is removed; a failover from an unreachable {region} needs an approval",
+            own.name()
+        )),
+    }
+}
+
+/// The unit and the user of the running server.
+fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String, String), String> {
+    let named = named.map(|unit| property(&unit, "Id")).transpose()?;
+    let unit_of = |process: &ServerProcess| {
+        let group = process.control_group()?;
+        group.iter().filter_map(|it| it.to_str()).rfind(|it| it.ends_with(".service")).map(str::to_owned)
+    };
+    let mut running = match server {
+        GuardedServer::Postgres(data) => Vec::from_iter(ServerProcess::of_postgres(data)?),
+        GuardedServer::Mysql(..) => ServerProgram::Mysql.servers().collect(),
+    };
+    if running.is_empty() {
+        return Err("the server is not running on this host: start it with `systemctl start`".to_owned());
+    }
+    // A server that was started by hand may be in the unit of a login or of cron.
+    running.retain(|process| match unit_of(process) {
+        Some(unit) if named.is_none() => property(&unit, "MainPID") == Ok(process.id().to_string()),
+        unit => unit.is_some() && unit == named,
+    });
+    let found = only(running.iter()).and_then(|process| unit_of(process).zip(process.user()));
+    found.ok_or_else(|| match named {
+        Some(unit) => format!("the server does not run in {unit}: stop it, and run `systemctl start {unit}`"),
+        None => {
+            "cannot tell which unit runs the server: start the server with `systemctl start`, or add `--unit`"
+                .to_owned()
+        }
+    })
+}
+
+/// Finds mistakes that would otherwise show only in an outage.
+async fn check(guard: &Guard, own: &GuardUnit, server: &str) -> Result<(), String> {
+    if !server.chars().all(|c| is_plain(c) || "@:".contains(c)) {
+        return Err(format!("the name {server} has special characters: rename the unit"));
+    }
+    if guard.stops_within < STOP_TIMEOUT * 2 {
+        return Err(format!("systemd needs a `--stops-within` of {} at least", show_span(STOP_TIMEOUT * 2)));
+    }
+    for unit in property(server, "BindsTo")?.split_whitespace() {
+        if property(unit, "ExecStart")?.contains(" guard ") {
+            return Err(format!(
+                "{server} is bound to the guard {unit}. Remove that guard first, which does not stop the server:\n  \
+                 1. At a site, run `pointsman automation off --expires 1h --reason 'new guards'`.\n  \
+                 2. Delete `BindsTo`, `After`, `KillSignal` and `TimeoutStopSec` from the drop-in that `systemctl cat {server}` shows.\n  \
+                 3. Run `systemctl daemon-reload && systemctl disable --now {unit}`, and repeat this command.\n  \
+                 4. Turn automation on again."
+            ));
+        }
+    }
+    let registration = guard.registration().await.map_err(|why| format!("cannot reach etcd: {why}"))?;
+    if registration == Registration::Vouches && !own.path().exists() {
+        return Err(format!(
+            "{} already has a guard named `{}`. Check the region, and give each of its servers a `--name`. If that guard \
+             is gone, run this command with `--forget` instead of `--install` first",
+            guard.region, guard.name
+        ));
+    }
+    match guard.sites_are_alone().await.into_iter().find_map(Result::err) {
+        Some(why) => {
+            Err(format!("`--ask` {why}; set the site's `listen.http` to an address that this host reaches"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn command(common: &Common, guard: &Guard, server: &str) -> io::Result<Vec<String>> {
+    let path =
+        |option: &str, path: &Path| absolute(path).map(|path| format!("--{option}={}", path.display()));
+    let mut words = vec![
+        env::current_exe()?.display().to_string(),
+        "guard".to_owned(),
+        guard.cluster.clone(),
+        guard.region.clone(),
+        format!("--unit={server}"),
+        format!("--name={}", guard.name),
+        format!("--lease={}s", guard.lease.as_secs()),
+        format!("--stops-within={}ms", guard.stops_within.as_millis()),
+        path("config", &common.config)?,
+    ];
+    if let GuardedServer::Postgres(data) = &guard.server {
+        words.push(path("data", data)?);
+    }
+    words.extend(common.site.iter().map(|site| format!("--site={site}")));
+    words.extend(guard.sites.iter().map(|site| format!("--ask={site}")));
+    words.extend(guard.sites_ca.as_deref().map(|ca| path("ask-ca", ca)).transpose()?);
+    Ok(words)
+}
+
+fn start(own: &GuardUnit, files: &[(PathBuf, String)]) -> Result<(), String> {
+    remove(own)?;
+    for (path, text) in files {
+        let write = || {
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::write(path, text)?;
+            fs::set_permissions(path, Permissions::from_mode(0o644))?;
+            // After a power cut, a server without its drop-in would start although it was replaced.
+            fs::File::open(path)?.sync_all()
+        };
+        write().map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))?;
+    }
+    // A guard that could not withdraw has left this file, and the new one would stop the running server.
+    let _ = fs::remove_file(own.marker());
+    systemctl(&["daemon-reload"])?;
+    systemctl(&["enable", "--now", "--no-block", &own.name()]).map(drop)
+}
+
+async fn until_vouching(guard: &Guard, own: &GuardUnit) -> Result<(), String> {
+    let (until, unit) = (Clock.deadline(guard.store.lease + VOUCHES_WITHIN), own.name());
+    while until.sleep(POLL_EVERY).await.is_ok() {
+        if property(&unit, "NRestarts")? != "0" {
+            return Err(format!(
+                "the guard has failed, and `journalctl -u {unit}` says why. The server's user must be able to read the \
+                 configuration and its credentials."
+            ));
+        }
+        let is_active = property(&unit, "ActiveState")? == "active";
+        match guard.registration().await {
+            Ok(Registration::Vouches) if is_active => return Ok(()),
+            Ok(Registration::Unverified(why)) if is_active => {
+                return Err(format!("the server is not guarded: {why}"));
+            }
+            _ => {}
+        }
+    }
+    Err(format!("the guard has not registered in time, and shows: {}", property(&unit, "StatusText")?))
+}
+
+fn remove(own: &GuardUnit) -> Result<(), String> {
+    if own.path().exists() {
+        // First, because the units must work until the guard has withdrawn.
+        systemctl(&["stop", &own.name()])?;
+        systemctl(&["disable", "--no-reload", &own.name()])?;
+    }
+    let files: Vec<_> = installed_files(own).collect();
+    for path in &files {
+        fs::remove_file(path).map_err(|why| format!("cannot remove {}: {why}", path.display()))?;
+    }
+    if files.is_empty() { Ok(()) } else { systemctl(&["daemon-reload"]).map(drop) }
+}
+
+/// The server's drop-in, and then the guard's unit.
+fn installed_files(own: &GuardUnit) -> impl Iterator<Item = PathBuf> {
+    let directories = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
+    directories.map(|it| it.path().join(own.drop_in_name())).chain([own.path()]).filter(|it| it.exists())
+}

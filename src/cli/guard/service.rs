@@ -1,0 +1,121 @@
+//! The running guard's link to systemd.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use std::{env, fs, io};
+
+use pointsman_agent::{Reach, Supervisor};
+use pointsman_log::info;
+use pointsman_sys::Systemd;
+
+use super::systemctl::property;
+use super::units::{MARKER, STOP_TIMEOUT};
+
+pub(super) struct Service {
+    systemd: Systemd,
+    watchdog: Duration,
+    /// The guard's own unit.
+    own: String,
+    /// `None` if the server's unit has `BindsTo=` instead.
+    installed: Option<Installed>,
+    last_report: Mutex<(bool, String)>,
+}
+
+/// The units of `--install`.
+struct Installed {
+    server: String,
+    marker: PathBuf,
+}
+
+impl Service {
+    /// Makes sure that systemd stops the server when this process ends or hangs. `server`: the value of `--unit`.
+    pub(super) fn find(server: Option<String>) -> Result<Self, String> {
+        let systemd = Systemd::new();
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let own =
+            groups.lines().filter_map(|line| line.rsplit('/').next()).find(|unit| unit.ends_with(".service"));
+        let (Some(own), Some(half)) = (own, systemd.watchdog()) else {
+            return Err("a guard has to be a systemd service with `Type=notify` and `WatchdogSec=3s`, or nothing would stop the server if it died or hung: add `--install`".to_owned());
+        };
+        let installed = match (server, env::var_os("RUNTIME_DIRECTORY")) {
+            (None, _) => None,
+            (Some(_), None) => return Err("`--unit` needs the service that `--install` writes".to_owned()),
+            (Some(server), Some(directory)) => {
+                Some(Installed { server, marker: PathBuf::from(directory).join(MARKER) })
+            }
+        };
+        let service = Self {
+            systemd,
+            watchdog: half * 2,
+            own: own.to_owned(),
+            installed,
+            last_report: Mutex::default(),
+        };
+        match service.ask_reach()? {
+            Reach::Nothing(why) if service.installed.is_none() => Err(why),
+            _ => Ok(service),
+        }
+    }
+
+    /// How long this process may hang.
+    pub(super) fn watchdog(&self) -> Duration {
+        self.watchdog
+    }
+
+    fn ask_reach(&self) -> Result<Reach, String> {
+        let own = &self.own;
+        let names = match &self.installed {
+            None => property(own, "BoundBy")?,
+            Some(Installed { server, .. }) => {
+                let is_linked = property(own, "ExecStopPost")?.contains(server)
+                    && property(server, "ExecStartPre")?.contains(own);
+                if is_linked { server.clone() } else { String::new() }
+            }
+        };
+        if names.is_empty() {
+            return Ok(Reach::Nothing(format!(
+                "no service is bound to {own}, so that nothing would stop the server: run the guard's command with `--install`"
+            )));
+        }
+        let groups: Result<Vec<_>, _> =
+            names.split_whitespace().map(|unit| property(unit, "ControlGroup")).collect();
+        let groups = groups?.into_iter().filter(|group| !group.is_empty()).map(PathBuf::from).collect();
+        Ok(Reach::Units { names, groups })
+    }
+}
+
+impl Supervisor for Service {
+    fn report(&self, runs: bool, status: &str) {
+        self.systemd.alive();
+        let mut last = self.last_report.lock().unwrap_or_else(PoisonError::into_inner);
+        if (last.0, last.1.as_str()) != (runs, status) {
+            info!(target: "pointsman::cli::guard", event = "guard.state", runs, "{status}");
+            self.systemd.status(status);
+            if runs {
+                self.systemd.ready();
+            }
+            *last = (runs, status.to_owned());
+        }
+    }
+
+    fn delay_stop(&self) {
+        self.systemd.stopping_within(STOP_TIMEOUT);
+    }
+
+    fn reach(&self) -> Reach {
+        self.ask_reach().unwrap_or(Reach::Unknown)
+    }
+
+    fn is_armed(&self) -> Option<bool> {
+        self.installed.as_ref().map(|it| it.marker.exists())
+    }
+
+    fn set_armed(&self, armed: bool) -> io::Result<()> {
+        match &self.installed {
+            Some(Installed { marker, .. }) if armed && !marker.exists() => fs::write(marker, ""),
+            Some(Installed { marker, .. }) if !armed && marker.exists() => fs::remove_file(marker),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The systemd units that `--install` writes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(super) const WATCHDOG: Duration = Duration::from_secs(3);
+/// Takes the place of the watchdog while the guard stops.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// A file in the guard's runtime directory. While it exists, the end of the guard kills the server.
+pub(super) const MARKER: &str = "vouching";
+pub(super) const DIRECTORY: &str = "/etc/systemd/system";
+
+/// The name of a guard's service, without the suffix.
+pub(super) struct GuardUnit(String);
+
+impl GuardUnit {
+    pub(super) fn new(cluster: &str, name: &str) -> Self {
+        let suffix = if name == "server" { String::new() } else { format!("-{name}") };
+        Self(format!("pointsman-guard-{cluster}{suffix}").replace(|c| !is_plain(c), "_"))
+    }
+
+    pub(super) fn name(&self) -> String {
+        format!("{}.service", self.0)
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        Path::new(DIRECTORY).join(self.name())
+    }
+
+    pub(super) fn drop_in_name(&self) -> String {
+        format!("{}.conf", self.0)
+    }
+
+    pub(super) fn marker(&self) -> String {
+        format!("/run/{}/{MARKER}", self.0)
+    }
+
+    pub(super) fn service(&self, server: &str, user: &str, command: &[String]) -> String {
+        format!(
+            include_str!("guard.service"),
+            server = server,
+            user = user,
+            command = command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+            directory = self.0,
+            marker = self.marker(),
+            watchdog = WATCHDOG.as_secs(),
+            stop_timeout = STOP_TIMEOUT.as_secs(),
+        )
+    }
+
+    pub(super) fn drop_in(&self) -> String {
+        format!(include_str!("server.conf"), guard = self.name())
+    }
+}
+
+/// Whether a character means nothing to systemd or the shell.
+pub(super) fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "-_.".contains(c)
+}
+
+/// A word of a command line, as in systemd.service(5).
+fn quoted(word: &str) -> String {
+    if word.chars().all(|c| is_plain(c) || "/=:@".contains(c)) {
+        return word.to_owned();
+    }
+    let escapes = [('\\', r"\\"), ('"', "\\\""), ('\n', r"\n"), ('\r', r"\r"), ('%', "%%"), ('$', "$$")];
+    format!("\"{}\"", escapes.iter().fold(word.to_owned(), |word, (from, to)| word.replace(*from, to)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_paths_stay_text() {
+        let unit = GuardUnit::new("shop-db", "db1:3306");
+        assert_eq!(unit.name(), "pointsman-guard-shop-db-db1_3306.service");
+        let text = unit.service("db.service", "5", &["guard".to_owned(), "--data=/a \"b\"\n%n$c".to_owned()]);
+        assert!(text.contains(r#"ExecStart=guard "--data=/a \"b\"\n%%n$$c""#), "{text}");
+    }
+}
